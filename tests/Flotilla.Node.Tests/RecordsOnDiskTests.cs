@@ -129,6 +129,26 @@ public sealed class RecordsOnDiskTests
             await Claim.PassAsync(0.002);
         }
 
+        Assert.True(node.Warns("the checkpoints of node n1 lag"));
+        node.Host.Records.IsBehind = false;
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Shards_that_are_slowed_down_for_merges_add_no_files_to_them()
+    {
+        var node = SimulatedCluster.Make(1, shards: 8)[0];
+        node.Host.HeapBytes = 512 << 20;
+        await node.StartAsync();
+        node.Host.Records!.IsBehind = true;
+        await WriteLongAsync(node, 115);
+        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
+
+        for (var key = 0; key < 60; key++)
+        {
+            await node.Gateway.WriteAsync($"other{key}", Long).TakesAtMost(1.5);
+        }
+
+        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
         node.Host.Records.IsBehind = false;
     }
 

@@ -329,7 +329,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         {
             yield return new(StatusProblem.Bad, stall);
         }
-        else if (Host.Replicas.Any(static hosted => hosted.Cache.LagsLong))
+        else if (Host.Replicas.Any(static hosted => hosted.Cache.LagsLong) || Records.Writer.WaitedForMergesMs > CacheGauge.LongLagMs)
         {
             yield return new(
                 StatusProblem.Warning,

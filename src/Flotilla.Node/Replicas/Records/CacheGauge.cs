@@ -10,7 +10,8 @@ internal sealed class CacheGauge
     /// <summary>The limit until the memory is shared out again.</summary>
     private const long FirstMaxBytes = 1 << 20;
 
-    private const double LongLagMs = 4500;
+    /// <summary>Operators are warned of checkpoints that lag for so long.</summary>
+    public const double LongLagMs = 4500;
 
     private long _lagsLongAtUs = Instant.Never.Microseconds;
 

@@ -58,28 +58,43 @@ internal sealed class UnwrittenChanges(long maxDueBytes)
             return;
         }
 
+        // A hyperbola: it withholds all room at first, and never quite none.
         var room = Math.Max(0, WritableBytes - _bytesBeforeWait);
         _withheldBytes = room * room / (room + (FirstBytesPerMs * waitedForMergesMs));
     }
 
     /// <summary>What a replica should do in its next flush.</summary>
-    public CheckpointLag LagOf(HostedReplica hosted) =>
-        4 * _noted.Count * hosted.Replica.Cache!.UnwrittenBytes <= _sum.Bytes ? CheckpointLag.None
-        : _sum.Bytes >= MaxCheckpoints * maxDueBytes ? CheckpointLag.HoldsEntries
-        : _sum.Bytes >= WritableBytes - _withheldBytes ? CheckpointLag.HoldsWrites
-        : AreDue ? CheckpointLag.Due
-        : CheckpointLag.None;
+    public CheckpointLag LagOf(HostedReplica hosted)
+    {
+        var hasFewChanges = 4 * _noted.Count * hosted.Replica.Cache!.UnwrittenBytes <= _sum.Bytes;
+        if (hasFewChanges)
+        {
+            return CheckpointLag.None;
+        }
+
+        if (_sum.Bytes >= WritableBytes)
+        {
+            return _sum.Bytes >= MaxCheckpoints * maxDueBytes ? CheckpointLag.HoldsEntries : CheckpointLag.HoldsWrites;
+        }
+
+        if (AreDue)
+        {
+            return CheckpointLag.Due;
+        }
+
+        return _sum.Bytes >= WritableBytes - _withheldBytes ? CheckpointLag.Throttled : CheckpointLag.None;
+    }
 
     /// <summary>What one replica has yet to write, or all together.</summary>
     /// <param name="Bytes">The memory of the changes.</param>
-    /// <param name="FileBytes">About what a checkpoint writes of them. It has each record once, however often that has changed.</param>
+    /// <param name="FileBytes">About what a checkpoint writes of them.</param>
     /// <param name="HeadBytes">What a checkpoint writes beside the changes.</param>
     /// <param name="Writes">The checkpoints under way.</param>
     private readonly record struct Backlog(long Bytes, long FileBytes, long HeadBytes, int Writes)
     {
         public static Backlog Of(Replica replica) => new(
             replica.Cache!.UnwrittenBytes,
-            Math.Min(replica.Cache.UnwrittenBytes, replica.Cache.WholeBytes),
+            replica.Cache.FileBytes,
             replica.Saves.HeadBytes,
             replica.Saves.WritesCheckpoint ? 1 : 0);
 

@@ -71,6 +71,9 @@ public enum CheckpointLag
     /// <summary>Not at all.</summary>
     None,
 
+    /// <summary>A leader proposes no writes for the moment, because merges lag. A checkpoint would only give them another file.</summary>
+    Throttled,
+
     /// <summary>A checkpoint should begin.</summary>
     Due,
 

@@ -53,7 +53,7 @@ public sealed class ReplicaSaves : ReplicaPart
     internal bool AwaitsCheckpoint => Lag == CheckpointLag.HoldsEntries && Machine.MayTakeImage;
 
     /// <summary>No write is proposed before a checkpoint.</summary>
-    internal bool HoldsWrites => Lag >= CheckpointLag.HoldsWrites;
+    internal bool HoldsWrites => Lag is CheckpointLag.Throttled or >= CheckpointLag.HoldsWrites;
 
     internal Instant NextDeadline => Machine.MayTakeImage ? Instant.Min(_snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never;
 
@@ -142,7 +142,7 @@ public sealed class ReplicaSaves : ReplicaPart
 
         // A start would have to import a snapshot that is newer than the checkpoint.
         var replacesSnapshot = HasCheckpoints && (Raft.SnapshotUnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
-        _checkpoints.Asked |= !WritesCheckpoint && (replacesSnapshot || Lag != CheckpointLag.None);
+        _checkpoints.Asked |= !WritesCheckpoint && (replacesSnapshot || Lag >= CheckpointLag.Due);
         if (Machine.Store.Cache is not null && LastApplied > LogIndex.Zero && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
             Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now));

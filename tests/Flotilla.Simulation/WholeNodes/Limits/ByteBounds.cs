@@ -76,7 +76,7 @@ internal sealed class ByteBounds(WholeRun run)
 
         public bool HasApplied => replica.LastApplied != _applied;
 
-        public bool IsHeldUp => replica.Saves.Lag >= CheckpointLag.HoldsWrites;
+        public bool IsHeldUp => replica.Saves.Lag is CheckpointLag.Throttled or >= CheckpointLag.HoldsWrites;
 
         public long HeldBytes => replica.Cache!.UnwrittenBytes + Math.Max(0, replica.Cache.CachedBytes - replica.Cache.MaxBytes);
 

@@ -57,7 +57,7 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
         else if (hosted.Replica is { Saves.WritesCheckpoint: false, Saves.Lag: CheckpointLag.None, Cache.UnwrittenBytes: > 0 }
             && chance.Hit(0.05))
         {
-            node.Post(hosted, (replica, _) => replica.Saves.Lag = (CheckpointLag)chance.Below(4));
+            Lag(hosted, (CheckpointLag)chance.Below(Enum.GetValues<CheckpointLag>().Length));
         }
     }
 
@@ -73,6 +73,16 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
                 _ = TryCommit(hosted.Genesis.Group, checkpoint);
                 return;
             }
+        }
+    }
+
+    /// <summary>A throttle ends with time. Every other lag asks for a checkpoint, and ends with it.</summary>
+    private void Lag(HostedReplica hosted, CheckpointLag lag)
+    {
+        node.Post(hosted, (replica, _) => replica.Saves.Lag = lag);
+        if (lag == CheckpointLag.Throttled)
+        {
+            Later(hosted, () => node.Post(hosted, (replica, _) => replica.Saves.Lag = CheckpointLag.None));
         }
     }
 

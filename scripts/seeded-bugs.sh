@@ -14,7 +14,6 @@
 #
 # These changes break nothing, since another rule makes up for each of them, so there are no patches for them:
 #   - a new leader does not offer the moves that it finds frozen: it has them aborted, and begins them anew
-#   - an Accept compares no digest: chunks are counted, and their sender has applied what they hold
 #   - a target forgets the outcome of an Abort: the source asks until it hears of one that is kept
 #   - a shard takes another shard's session for its own: the sequences lie far apart, so the session counts as expired
 set -uo pipefail

@@ -18,6 +18,9 @@ public interface IBackups
 
     /// <summary>Returns the state of a shard in a view of <see cref="IBackupViews"/>; NotFound if this node does not keep it.</summary>
     BackupAnswer Open(ShardId shard, ulong view);
+
+    /// <summary>After so many bytes of a state were sent: waits for the pace of the node's bulk work.</summary>
+    Task PaceAsync(int bytes);
 }
 
 /// <summary>A shard's state, or the reason why there is none.</summary>

@@ -328,8 +328,8 @@ public sealed record ReplicaView(
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 
-    /// <summary>See <c>Replica.Moves.SendsLargeSlot</c>.</summary>
-    public bool SendsLargeSlot { get; init; }
+    /// <summary>It sends a snapshot, or slots of a large shard. Another leader would have to repeat some of that work.</summary>
+    public bool RunsTransfer { get; init; }
 
     /// <summary>Its group is idle: heartbeats between nodes replace its own.</summary>
     public bool IsQuiet { get; init; }

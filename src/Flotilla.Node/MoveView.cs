@@ -9,7 +9,7 @@ namespace Flotilla.Node;
 /// <param name="Stage">The step: <c>offering</c>, <c>comparing</c>, <c>staging</c>, <c>catching-up</c>, <c>prepared</c>,
 /// <c>frozen</c>, <c>ending</c>.</param>
 /// <param name="Slots">How many slots move; 0 once it is decided.</param>
-/// <param name="Records">Records that the present leader has sent, or that the target has staged.</param>
+/// <param name="Records">Records that the source's scan has passed, or that the target has staged.</param>
 /// <param name="RecordsTotal">Records to move, about; 0 if not known.</param>
 /// <param name="Bytes">Bytes that the present leader has sent; 0 at the target.</param>
 /// <param name="BeganMs">The shard's log time at the beginning of the move, in milliseconds since the Unix epoch; 0 if not known.</param>

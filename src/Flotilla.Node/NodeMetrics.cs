@@ -148,6 +148,10 @@ internal static class NodeMetrics
     public static readonly Counter<long> MovedRecords = Counter(
         "flotilla_moved_records_total", "{record}", "Records that moves brought to shards which this node leads.");
 
+    /// <summary>What the pace of bulk work was paid.</summary>
+    public static readonly Counter<long> BulkBytes = Counter(
+        "flotilla_bulk_work_bytes_total", "By", "The work for snapshots, moves and backups, weighted by its cost. Its rate is the pace.");
+
     /// <summary>Read indexes that leaders here have given by a lease.</summary>
     public static readonly Counter<long> LeaseReads = Counter(
         "flotilla_lease_reads_total",

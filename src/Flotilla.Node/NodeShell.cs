@@ -117,7 +117,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         var viewPeers = new ViewPeers(_cluster, _transport);
         _keptViews = new KeptViews(_cluster, _replicas.Records.Writer, viewPeers);
         BackupViews = new ViewCoordinator(_cluster, viewPeers, _keptViews, options.RequestTimeout);
-        Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptViews, options.RequestTimeout);
+        Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptViews, _replicas.Pace, options.RequestTimeout);
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
         _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, views, _gateway, _log);

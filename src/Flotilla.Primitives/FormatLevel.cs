@@ -95,6 +95,9 @@ public static class FormatLevel
     /// <summary>From this level on, a checkpoint leaves the idempotency keys and events on disk that earlier ones have written.</summary>
     public const int HeadSections = 9;
 
+    /// <summary>From this level on, a source's log says how far a move has come, so that the next leader continues there.</summary>
+    public const int Bookmarks = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = EntryLimits;
 

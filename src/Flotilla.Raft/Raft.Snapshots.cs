@@ -48,6 +48,10 @@ public sealed partial class Raft
     /// <summary>A follower needs a snapshot, and there is none to send.</summary>
     public bool LacksSnapshot => Sendable is null && IsSnapshotAwaited(ElectionTimeoutMs);
 
+    /// <summary>A follower is getting a snapshot, or waits for the one that is being written.</summary>
+    public bool SendsSnapshot =>
+        _followers.Exists(static follower => follower.Transfer is { Offset: > 0 }) || (SnapshotUnderWay is not null && LacksSnapshot);
+
     /// <summary>The last entry of the snapshot that the host is writing; null while it writes none.</summary>
     public LogIndex? SnapshotUnderWay { get; set; }
 

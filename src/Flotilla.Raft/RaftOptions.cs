@@ -85,10 +85,9 @@ public sealed record RaftOptions
     public int SnapshotChunkBytes { get; init; } = 256 << 10;
 
     /// <summary>
-    /// The maximum speed of a snapshot transfer to one follower, so that other traffic stays fast. Bytes per second, default 32
-    /// MiB.
+    /// The maximum speed of a snapshot transfer to one follower, in bytes per second. By default only the host's reads set the pace.
     /// </summary>
-    public int SnapshotBytesPerSecond { get; init; } = 32 << 20;
+    public int SnapshotBytesPerSecond { get; init; } = int.MaxValue;
 
     /// <summary>
     /// A leader stops sending a snapshot to a follower that does not answer for this long, until it answers again. Milliseconds,

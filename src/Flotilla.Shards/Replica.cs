@@ -15,6 +15,7 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Shards.Hosting.Memory;
 using Flotilla.Shards.Hosting.Modes;
+using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
@@ -348,7 +349,7 @@ public sealed class Replica
             Admission.Fetched(clock);
         }
 
-        Admission.Advance(IsBehind, Saves.HoldsWrites, clock);
+        Admission.Advance(IsBehind, CauseToHoldWrites(), clock);
         _inSync.FollowChain();
         CarryOut(Raft.TakeEffects());
 
@@ -373,11 +374,21 @@ public sealed class Replica
         // Heartbeats show which members are in sync. Requests to the registers need no log.
         Raft.StaysAwake = Admission.NeedsRaft || Ownership.HasMoves || Ownership.NeedsAllInSync || Registers.Driver.IsBusy;
         hasProposed |= _timeEntries.Drive(clock);
-        hasProposed |= Moves.Drive(clock);
+        hasProposed |= Moves.Drive(Saves.HoldsWrites, clock);
         if (hasProposed)
         {
             CarryOut(Raft.TakeEffects());
         }
+    }
+
+    private BusyCause? CauseToHoldWrites()
+    {
+        if (Saves.HoldsWrites)
+        {
+            return BusyCause.Checkpoint;
+        }
+
+        return Moves.HoldsWrites ? BusyCause.Queue : null;
     }
 
     private bool IsEpochOpening() => Registers.Driver.IsOpening;

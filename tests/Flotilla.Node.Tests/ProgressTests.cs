@@ -93,8 +93,8 @@ public sealed class ProgressTests
     {
         var cluster = await StartAsync(3);
         var (leader, away, other) = cluster.Roles();
-        await LeaveBehindAsync(leader, away);
         FailWrites(leader, "snapshots/", TooManyOpenFiles);
+        await LeaveBehindAsync(leader, away);
         await away.StartAsync();
         await IsStalledAsync(leader, 12, "writing a snapshot of shard 1 fails");
         await Claim.WithinAsync(2, () => away.Applied().SequenceEqual(other.Applied()), "the follower catches up");

@@ -423,6 +423,10 @@ public sealed record SimulationOptions
 
     // Messages can arrive out of order here, unlike on a stream, and a chunk that is too early must be sent again. A source that
     // never waits for that would begin the move again for ever.
-    private static MoveOptions InTime(MoveOptions options) =>
-        options with { FrozenMs = Math.Max(options.FrozenMs, 4 * options.RetryMs) };
+    private static MoveOptions InTime(MoveOptions options) => options with
+    {
+        FrozenMs = Math.Max(options.FrozenMs, 4 * options.RetryMs),
+        EarlyRoundMs = options.RoundMs, // Scans are short here.
+        MaxBacklogBytes = options.SmallRestBytes,
+    };
 }

@@ -8,6 +8,9 @@ namespace Flotilla.Data.Cache;
 /// </summary>
 public sealed class RecordRead
 {
+    /// <summary>A longer list would be a large object, which only a full collection frees.</summary>
+    private const int MaxRecords = 1024;
+
     private readonly long _maxBytes; // 0 for one key
     private (KeyRange Range, List<Record> Records)? _answer;
 
@@ -58,7 +61,7 @@ public sealed class RecordRead
 
         public List<Record> Records { get; } = [];
 
-        public readonly bool HasRoom => Bytes < maxBytes;
+        public readonly bool HasRoom => Bytes < maxBytes && Records.Count < MaxRecords;
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {

@@ -6,6 +6,7 @@ using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
@@ -76,9 +77,10 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _snapshots = new SnapshotWorker(state.Snapshots, state.Checkpoints, _wal.EndCheckpoint, _disk.HasRoomFor, fail, log)
         {
             Records = Records,
-            Haste = () => _wal.Haste,
+            Pace = Pace,
+            IsLogTooLong = () => _wal.IsTooLong,
         };
-        var services = new LoopServices(_wal, _snapshots, Records, _heard, _lateness, this);
+        var services = new LoopServices(_wal, _snapshots, Records, _heard, _lateness, Pace, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
         Records.Writer.KeepLevel = Host.TryKeepLevel;
         _budgets = new MemberBudgets(state.MemberBudgets);
@@ -106,6 +108,9 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     /// <summary>How full this node's memory is, and that of others.</summary>
     public MemoryWatch Memory { get; }
+
+    /// <summary>The pace of snapshots, moves and backups.</summary>
+    public BulkPace Pace { get; } = new();
 
     /// <summary>Hands over the leadership of this node's shards.</summary>
     public Handover Handover { get; }

@@ -18,11 +18,6 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
     /// <summary>Each backup keeps old records on the disk, and takes processor time from clients.</summary>
     private const int MaxAtOnce = 2;
 
-    /// <summary>
-    /// The highest speed of one backup: 32 MiB a second, as for snapshots. It leaves processors and network to the clients.
-    /// </summary>
-    private const double BytesPerMs = 32 << 10;
-
     private const string ContentType = "application/vnd.flotilla.backup";
 
     private readonly NodeRelay _relay = new(gateway, credentials);
@@ -107,7 +102,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
             }
 
             var output = await exchange.Begin(200, ContentType);
-            await Send(exchange, output, answer.ClusterId, shard, answer.Image);
+            await Send(exchange, output, from, answer.ClusterId, shard, answer.Image);
         }
         catch (Exception e)
         {
@@ -125,13 +120,13 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         }
     }
 
-    private static async Task Send(HttpExchange exchange, PipeWriter output, ulong clusterId, ShardId shard, StateImage image)
+    private static async Task Send(
+        HttpExchange exchange, PipeWriter output, IBackups from, ulong clusterId, ShardId shard, StateImage image)
     {
-        var started = Machine.Current.GetTimestamp();
         var frames = new BackupFrameWriter();
         var blocks = new ImageWriter(image);
         var block = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
-        var (count, bytes) = (0L, 0L);
+        var count = 0L;
         frames.Write(output, BackupFrameKind.Shard, new BackupShard(clusterId, shard.Value).Encode());
         using var disk = Machine.Current.StartThread("backup");
         while (await disk.Run(() => Task.FromResult(blocks.TryWrite(block))))
@@ -143,18 +138,14 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
             }
 
             frames.Write(output, BackupFrameKind.Block, block.WrittenSpan);
-            (count, bytes) = (count + 1, bytes + block.WrittenCount);
-            block.ResetWrittenCount();
+            count++;
             if ((await output.FlushAsync()).IsCompleted || exchange.ClientIsGone)
             {
                 return;
             }
 
-            var ahead = TimeSpan.FromMilliseconds(bytes / BytesPerMs) - Machine.Current.GetElapsedTime(started);
-            if (ahead > TimeSpan.FromMilliseconds(1))
-            {
-                await Machine.Current.Delay(ahead);
-            }
+            await from.PaceAsync(block.WrittenCount);
+            block.ResetWrittenCount();
         }
 
         frames.Write(output, BackupFrameKind.ShardEnd, new BackupShardEnd(count, image.Records.Count).Encode());

@@ -261,14 +261,14 @@ public sealed class Admission : ReplicaPart
 
     /// <summary>Before entries are applied: releases the requests whose turn it is, proposes writes, and asks for read indexes.</summary>
     /// <param name="isBehind">See <see cref="Proposals.IsBehind"/>.</param>
-    /// <param name="awaitsDisk">See <see cref="Proposals.AwaitsDisk"/>.</param>
+    /// <param name="heldBy">See <see cref="Proposals.HeldBy"/>.</param>
     /// <param name="clock">The time.</param>
-    internal void Advance(bool isBehind, bool awaitsDisk, ClockReading clock)
+    internal void Advance(bool isBehind, BusyCause? heldBy, ClockReading clock)
     {
         Router.DecideUnsupported(clock);
         AdvanceWaiters(clock);
         Router.RouteHeldCalls(clock);
-        Path.Propose(isBehind, awaitsDisk, clock);
+        Path.Propose(isBehind, heldBy, clock);
         _reads.Request();
         Router.RequestConfirmation();
     }

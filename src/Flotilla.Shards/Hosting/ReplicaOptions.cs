@@ -61,9 +61,9 @@ public sealed record ReplicaOptions
 
     /// <summary>
     /// The most unused allowance for moves that is kept, in bytes (<c>Replica.Moves.AllowMoveBytes</c>). So no
-    /// burst follows a pause. Default 64 KiB, one chunk.
+    /// burst follows a pause. Default 32 KiB, one chunk.
     /// </summary>
-    public long MaxMoveAllowance { get; init; } = 64 << 10;
+    public long MaxMoveAllowance { get; init; } = 32 << 10;
 
     /// <summary>The upper limit of <see cref="MaxKeyBytes"/>. The trees accept only slightly longer keys.</summary>
     public const int LongestKeyBytes = CommandRules.LongestKeyBytes;

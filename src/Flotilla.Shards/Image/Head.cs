@@ -14,6 +14,7 @@ namespace Flotilla.Shards.Image;
 /// <remarks><code>
 /// head   = the blocks of an image without records (ImageFormat), then parts of these kinds:
 /// staged = 1:u8  source:varint  begin:varint  records:varint  digest:u128 for each slot      (one for each undecided incoming move)
+///          highestKey:bytes                                                                  (since format level 9; may be left out)
 /// events = 2:u8  through:varint  next:varint  segment:bytes  longValue:bytes                 (oldest first; may be left out)
 /// counts = 4:u8  bytes, which are:  slots:varint  (slot:varint  records:varint  bytes:varint) for each  database …
 /// keys   = 5:u8  a block of KeyBlocks, from its kind on        (since FormatLevel.HeadSections; the image then has no keys)
@@ -27,7 +28,7 @@ public sealed class Head
     private const byte KeysPart = 5;
 
     private readonly StateImage _image;
-    private readonly (MoveId Id, long Records, UInt128[] Digests)[] _staged;
+    private readonly (MoveId Id, long Records, UInt128[] Digests, byte[]? HighestKey)[] _staged;
     private readonly List<SavedEvents> _events;
     private readonly byte[] _counts;
 
@@ -35,7 +36,7 @@ public sealed class Head
     {
         var moves = machine.Ownership.Incoming.Where(static move => move.IsUndecided);
         (_image, _counts) = (image, machine.Store.Counts.ToArray());
-        _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray()))];
+        _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray(), move.HighestKey))];
         _events = withEvents ? machine.Events!.Save() : [];
         Level = machine.Level >= FormatLevel.HeadSections ? FormatLevel.HeadSections : FormatLevel.RecordsOnDisk;
     }
@@ -81,11 +82,16 @@ public sealed class Head
         part.Byte(CountsPart);
         part.Bytes(_counts);
         yield return part.Written;
-        foreach (var (id, records, digests) in _staged)
+        foreach (var (id, records, digests, highestKey) in _staged)
         {
             Begin(part, StagedPart, id.Source.Value, id.Begin.Value);
             part.Varint((ulong)records);
             Array.ForEach(digests, part.UInt128);
+            if (highestKey is not null && Level >= FormatLevel.Bookmarks)
+            {
+                part.Bytes(highestKey);
+            }
+
             yield return part.Written;
         }
 
@@ -178,6 +184,8 @@ public sealed class Head
         {
             digest = reader.UInt128();
         }
+
+        move.HighestKey = reader.Remaining > 0 ? reader.Bytes().ToArray() : null;
     }
 }
 

@@ -42,7 +42,11 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
     public void Expect(Ownership ownership)
     {
         _moves = [.. ownership.Incoming.Where(static move => move.IsUndecided)];
-        Array.ForEach(_moves, static move => move.Digests = new UInt128[move.Slots.Count]);
+        foreach (var move in _moves)
+        {
+            move.Digests = new UInt128[move.Slots.Count];
+            move.HighestKey = [];
+        }
     }
 
     /// <summary>Whether this key may come next.</summary>
@@ -81,6 +85,7 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
             if (move.Slots.Slots.Contains(slot))
             {
                 Staged.Add(move, slot, key);
+                move.HighestKey = key.ToArray();
                 move.Digests[move.Slots.Slots.CountBelow(slot)] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
             }
         }

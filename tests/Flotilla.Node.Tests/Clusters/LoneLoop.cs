@@ -46,7 +46,7 @@ internal sealed class LoneLoop : IDisposable
         };
         Loop = new ShardLoop(
             _loops.Next(), LoopLimits.Default,
-            new LoopServices(_writer, _snapshots, _records, new HeardPulses(), new LatenessWatch(voters[0]), _node),
+            new LoopServices(_writer, _snapshots, _records, new HeardPulses(), new LatenessWatch(voters[0]), _snapshots.Pace, _node),
             new QuietShards(voters[0], new RaftOptions(), 0, new HeardPulses(), static (_, _) => { }));
         _voters = voters;
         Hosted = Make(new GroupId(1));

@@ -68,9 +68,6 @@ public sealed class LogUpkeepTests
         var upkeep = new LogUpkeep(Segment, Share, static () => 0, static () => long.MaxValue);
         Assert.False(upkeep.IsDue((upkeep.TargetBytes(3) / 2) - 1, 1 << 30, 3));
         Assert.True(upkeep.IsDue((upkeep.TargetBytes(3) / 2) + 1, 1 << 30, 3));
-        Assert.Equal(1, upkeep.Haste(upkeep.TargetBytes(3), 3));
-        Assert.Equal(3, upkeep.Haste(upkeep.TargetBytes(3) + (2 * Segment), 3));
-        Assert.Equal(4, upkeep.Haste(upkeep.TargetBytes(3) + (200 * Segment), 3));
     }
 
     [Fact]

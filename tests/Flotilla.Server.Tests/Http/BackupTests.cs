@@ -105,6 +105,8 @@ public sealed class BackupTests
             return backups;
         }
 
+        public Task PaceAsync(int bytes) => Task.CompletedTask;
+
         public BackupAnswer Open(ShardId shard, ulong view) => throw new NotSupportedException();
 
         public ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions) => ValueTask.FromResult(answer);

@@ -113,6 +113,8 @@ public sealed class LongRequestTests
 
     private sealed class Backups(Func<Task> meanwhile) : IBackups
     {
+        public Task PaceAsync(int bytes) => Task.CompletedTask;
+
         public BackupAnswer Open(ShardId shard, ulong view) => throw new NotSupportedException();
 
         public async ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions)

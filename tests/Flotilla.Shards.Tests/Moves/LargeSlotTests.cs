@@ -14,22 +14,7 @@ public sealed class LargeSlotTests
     private static readonly MoveOptions Options = new() { LargeSlotBytes = 1000, ChunkBytes = 500, PurgeLooks = 20 };
 
     [Fact]
-    public void A_large_slot_takes_far_less_of_the_allowance()
-    {
-        Assert.InRange(Spent(Options with { LargeSlotBytes = long.MaxValue }) / Spent(Options), 5, 8);
-
-        static double Spent(MoveOptions options)
-        {
-            var (source, target) = Begin(options);
-            var spent = 0L;
-            Pair.Run(source, target, spent: bytes => spent += bytes);
-            Assert.Equal((0, Records), (source.Machine.Records.Count, target.Machine.Records.Count));
-            return spent;
-        }
-    }
-
-    [Fact]
-    public void After_a_new_leader_at_the_source_the_target_drops_a_large_slot_in_steps()
+    public void After_a_new_leader_without_a_bookmark_the_target_drops_a_large_slot_in_steps()
     {
         var (source, target) = Begin(Options);
         var (term, staged) = (source.Term, 0L);

@@ -84,6 +84,32 @@ public sealed class MovePlanTests
         Assert.Equal((300, 299, 18, 0, 0), (Moves(1000), Moves(299), Moves(18), Moves(17), Moves(0)));
     }
 
+    [Theory, InlineData(100_000, Slot.Count), InlineData(4000, 1000), InlineData(400, 300), InlineData(200, 200)]
+    public void A_move_takes_more_slots_only_within_its_share_of_the_room(int room, int slots)
+    {
+        var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
+        var limits = Limits with { Room = _ => room, ShareForMore = 0.25 };
+        var steps = MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, new Ring([new ShardId(2)]), _ => new GroupId(9), limits);
+        Assert.Equal(slots, Assert.IsType<ShardLogEntry.Begin>(Assert.Single(steps)).Slots.Count);
+    }
+
+    [Fact]
+    public void A_large_move_survives_one_more_shard_but_no_pause_and_no_loss_of_most_slots()
+    {
+        var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
+        var limits = Limits with { ShareForMore = 1 };
+        Apply(shard, Plan(shards: 2, limits));
+        Assert.Empty(Plan(shards: 3, limits).OfType<ShardLogEntry.Cancel>());
+        Assert.Single(Plan(shards: 8, limits).OfType<ShardLogEntry.Cancel>());
+        Assert.Single(Plan(shards: 2, limits with { Moves = 0 }).OfType<ShardLogEntry.Cancel>());
+
+        IReadOnlyList<ShardLogEntry> Plan(int shards, MoveLimits within)
+        {
+            var ring = new Ring([.. Enumerable.Range(1, shards).Select(static number => new ShardId(number))]);
+            return MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, ring, _ => new GroupId(9), within);
+        }
+    }
+
     [Theory, InlineData(999, false, 300), InlineData(1100, true, 101)]
     public void A_large_slot_moves_only_where_it_fits_and_holds_up_no_others(int room, bool moves, int slots)
     {

@@ -24,13 +24,14 @@ public sealed class MovingRecordsTests
     }
 
     [Fact]
-    public void The_first_copy_ends_although_clients_add_records_ahead_of_it()
+    public void A_record_that_is_written_ahead_of_the_scan_is_sent_once()
     {
         _content.SendAll(_keys);
-        var added = 0;
-        Assert.Equal("Record a, Record b, Record c", Sent(() => Put($"queue{added++}")));
+        Put("b");
+        Put("d");
+        Assert.Equal("Record a, Record b, Record c, Record d", Sent());
         _content.SendChanges(_keys);
-        Assert.Equal(added, Sent().Split(", ").Length);
+        Assert.Equal("", Sent());
     }
 
     [Fact]

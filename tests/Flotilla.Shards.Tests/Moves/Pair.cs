@@ -8,8 +8,7 @@ namespace Flotilla.Shards.Tests.Moves;
 internal static class Pair
 {
     /// <summary>Runs both, with a clock of their own, until neither sends anything more.</summary>
-    public static void Run(
-        Shard a, Shard b, long allowance = 1 << 20, Action? each = null, double msPerStep = 1, Action<long>? spent = null)
+    public static void Run(Shard a, Shard b, long allowance = 1 << 20, Action? each = null, double msPerStep = 1)
     {
         var now = new Instant(1_000_000);
         for (var idle = 0; idle < 20; now = now.PlusMs(msPerStep))
@@ -19,7 +18,6 @@ internal static class Pair
             {
                 var output = new MoveOutput();
                 shard.Driver!.Step(shard.Machine, now, allowance, output);
-                spent?.Invoke(output.Spent);
                 output.Messages.ForEach(m => other.Driver!.Receive(m.Message));
                 output.Steps.ForEach(s => shard.Propose(ShardLogCodec.Encode(1000, s)));
                 while (shard.Waiting > 0)

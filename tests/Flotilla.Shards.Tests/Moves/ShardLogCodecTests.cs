@@ -51,6 +51,7 @@ public sealed class ShardLogCodecTests
         new ShardLogEntry.Renew(300, 5),
         new ShardLogEntry.Accept(Id, Attempt, 3, ((UInt128)1 << 120) + 2, 1000) { Renewal = new Renewal(300, 5, 0) },
         new ShardLogEntry.Yield(new ShardId(2), new GroupId(300), Slots),
+        new ShardLogEntry.Bookmark(new LogIndex(9), new LogIndex(300), "a"u8.ToArray()),
     ];
 
     [Fact]
@@ -76,6 +77,7 @@ public sealed class ShardLogCodecTests
                 "14" + "AC02" + "05",
                 "15" + "AC0209" + "0402" + "03" + "02000000000000000000000000000001" + "E807" + "AC02" + "05",
                 "16" + "02" + "AC02" + slots,
+                "17" + "09" + "AC02" + "0161",
             ];
         Assert.Equal(
             string.Join('\n', expected),

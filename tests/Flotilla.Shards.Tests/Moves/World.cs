@@ -31,6 +31,7 @@ internal sealed class World
         PurgeLooks = 7,
         SmallRestBytes = 300,
         RoundMs = 3,
+        EarlyRoundMs = 10,
         RetryMs = 40,
         SlowRetryMs = 300,
         PatienceMs = 2500,

@@ -1,5 +1,6 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
@@ -8,10 +9,13 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Gateways.Backups;
 
 /// <summary>Gives out the states of the replicas here: as they are now, or as a view has kept them.</summary>
-internal sealed class BackupServer(ClusterState cluster, RecordWriter records, KeptViews views, TimeSpan timeout) : IBackups
+internal sealed class BackupServer(ClusterState cluster, RecordWriter records, KeptViews views, BulkPace pace, TimeSpan timeout) : IBackups
 {
     // The pause between two checks whether a register epoch has ended.
     private const int EndingPauseMs = 20;
+
+    /// <inheritdoc/>
+    public Task PaceAsync(int bytes) => pace.PayAsync(bytes, static time => Machine.Current.Delay(time));
 
     /// <inheritdoc/>
     public async ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions)

@@ -91,7 +91,7 @@ internal sealed class LeaderMover : PeriodicTask
         _cluster.IsReluctant(peer),
         IsElsewhere(_options.Rpc, _cluster.Nodes.GetValueOrDefault(peer).Rpc));
 
-    // No other voter knows how far a large slot was sent.
+    // Balance can wait for the end of a transfer.
     private bool IsUpToDate(ShardId shard, NodeId voter) =>
-        _cluster.Table.Of(shard)?.Hosted is { View.SendsLargeSlot: false } hosted && hosted.LagOf(voter) <= MaxLag;
+        _cluster.Table.Of(shard)?.Hosted is { View.RunsTransfer: false } hosted && hosted.LagOf(voter) <= MaxLag;
 }

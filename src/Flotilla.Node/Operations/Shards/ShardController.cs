@@ -2,6 +2,8 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Pacing;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Moves;
@@ -35,7 +37,7 @@ internal sealed class ShardController(
 
     private static readonly MoveLimits Limits = new();
 
-    private readonly MovePace _pace = new(Machine.Current.ProcessorCount);
+    private readonly MoveAllowances _allowances = new(replicas.Pace);
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
     private readonly SurplusShards _surplus = new();
     private Ring? _ring;
@@ -66,14 +68,7 @@ internal sealed class ShardController(
             return false;
         }
 
-        var bytes = _pace.Take(
-            replicas.Host.Replicas.Select(static hosted => hosted.Loop).Distinct().Sum(static loop => loop.CallsBegun),
-            NodeClock.Now) / moving.Length;
-        foreach (var hosted in moving)
-        {
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Moves.AllowMoveBytes(bytes)));
-        }
-
+        _allowances.Grant(moving);
         return true;
     }
 
@@ -166,13 +161,17 @@ internal sealed class ShardController(
     private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool mayActivate)
     {
         var overlayPerSlot = MemoryWatch.OverlayOf(hosted.View) / Math.Max(1, hosted.View.Slots);
-        var steps = ShardLife.Next(
-            replica.Ownership,
-            key,
-            view,
-            mayActivate,
-            shard => GroupOf(shard, view),
-            Limits with { Room = RoomAt, BytesOf = slot => Math.Max(1, replica.Moves.BytesOf(slot) + overlayPerSlot) });
+
+        // Without bookmarks, an election would lose all of a large move.
+        var scansOnce = replica.Moves.IsCostlyToScan && replica.Raft.Level >= FormatLevel.Bookmarks;
+        var sources = view.Shards.Count(static shard => shard.Slots.Count > 0);
+        var limits = Limits with
+        {
+            Room = RoomAt,
+            ShareForMore = scansOnce ? 1.0 / (Limits.Moves * Math.Max(1, sources)) : 0,
+            BytesOf = slot => Math.Max(1, replica.Moves.BytesOf(slot) + overlayPerSlot),
+        };
+        var steps = ShardLife.Next(replica.Ownership, key, view, mayActivate, shard => GroupOf(shard, view), limits);
         hosted.News.NoteHome(view.Ring, steps.Count == 0 && ShardLife.IsHome(replica.Ownership, key, view));
         return steps;
     }

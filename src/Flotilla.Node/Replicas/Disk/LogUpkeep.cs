@@ -46,10 +46,6 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
 
     private const int BaseSegments = 8;
 
-    // The haste can have a limit, because a longer log gives each group fewer turns. So the log stays bounded, however slowly
-    // snapshots are written.
-    private const double MaxHaste = 4;
-
     private readonly Dictionary<GroupId, Turn> _turns = [];
     private long _nextAt;
     private ulong _oldest;
@@ -62,10 +58,6 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
         var wanted = Math.Max(least + (groups * bytesPerGroup), snapshotBytes() / 2);
         return Math.Max(least, Math.Min(wanted, freeBytes() / 2));
     }
-
-    /// <summary>How many times faster than usual snapshots are written: 1, plus 1 for each segment above the target, at most 4.</summary>
-    public double Haste(long length, int groups) =>
-        Math.Min(MaxHaste, 1 + (Math.Max(0, length - TargetBytes(groups)) / (double)segmentBytes));
 
     /// <summary>Whether to check the groups in the oldest segment now.</summary>
     /// <param name="length">Bytes from the oldest segment's beginning to the log's end.</param>

@@ -2,6 +2,7 @@ using System.Buffers;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
@@ -24,10 +25,8 @@ namespace Flotilla.Node.Replicas.Disk;
 /// </summary>
 internal sealed class SnapshotWorker : IAsyncDisposable
 {
-    /// <summary>
-    /// The highest speed for writing images: 32 MiB a second. On a small machine, clients need the processor and the disk.
-    /// </summary>
-    private const double WriteBytesPerMs = 32 << 10;
+    /// <summary>Sending a file takes far less work than writing or importing its records.</summary>
+    private const int SentBytesPerCost = 4;
 
     /// <summary>A little longer than the pause before a failed snapshot is repeated.</summary>
     private const double WarningMs = 11_000;
@@ -79,8 +78,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     /// <summary>The records that snapshots come from and go to.</summary>
     public required LocalRecords Records { get; init; }
 
-    /// <summary>How many times faster than usual files may be written, because the log waits for them.</summary>
-    public Func<double> Haste { get; init; } = static () => 1;
+    /// <summary>The pace of the node's bulk work.</summary>
+    public BulkPace Pace { get; init; } = new();
+
+    /// <summary>Whether the log has outgrown its limit. Snapshots then ignore the pace, because the log waits for them.</summary>
+    public Func<bool> IsLogTooLong { get; init; } = static () => false;
 
     /// <summary>For operators: why a snapshot has failed lately, or null. Any thread.</summary>
     public string? Warning => _failure is (var text, var at) && NodeClock.Now.MsSince(at) < WarningMs ? text : null;
@@ -102,7 +104,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         SnapshotMeta? taken = null;
         try
         {
-            var info = await WriteImageAsync(hosted, image, start);
+            var info = await WriteImageAsync(hosted, image);
             hosted.Progress.SnapshotWrite.End();
             (taken, _failure) = (info.Meta, null);
             var took = Machine.Current.GetElapsedTime(start);
@@ -160,7 +162,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     });
 
     /// <summary>Reads a piece to send.</summary>
-    public void Read(HostedReplica hosted, Effect.ReadSnapshot read) => _transfers.Add(() =>
+    public void Read(HostedReplica hosted, Effect.ReadSnapshot read) => _transfers.Add(async () =>
     {
         var data = Array.Empty<byte>();
         try
@@ -183,6 +185,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
 
         var crc = Crc32C.Compute(0, data);
         Tell(hosted, (replica, clock) => replica.SnapshotRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock));
+        await PaceAsync(_transfers, data.Length / SentBytesPerCost);
     });
 
     /// <summary>Stores a received piece. After the last one, the snapshot is verified, made durable and imported.</summary>
@@ -231,7 +234,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         _underWay.GiveUp();
     }
 
-    private async Task<SnapshotInfo> WriteImageAsync(HostedReplica hosted, StateImage image, long start)
+    private async Task<SnapshotInfo> WriteImageAsync(HostedReplica hosted, StateImage image)
     {
         // The file's approximate size. A snapshot should free space for the log, so it must not fill the disk.
         RequireRoom(image.Records.Bytes + (image.Records.Count * ImageWriter.BytesBesideRecord));
@@ -243,9 +246,9 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             _images.Stopping.ThrowIfCancellationRequested();
             RequireRoom(buffer.WrittenCount);
             writer.Append(buffer.WrittenSpan);
-            buffer.ResetWrittenCount();
             hosted.Progress.SnapshotWrite.Continue();
-            await PaceAsync(writer.Bytes, start);
+            await PaceAsync(_images, buffer.WrittenCount);
+            buffer.ResetWrittenCount();
         }
 
         _images.BeginStep(writer.Bytes);
@@ -260,7 +263,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         {
             _images.Stopping.ThrowIfCancellationRequested();
             RequireRoom(block);
-            await PaceAsync(written, start);
+            await PaceAsync(_images, block);
             _images.BeginStep(written); // The sync of the whole file may follow.
         });
         var took = Machine.Current.GetElapsedTime(start);
@@ -268,8 +271,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         return info.Through;
     }
 
-    private Task PaceAsync(long written, long start) => _images.PauseAsync(TimeSpan.FromMilliseconds(
-        (written / (WriteBytesPerMs * Haste())) - Machine.Current.GetElapsedTime(start).TotalMilliseconds));
+    private Task PaceAsync(WorkLane lane, long bytes)
+    {
+        lane.BeginStep();
+        return IsLogTooLong() ? Task.CompletedTask : Pace.PayAsync(bytes, lane.PauseAsync);
+    }
 
     private void RequireRoom(long bytes)
     {
@@ -310,9 +316,10 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private async Task<LoadedState> ImportAsync(HostedReplica hosted, SnapshotInfo info)
     {
         using var import = new SnapshotImport(Records.Stores, _store, info, MemoryBudget.OfProcess.CheckpointBytes);
-        for (var start = Machine.Current.GetTimestamp(); !import.IsDone; import.Continue())
+        for (var paid = 0L; !import.IsDone; import.Continue())
         {
-            await _imports.PauseAsync(TimeSpan.FromMilliseconds(import.Bytes / WriteBytesPerMs) - Machine.Current.GetElapsedTime(start));
+            await PaceAsync(_imports, import.Bytes - paid);
+            paid = import.Bytes;
             await _merges.WaitAsync(Records.Stores.Disk, _imports);
             hosted.Progress.SnapshotImport.Continue();
             _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));

@@ -10,12 +10,12 @@ namespace Flotilla.Node.Replicas.Disk;
 /// </content>
 internal sealed partial class WalWriter
 {
-    private double _haste = 1;
+    private volatile bool _isTooLong;
     private long _lookAt;
     private volatile bool _isReadingAgain;
 
-    /// <summary>How many times faster than usual snapshots should be written; see <see cref="LogUpkeep.Haste"/>. Any thread.</summary>
-    public double Haste => Volatile.Read(ref _haste);
+    /// <summary>The log is longer than <see cref="LogUpkeep.TargetBytes"/>. Any thread.</summary>
+    public bool IsTooLong => _isTooLong;
 
     /// <summary>Reports that a group can't free its entries yet. Any thread.</summary>
     public void Refuse(GroupId group)
@@ -34,7 +34,7 @@ internal sealed partial class WalWriter
         }
 
         _lookAt = written + LogUpkeep.MinSpacingBytes;
-        Volatile.Write(ref _haste, _upkeep.Haste(length, groups));
+        _isTooLong = length > _upkeep.TargetBytes(groups);
         if (_isReadingAgain
             || !_upkeep.IsDue(length, written, groups)
             || _upkeep.Next(

@@ -24,6 +24,9 @@ internal abstract class Attempt(in Ask ask)
     /// <summary>When the answer is due.</summary>
     public Instant Deadline { get; set; } = ask.Deadline;
 
+    /// <summary>When its replica got it. Never for a blocked Redis client, whose wait says nothing about the node.</summary>
+    public Instant BeganAt { get; set; }
+
     /// <summary>The number of its requests. Only a <see cref="BatchAttempt"/> has several.</summary>
     public virtual int Count => 1;
 

@@ -1,4 +1,5 @@
 using Flotilla.Calls;
+using Flotilla.Raft;
 using Flotilla.Shards.Hosting;
 using Flotilla.Wire.Peers;
 
@@ -56,7 +57,13 @@ internal sealed class CallTable
     }
 
     /// <summary>Removes and answers the request of an id, if there is one.</summary>
-    public void Complete(RequestId id, in Outcome outcome) => Remove(id)?.Complete(_positions[(uint)id.Value], in outcome);
+    /// <returns>Its <see cref="Attempt.BeganAt"/>, or never.</returns>
+    public Instant Complete(RequestId id, in Outcome outcome)
+    {
+        var call = Remove(id);
+        call?.Complete(_positions[(uint)id.Value], in outcome);
+        return call?.BeganAt ?? Instant.Never;
+    }
 
     /// <summary>Removes and returns the request of an id; null if there is none.</summary>
     public Attempt? Remove(RequestId id)

@@ -285,7 +285,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             Waiting = Replica.Admission.Count == 0
                 ? null
                 : Enum.GetValues<WaitReason>().ToDictionary(static reason => reason, Replica.Admission.CountOf),
-            SendsLargeSlot = Replica.Moves.SendsLargeSlot,
+            RunsTransfer = Replica.Moves.HasCostlyScan || raft.SendsSnapshot,
             Epoch = Replica.Registers.Epoch is { Phase: not EpochPhase.Closed } epoch ? epoch : null,
         };
     }

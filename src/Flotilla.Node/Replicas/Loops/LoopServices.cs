@@ -1,4 +1,5 @@
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Records;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -26,6 +27,8 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
 /// <param name="Records">Reads records, and writes checkpoints.</param>
 /// <param name="Heard">The heartbeats from other nodes.</param>
 /// <param name="Lateness">How late this process and the others react.</param>
+/// <param name="Pace">Is told how long clients wait.</param>
 /// <param name="Host">All else.</param>
 internal sealed record LoopServices(
-    WalWriter Wal, SnapshotWorker Snapshots, LocalRecords Records, HeardPulses Heard, LatenessWatch Lateness, ILoopHost Host);
+    WalWriter Wal, SnapshotWorker Snapshots, LocalRecords Records, HeardPulses Heard, LatenessWatch Lateness, BulkPace Pace,
+    ILoopHost Host);

@@ -1,5 +1,6 @@
 using Flotilla.Calls;
 using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 
@@ -11,18 +12,27 @@ internal sealed partial class ShardLoop
     private void Answer(HostedReplica hosted)
     {
         var output = hosted.Output;
+        if (output.Replies.Count + output.Pages.Count == 0)
+        {
+            return;
+        }
+
+        var now = NodeClock.Now;
+        var latencies = default(Latencies);
         var outcome = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = !hosted.Replica.Cache!.Records.IsWhole };
         var stall = _services.Host.StalledBecause;
         foreach (var (id, result) in output.Replies)
         {
             var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explain(hosted, reason) : null };
-            hosted.Calls.Complete(id, stall is null ? answer : DuringStall(in answer, stall));
+            latencies = latencies.With(hosted.Calls.Complete(id, stall is null ? answer : DuringStall(in answer, stall)), now);
         }
 
         foreach (var (id, page) in output.Pages)
         {
-            hosted.Calls.Complete(id, outcome with { Page = page });
+            latencies = latencies.With(hosted.Calls.Complete(id, outcome with { Page = page }), now);
         }
+
+        _services.Pace.Note(latencies);
     }
 
     /// <summary>Names the stall as the cause if a request has waited in vain, or has found too many others waiting.</summary>

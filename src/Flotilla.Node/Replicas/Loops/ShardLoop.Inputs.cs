@@ -159,6 +159,7 @@ internal sealed partial class ShardLoop
         target.Replica.Admission.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
         target.Replica.Room.DiskRefusal = _services.Host.NoWritesBecause;
         target.Replica.Room.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
+        call.BeganAt = clock.Now;
         for (var position = 0; position < call.Count; position++)
         {
             var command = call.CommandAt(position);
@@ -168,16 +169,17 @@ internal sealed partial class ShardLoop
                 continue;
             }
 
-            Volatile.Write(ref _callsBegun, _callsBegun + 1);
+            _callsBegun++;
             target.Replica.Admission.Execute(target.Calls.Add(call, position), in command, call.Deadline, clock);
         }
     }
 
     private void BeginRead(HostedReplica target, Attempt call, ClockReading clock)
     {
-        Volatile.Write(ref _callsBegun, _callsBegun + 1);
+        _callsBegun++;
         var id = target.Calls.Add(call);
         ref readonly var ask = ref call.Ask;
+        call.BeganAt = ask.Command.Kind == CommandKind.RedisWait ? Instant.Never : clock.Now;
         switch (call.Kind)
         {
             case CallKind.Get when call.Commands is { } commands:

@@ -65,9 +65,6 @@ internal sealed partial class ShardLoop : ILoopWork
     /// <summary>The waiting inputs.</summary>
     public Inbox Inbox => _inbox;
 
-    /// <summary>The number of client requests that its replicas have accepted so far. Any thread.</summary>
-    public long CallsBegun => Volatile.Read(ref _callsBegun);
-
     /// <summary>The time of all passes so far, in milliseconds. Any thread.</summary>
     public double WorkedMs => _loop.Worked.TotalMilliseconds;
 

@@ -66,8 +66,8 @@ internal sealed class Proposals(ReplicaOptions options)
     /// </summary>
     public bool IsBehind { get; set; }
 
-    /// <summary>Too many changes wait for a checkpoint, so nothing is proposed.</summary>
-    public bool AwaitsDisk { get; set; }
+    /// <summary>Why nothing is proposed: too many changes wait for a checkpoint, or for a move. Null if writes go on.</summary>
+    public BusyCause? HeldBy { get; set; }
 
     /// <summary>Why the log did not take all writes of the last <see cref="Propose"/>; null if it refused none.</summary>
     public CommandResult? Refusal { get; private set; }
@@ -124,7 +124,7 @@ internal sealed class Proposals(ReplicaOptions options)
             RefuseLate(now, output);
         }
 
-        if (raft.Role == Raft.Role.Leader && (AwaitsDisk || (raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)))
+        if (raft.Role == Role.Leader && (HeldBy is not null || (raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)))
         {
             return last; // The disk could not begin yet. Until it can, all new writes share one entry.
         }
@@ -277,7 +277,7 @@ internal sealed class Proposals(ReplicaOptions options)
 
     private void RefuseLate(Instant now, ReplicaOutput output)
     {
-        var refusal = AwaitsDisk ? CommandResult.Of(BusyCause.Checkpoint)
+        var refusal = HeldBy is { } cause ? CommandResult.Of(cause)
             : IsBehind ? CommandResult.Of(BusyCause.LargeWrites)
             : CommandResult.Of(ResultCode.NoQuorum);
         Refuse((_, end) => end <= now ? refusal : null, output);

@@ -110,10 +110,10 @@ internal sealed class WritePath : ReplicaPart
     public bool HasUnproposed(Slot slot) => Proposals.HasGathered || Heavy.Holds(slot);
 
     /// <summary>Releases the writes whose turn it is, and proposes those that have passed all stages.</summary>
-    public void Propose(bool isBehind, bool awaitsDisk, ClockReading clock)
+    public void Propose(bool isBehind, BusyCause? heldBy, ClockReading clock)
     {
         Proposals.IsBehind = isBehind;
-        Proposals.AwaitsDisk = awaitsDisk;
+        Proposals.HeldBy = heldBy;
         Proposals.Limits = Raft.Level >= FormatLevel.EntryLimits ? Heavy.Limits : null;
         AdmitPostponed();
         foreach (var stage in _stages)

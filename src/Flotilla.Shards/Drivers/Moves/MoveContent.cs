@@ -7,24 +7,48 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Turns the data of a move's slots into chunks for one attempt. It sends all records, then in rounds those that have changed, and
-/// finally the sessions.
+/// Turns the data of a move's slots into chunks for one attempt. Its passes send all records, then those that have changed, and finally
+/// the sessions. During a long scan, <em>early rounds</em> send the changes beside it, so that they don't pile up.
 /// </summary>
 internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
 {
+    // Costs are in bytes of small records. A large one costs far less for each byte, and one that is only read less again.
+    private const int CostOfRecord = 128;
+    private const int SentBytesPerCost = 8;
+    private const int ReadBytesPerCost = 256;
+
+    private const int ScannedPerChangedByte = 3;
+    private const int MaxOwedBytes = 4 << 20;
+
     private readonly Queue<SlotPass> _passes = [];
     private readonly EncodedWriter _chunk = new(64 << 10);
+    private RecordChanges? _earlyRound;
+    private bool _roundFilledChunk;
+    private long _owedBytes;
+    private bool _catchesUp;
     private KeyImage? _keys;
     private UInt128 _sessions;
 
     /// <summary>The records. They must hear of every change from now on.</summary>
     public MovingRecords Records { get; } = new(store, slots);
 
-    /// <summary>The next records must come from the disk.</summary>
-    public bool Waits => _passes.TryPeek(out var pass) && pass.Waits;
-
     /// <summary>Whether all data up to the last round is in chunks that were handed out.</summary>
-    public bool IsDone => _passes.Count == 0 && _chunk.Length == 0;
+    public bool IsDone => _passes.Count == 0 && _earlyRound is null && _chunk.Length == 0;
+
+    /// <summary>Some changes of an early round are not yet in chunks that were handed out.</summary>
+    public bool HasEarlyRound => _earlyRound is not null;
+
+    /// <summary>Some changes of a round, early or not, may not yet be in chunks that were handed out.</summary>
+    public bool SendsRound => HasEarlyRound || (_catchesUp && !IsDone);
+
+    /// <summary>
+    /// The scan has read less than three times what early rounds have sent. They cost for as long as it lasts, so a slower scan would
+    /// spare the clients nothing.
+    /// </summary>
+    public bool ScanLags => _owedBytes > 0;
+
+    /// <summary>No early round may begin, because resets must be the first items of their chunks.</summary>
+    public bool SendsResets => _passes.TryPeek(out var pass) && pass is Resets;
 
     /// <summary>Records examined in scans of the whole shard.</summary>
     public long Looked { get; private set; }
@@ -32,18 +56,36 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
     /// <summary>The records of the shard when these scans began.</summary>
     public long ToLook { get; private set; }
 
-    /// <summary>Records and deletions that were sent. A record that changed again counts again.</summary>
-    public long Sent { get; private set; }
+    /// <summary>The records of the move that the last scan has passed.</summary>
+    public long Passed { get; private set; }
+
+    /// <summary>The work of the passes so far, in bytes of small records. Early rounds count as the work of clients.</summary>
+    public long Cost { get; private set; }
 
     /// <summary>Only computes the digests, to compare them with the staged ones.</summary>
-    public void Compare() => Scan(SlotSet.Empty);
+    public void Compare() => Scan();
 
     /// <summary>Sends all slots whole, to a target that has no data of them.</summary>
-    public void SendAll(KeyImage keys)
+    public void SendAll(KeyImage keys) => SendRest([], [], keys);
+
+    /// <summary>Continues at a bookmark. The records before it are only read, for the digests.</summary>
+    /// <param name="from">The bookmark's key.</param>
+    /// <param name="written">The keys written since the bookmark.</param>
+    /// <param name="keys">The idempotency keys.</param>
+    public void SendRest(byte[] from, IEnumerable<byte[]> written, KeyImage keys)
     {
-        Scan(slots.Slots);
+        foreach (var key in written)
+        {
+            Records.NoteEarlier(key);
+        }
+
+        Records.BeginScan(slots.Slots, from);
+        Scan();
         SendNewKeys(keys);
     }
+
+    /// <summary>Sends what has changed since the last round, beside the passes.</summary>
+    public void BeginEarlyRound() => _earlyRound = new RecordChanges(Records);
 
     /// <summary>After <see cref="Compare"/>: sends the slots whole whose staged data differs.</summary>
     public void SendDiffering(IReadOnlyList<UInt128> staged, KeyImage keys)
@@ -53,7 +95,8 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
         _passes.Enqueue(new Resets(toReset));
         if (!differ.IsEmpty)
         {
-            Scan(differ);
+            Records.BeginScan(differ, []);
+            Scan();
         }
 
         SendNewKeys(keys);
@@ -62,7 +105,8 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
     /// <summary>Sends what has changed since the last round.</summary>
     public void SendChanges(KeyImage keys)
     {
-        _passes.Enqueue(new RecordChanges(Records, () => Sent++));
+        _catchesUp = true;
+        _passes.Enqueue(new RecordChanges(Records));
         SendNewKeys(keys);
     }
 
@@ -78,24 +122,34 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
         _passes.Enqueue(new SessionScan(sessions));
     }
 
-    /// <summary>The next chunk, if one is full or the last one is complete; otherwise null.</summary>
-    /// <param name="chunkBytes">The size of a full chunk.</param>
-    /// <param name="looks">How many items may be examined.</param>
-    public byte[]? Next(int chunkBytes, ref int looks)
+    /// <summary>Whether <see cref="Next"/> can go on without an answer from the disk.</summary>
+    public bool CanAdvance(bool runsPasses) =>
+        _earlyRound is { Waits: false } || (runsPasses && _passes.TryPeek(out var pass) && !pass.Waits);
+
+    /// <summary>The next chunk, if one is complete; otherwise null.</summary>
+    /// <param name="chunkBytes">The size of a full chunk. An early round gets half of it.</param>
+    /// <param name="looks">How many items may be examined. It becomes 0 when only the disk can help.</param>
+    /// <param name="runsPasses">If false, only an early round goes on.</param>
+    public byte[]? Next(int chunkBytes, ref int looks, bool runsPasses = true)
     {
-        while (_passes.TryPeek(out var pass) && looks > 0 && _chunk.Length < chunkBytes)
+        var before = _chunk.Length;
+
+        // After a large value the passes get a chunk of their own, or steady writes of such values would keep them out.
+        var roundEndsChunk = !_roundFilledChunk && AdvanceEarlyRound((chunkBytes + 1) / 2, looks);
+        _roundFilledChunk = _chunk.Length >= chunkBytes;
+        _owedBytes = Math.Min(MaxOwedBytes, _owedBytes + (ScannedPerChangedByte * (long)(_chunk.Length - before)));
+        if (runsPasses)
         {
-            if (pass.Advance(_chunk, chunkBytes, ref looks))
-            {
-                _passes.Dequeue();
-            }
-            else if (pass.Waits)
-            {
-                looks = 0;
-            }
+            AdvancePasses(chunkBytes, ref looks);
         }
 
-        if (_chunk.Length == 0 || (_passes.Count > 0 && _chunk.Length < chunkBytes && _passes.Peek() is not Resets))
+        if (!CanAdvance(runsPasses) && (_passes.Count > 0 || HasEarlyRound))
+        {
+            looks = 0;
+        }
+
+        var isComplete = roundEndsChunk || _chunk.Length >= chunkBytes || _passes.Count == 0 || SendsResets;
+        if (_chunk.Length == 0 || !isComplete)
         {
             return null;
         }
@@ -108,10 +162,63 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
     /// <summary>The digest of the whole move, after everything was sent.</summary>
     public UInt128 Digest(long logTimeMs) => ItemDigest.OfMove(slots, Records.Digests, _sessions, logTimeMs);
 
-    private void Scan(SlotSet sent)
+    // True if the round has ended, or has used its part of the chunk.
+    private bool AdvanceEarlyRound(int bytes, int looks)
+    {
+        while (_earlyRound is { } round && looks > 0)
+        {
+            if (round.Advance(_chunk, bytes, ref looks))
+            {
+                _earlyRound = null;
+                return true;
+            }
+
+            if (round.Waits || _chunk.Length >= bytes)
+            {
+                return !round.Waits;
+            }
+        }
+
+        return false;
+    }
+
+    private void AdvancePasses(int chunkBytes, ref int looks)
+    {
+        while (_passes.TryPeek(out var pass) && looks > 0 && _chunk.Length < chunkBytes)
+        {
+            var before = _chunk.Length;
+            var hasEnded = pass.Advance(_chunk, chunkBytes, ref looks);
+            Count(pass, _chunk.Length - before);
+            if (hasEnded)
+            {
+                _passes.Dequeue();
+            }
+            else if (pass.Waits)
+            {
+                return;
+            }
+        }
+    }
+
+    private void Count(SlotPass pass, int sentBytes)
+    {
+        if (pass is not RecordScan { Last: var step })
+        {
+            Cost += sentBytes;
+            return;
+        }
+
+        _owedBytes = Math.Max(0, _owedBytes - step.ReadBytes);
+        Looked += step.Looked;
+        Passed += step.Moving;
+        Cost += Math.Min(sentBytes, (step.Moving * CostOfRecord) + (sentBytes / SentBytesPerCost)) + (step.ReadBytes / ReadBytesPerCost);
+    }
+
+    private void Scan()
     {
         ToLook += Records.Store.Count;
-        _passes.Enqueue(new RecordScan(Records, sent, (looked, added) => (Looked, Sent) = (Looked + looked, Sent + added)));
+        Passed = 0;
+        _passes.Enqueue(new RecordScan(Records));
     }
 
     private void SendNewKeys(KeyImage keys)

@@ -118,7 +118,7 @@ public sealed class MoveDriver
     /// <param name="machine">The applied state. Nothing happens until it includes an entry of this leader's term.</param>
     /// <param name="now">The monotonic clock.</param>
     /// <param name="allowance">The bytes of chunks that may be sent now; the last chunk may exceed it. At 0 or below,
-    /// only data of frozen slots is sent, and nothing is purged.</param>
+    /// only what can't wait is sent, and nothing is purged.</param>
     /// <param name="output">Receives the steps and messages.</param>
     public void Step(StateMachine machine, Instant now, long allowance, MoveOutput output)
     {
@@ -134,6 +134,7 @@ public sealed class MoveDriver
         Meet(machine, now);
         _target.Step(machine, now, output);
         var next = Instant.Never;
+        var left = allowance; // A purge does not wait behind a long move, since other moves may wait for it.
         foreach (var outgoing in machine.Ownership.Outgoing)
         {
             var move = _moves[outgoing.Begin];
@@ -143,7 +144,7 @@ public sealed class MoveDriver
                 continue;
             }
 
-            next = Instant.Min(next, move.Step(outgoing, machine, now, ref allowance, output));
+            next = Instant.Min(next, move.Step(outgoing, machine, now, ref left, output));
         }
 
         machine.Store.Moving.Clear();
@@ -151,6 +152,9 @@ public sealed class MoveDriver
         Purge(machine, now, allowance, output);
         NextDeadline = Instant.Min(next, _purge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
     }
+
+    /// <summary>A move can't keep up with the shard's writes, so new ones must wait.</summary>
+    public bool HoldsWrites => _moves.Count > 0 && _moves.Values.Any(static move => move.HoldsWrites);
 
     /// <summary>Whether a message has arrived since the last step.</summary>
     public bool HasNews => _hasNews;
@@ -232,8 +236,7 @@ public sealed class MoveDriver
         {
             _purge = (step, now);
             output.Steps.Add(step);
-            var speedup = _options.IsLarge(Slot.Of(step.From.Span), machine.Store) ? _options.LargeSlotSpeedup : 1;
-            output.Spent += (removes * PurgedRecordBytes / speedup) + ((long)_options.PurgeLooks * PurgeLookBytes);
+            output.Spent += (removes * PurgedRecordBytes) + ((long)_options.PurgeLooks * PurgeLookBytes);
         }
     }
 }

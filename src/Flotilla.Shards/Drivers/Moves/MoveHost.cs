@@ -18,6 +18,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     private Term _term;
     private SlotSet _meant = SlotSet.All;
     private LogIndex _seen;
+    private long _spent;
     private bool _isStirred;
     private bool _isOpen;
 
@@ -49,13 +50,20 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     /// <summary>See <see cref="MoveDriver.HasMemory"/>.</summary>
     public bool HasMemory { get; set; } = true;
 
+    /// <summary>See <see cref="MoveDriver.HoldsWrites"/>.</summary>
+    public bool HoldsWrites => _driver is { HoldsWrites: true };
+
     /// <summary>
     /// Allows more bytes. Unused allowance is kept up to <paramref name="most"/>, or up to <paramref name="bytes"/> if that is more.
     /// </summary>
-    public void Allow(long bytes, long most)
+    /// <returns>The bytes that were spent since the last call.</returns>
+    public long Allow(long bytes, long most)
     {
         _isStirred |= Allowance <= 0 && _driver is not null;
         Allowance = Math.Min(Allowance + bytes, Math.Max(bytes, most));
+        var spent = _spent;
+        _spent = 0;
+        return spent;
     }
 
     /// <summary>Proposes a step at the next <see cref="Step"/>. False if this replica does not lead.</summary>
@@ -133,7 +141,9 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
             _isStirred = machine.LastTerm != term; // Until an entry of the leader's own term is applied.
             _seen = machine.LastApplied;
             _driver.Step(machine, now, Allowance, _output);
-            Allowance = Math.Max(Allowance - _output.Spent, -MostDebt);
+            var spent = Math.Min(_output.Spent, Allowance + MostDebt);
+            Allowance -= spent;
+            _spent += spent;
             messages.AddRange(_output.Messages);
         }
 

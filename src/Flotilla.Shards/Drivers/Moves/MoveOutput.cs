@@ -70,7 +70,7 @@ public enum MoveStage : byte
 /// <param name="Unacknowledged">Chunks under way.</param>
 /// <param name="FrozenMs">How long the slots have been frozen, as far as this leader knows; 0 if they are not.</param>
 /// <param name="TargetSays">The last state that the target reported.</param>
-/// <param name="RecordsSent">Records and deletions that this leader has sent. A record that changed again counts again.</param>
+/// <param name="RecordsSent">The records of the move that the scan has passed.</param>
 public readonly record struct MoveStatus(
     MoveId Id, ShardId Target, int Slots, MoveStage Stage, MoveAttempt Attempt,
     long Looked, long ToLook, long BytesSent, int Rounds, int Unacknowledged,

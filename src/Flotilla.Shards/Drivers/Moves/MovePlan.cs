@@ -37,9 +37,9 @@ public static class MovePlan
         {
             var isUnderWay = move.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen;
             open += isUnderWay ? 1 : 0;
-            if (move.Phase == OutgoingPhase.Copying && !MeantFor(ring, move.TargetShard, move.Slots.Slots))
+            if (move.Phase == OutgoingPhase.Copying && !IsWanted(move, ring, limits))
             {
-                steps.Add(new ShardLogEntry.Cancel(move.Begin)); // The ring has changed.
+                steps.Add(new ShardLogEntry.Cancel(move.Begin));
             }
         }
 
@@ -78,42 +78,47 @@ public static class MovePlan
     // The first slots that fit together. One that is too large even alone stays, and holds up no others.
     private static SlotSet Fitting(List<Slot> slots, long room, MoveLimits limits)
     {
-        var (possible, fitting) = (slots.FindAll(slot => limits.BytesOf(slot) <= room), new List<Slot>());
+        var possible = slots.FindAll(slot => limits.BytesOf(slot) <= room);
+        var fitting = new List<Slot>();
+        var taken = 0L;
         foreach (var slot in possible)
         {
-            if (fitting.Count < limits.SlotsPerMove && limits.BytesOf(slot) is var bytes && bytes <= room)
+            var most = fitting.Count < limits.SlotsPerMove ? room : room * limits.ShareForMore;
+            if (taken + limits.BytesOf(slot) <= most)
             {
                 fitting.Add(slot);
-                room -= bytes;
+                taken += limits.BytesOf(slot);
             }
         }
 
         return fitting.Count >= Math.Min(possible.Count, limits.LeastSlots) ? SlotSet.Of(fitting) : SlotSet.Empty;
     }
 
-    private static bool MeantFor(Ring ring, ShardId shard, SlotSet slots)
+    // A large move survives a change of the ring that leaves most of its slots alone; the others move on later. It does not survive a
+    // pause, which should take effect soon.
+    private static bool IsWanted(OutgoingMove move, Ring ring, MoveLimits limits)
     {
-        foreach (var slot in slots.Slots())
-        {
-            if (ring.Owner(slot) != shard)
-            {
-                return false;
-            }
-        }
-
-        return true;
+        var meant = move.Slots.Slots.Slots().Count(slot => ring.Owner(slot) == move.TargetShard);
+        var isLarge = move.Slots.Count > limits.SlotsPerMove;
+        return isLarge ? limits.Moves > 0 && 2 * meant > move.Slots.Count : meant == move.Slots.Count;
     }
 }
 
 /// <summary>Limits for the moves from a shard.</summary>
 /// <param name="Moves">The most concurrent moves.</param>
 /// <param name="MovesPerTarget">The most concurrent moves to one target.</param>
-/// <param name="SlotsPerMove">The most slots in one move. A move examines every record of the shard once, and freezes
+/// <param name="SlotsPerMove">The usual number of slots in a move. It examines every record of the shard once, and freezes
 /// its slots together.</param>
 public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int SlotsPerMove = 1024)
 {
     /// <summary>For how many bytes a target has room.</summary>
     public Func<ShardId, long> Room { get; init; } = static _ => long.MaxValue;
+
+    /// <summary>
+    /// A move takes more than <see cref="SlotsPerMove"/> slots as long as all of them fit into this part of the target's room. Other
+    /// sources see the same room, and moves that overfill it together would all be cancelled. Default 0.
+    /// </summary>
+    public double ShareForMore { get; init; }
 
     /// <summary>The bytes that a slot needs there. At least 1, so that a full target gets no slots.</summary>
     public Func<Slot, long> BytesOf { get; init; } = static _ => 1;

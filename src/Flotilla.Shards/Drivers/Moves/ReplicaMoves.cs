@@ -17,6 +17,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 public sealed class ReplicaMoves : ReplicaPart
 {
     private const int MaxHeldMessages = 16;
+    private const long CostlyScanBytes = 16 << 20;
 
     private readonly MoveHost _host;
     private readonly EpochDriver _epochs;
@@ -42,9 +43,14 @@ public sealed class ReplicaMoves : ReplicaPart
         set => _host.Meant = value;
     }
 
-    /// <summary>A large slot is moving away. Another leader would have to send it again.</summary>
-    public bool SendsLargeSlot =>
-        !Ownership.Leaving.IsEmpty && Ownership.Leaving.Slots().Any(slot => Options.Moves.IsLarge(slot, Machine.Store));
+    /// <summary>The shard is so large that a move should read it only once.</summary>
+    public bool IsCostlyToScan => Machine.Records.Bytes >= CostlyScanBytes;
+
+    /// <summary>Slots are leaving a large shard. Another leader would have to read it again.</summary>
+    public bool HasCostlyScan => IsCostlyToScan && !Ownership.Leaving.IsEmpty;
+
+    /// <inheritdoc cref="MoveDriver.HoldsWrites"/>
+    internal bool HoldsWrites => _host.HoldsWrites;
 
     internal Instant NextDeadline => _host.NextDeadline;
 
@@ -106,7 +112,8 @@ public sealed class ReplicaMoves : ReplicaPart
     public long RecordsIn(SlotSet slots) => Machine.Store.Counts.Of(slots, ScanRequest.Nothing) ?? 0;
 
     /// <summary>Allows this many more bytes to be sent to other shards, or purged. The rate of these calls throttles moves.</summary>
-    public void AllowMoveBytes(long bytes) => _host.Allow(bytes, Options.MaxMoveAllowance);
+    /// <returns>The bytes that were spent since the last call.</returns>
+    public long AllowMoveBytes(long bytes) => _host.Allow(bytes, Options.MaxMoveAllowance);
 
     /// <summary>The target's group is retired for ever, so moves to it end.</summary>
     public void TargetIsGone(GroupId group) => _host.TargetIsGone(group);
@@ -118,24 +125,26 @@ public sealed class ReplicaMoves : ReplicaPart
     internal void Fetched() => _host.Stir();
 
     /// <summary>Proposes the next steps. Runs after entries are applied, so that they follow at once. True if it proposed one.</summary>
-    internal bool Drive(ClockReading clock)
+    /// <param name="checkpointsLag">Clients wait for the disk, so neither chunks nor purges may add to its work.</param>
+    /// <param name="clock">The time.</param>
+    internal bool Drive(bool checkpointsLag, ClockReading clock)
     {
         TakeHeldMessages();
-        _host.HasMemory = _room.HasRoomForMoves && !Raft.ReplicasDiffer;
+        _host.HasMemory = _room.HasRoomForMoves && !Raft.ReplicasDiffer && !checkpointsLag;
 
         // Writes may wait for the disk all the time, and a move must use its own records before they are evicted.
         var mayStep = Raft.AcceptsProposals && (!Machine.IsPaused || Context.Run.IsFetchingForCommand);
         var hasProposed = false;
         foreach (var step in _host.Step(Machine, Leads ? Raft.Term : null, mayStep, _modes.HeldByAll, Now, Output.Moves))
         {
-            hasProposed |= !MustWait(step) && ProposeNow(step, clock);
+            hasProposed |= !MustWait(step, checkpointsLag) && ProposeNow(step, clock);
         }
 
         return hasProposed;
     }
 
     // Such a step is dropped, and requested again.
-    private bool MustWait(ShardLogEntry step) => step switch
+    private bool MustWait(ShardLogEntry step, bool checkpointsLag) => step switch
     {
         // It would have no effect.
         not ShardLogEntry.SetAccess when Machine.Epochs.State.IsRunning => true,
@@ -148,6 +157,7 @@ public sealed class ReplicaMoves : ReplicaPart
 
         // The log can't contain the chunk yet. All shards soon have the same level.
         ShardLogEntry.Stage stage => Raft.Level < FormatLevel.Newest && Chunk.LevelOf(stage.Items) > Raft.Level,
+        ShardLogEntry.Purge => checkpointsLag,
         _ => false,
     };
 

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.State;
@@ -14,7 +15,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>Offer the slots. If an earlier attempt left data, compare it.</item>
+/// <item>Offer the slots. If an earlier attempt left data, continue at its bookmark, or else compare the data.</item>
 /// <item>Copy the records. Then catch up in rounds: each sends the changes made during the previous one, until one was small.</item>
 /// <item>Get the target's promise to accept, and freeze the slots.</item>
 /// <item>Send the last changes and the sessions, and ask the target to decide.</item>
@@ -25,19 +26,16 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </remarks>
 internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, Term term, Instant start)
 {
-    private const int CostOfItem = 128;
-    private const int BytesPerCost = 8;
-
     private const double SoonestMs = 5;
+    private const int SentBytesPerMsOfPatience = 16 << 10;
 
     private MoveAttempt _attempt = new(term, 1);
     private SourceState _state = new Offering();
     private SourceSlots _slots = new Served(default, start);
     private bool _isStale;
 
-    // The totals of all attempts. The records of the present attempt are added when it ends.
+    // The totals of all attempts.
     private long _bytesSent;
-    private long _recordsSent;
     private int _rounds;
 
     // What was last heard, said and proposed, in any state. Requests are repeated only after a pause.
@@ -48,6 +46,17 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
     /// <summary>The records of the present attempt; null if it sends none.</summary>
     public MovingRecords? Records => Copy?.Content.Records;
+
+    /// <summary>
+    /// Clients write faster than the target takes their changes, so they must wait. They never wait for a silent target.
+    /// </summary>
+    public bool HoldsWrites =>
+        !_isStale && _state is Comparing or Copying or CatchingUp
+        && Copy is { SendsChanges: true, Content.Records: var records }
+        && Math.Max(records.ChangedBytes, records.AddedBytes) >= MaxBacklogBytes;
+
+    // It halves with each round of catching up, so that little is left to send while the slots are frozen.
+    private int MaxBacklogBytes => Math.Max(options.MaxBacklogBytes >> Math.Min(_rounds, 20), options.ChunkBytes);
 
     private Copy? Copy => (_state as Sending)?.Copy;
 
@@ -70,6 +79,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         while (Copy is { } copy && copy.Unacknowledged.TryPeek(out var first) && first.Number < answer.Chunks)
         {
             copy.Unacknowledged.Dequeue();
+            copy.IsTargetSilent = false;
             copy.LastResent = now;
             _slots = _slots is Frozen frozen && frozen.By == _attempt ? frozen with { AcknowledgedAt = now } : _slots;
             _lastSaid = copy.Unacknowledged.Count == 0 && _state is Deciding ? default : _lastSaid;
@@ -91,6 +101,11 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             throw new InvalidOperationException($"Move {id} has not heard of all changes of this state.");
         }
 
+        if (Copy is { SendsChanges: false })
+        {
+            Records!.CapBacklog(MaxBacklogBytes);
+        }
+
         var isThrottled = allowance <= 0 && !MayNotWait(move);
         if (move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled)
         {
@@ -108,9 +123,14 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 Send(move, now, ref allowance, ref looks, output);
             }
             while (_state.Stage != before);
+
+            if (Copy is { } copy && copy.Rounds.TakeBookmark(copy.Sent, copy.Sent - (uint)copy.Unacknowledged.Count) is { } bookmark)
+            {
+                ProposeBookmark(bookmark, machine, output);
+            }
         }
 
-        return NextDeadline(isThrottled, now);
+        return NextDeadline(isThrottled && !MayNotWait(move), now);
     }
 
     /// <summary>The progress of the move, in numbers.</summary>
@@ -121,7 +141,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             id, move.TargetShard, move.Slots.Count, _state.Stage, _attempt, copy?.Content.Looked ?? 0, copy?.Content.ToLook ?? 0,
             _bytesSent, _rounds, copy?.Unacknowledged.Count ?? 0,
             move.Phase == OutgoingPhase.Frozen && _slots is Frozen frozen ? now.MsSince(frozen.Since) : 0,
-            _answer?.State ?? TargetState.Unknown, _recordsSent + (copy?.Content.Sent ?? 0));
+            _answer?.State ?? TargetState.Unknown, copy?.Content.Passed ?? 0);
     }
 
     /// <summary>False if the step was proposed only a moment ago.</summary>
@@ -139,7 +159,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private Instant NextDeadline(bool isThrottled, Instant now)
     {
         var copy = Copy;
-        if (copy is { Content: { IsDone: false, Waits: false } } && copy.Unacknowledged.Count < options.Window && !isThrottled)
+        if (copy is not null && copy.Content.CanAdvance(runsPasses: !isThrottled) && copy.Unacknowledged.Count < options.Window)
         {
             return now;
         }
@@ -154,8 +174,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
     private void EndAttempt(SourceState next)
     {
-        _recordsSent += Copy?.Content.Sent ?? 0;
-        (_state, _lastSaid) = (next, default);
+        _state = next;
+        _lastSaid = default;
     }
 
     // Cancels a move whose slots are not frozen, if the target is unwilling, or the move makes no progress. True if it does.
@@ -179,7 +199,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             _slots = served = new Served(progress, now);
         }
 
-        return now.MsSince(served.ProgressAt) >= options.PatienceMs;
+        // A move that has come far outlasts a longer wait, such as for a merge at the target, unless the changed keys fill the memory.
+        var extraMs = Records?.MemoryBytes < 2L * options.MaxBacklogBytes ? _bytesSent / SentBytesPerMsOfPatience : 0;
+        return now.MsSince(served.ProgressAt) >= options.PatienceMs + extraMs;
     }
 
     // Follows the target's decision on frozen slots, or asks it to give up. True if nothing is left to send.
@@ -216,7 +238,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         switch (_state)
         {
             case Offering { Staged: { } staged }:
-                _state = BeginCopy(staged, move, machine);
+                _state = BeginCopy(staged, move, machine, now, output);
                 break;
             case Offering:
                 TrySend(
@@ -231,6 +253,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 break;
             case Copying({ Content.IsDone: true } copy):
                 _state = new CatchingUp(copy);
+                break;
+            case Sending { Copy: var copy } and (Comparing or Copying):
+                copy.Rounds.BeginEarly(machine.LastApplied, now);
                 break;
             case Sending { Copy: var copy } and (CatchingUp { Copy.Content.IsDone: true } or Preparing or Freezing) when isFrozen:
                 copy.Content.SendChanges(machine.KeyImage());
@@ -261,18 +286,35 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         }
     }
 
-    // If an earlier attempt left data, it is compared first.
-    private static Sending BeginCopy(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine)
+    private Sending BeginCopy(IReadOnlyList<UInt128> staged, OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {
-        var copy = new Copy(machine.Store, move);
-        if (staged.Count == move.Slots.Count && staged.Any(d => d != 0))
+        var content = new MoveContent(machine.Store, move.Slots);
+        var copy = new Copy(content, new MoveRounds(options, id.Begin, content, now));
+        if (staged.Count != move.Slots.Count || staged.All(static digest => digest == 0))
         {
-            copy.Content.Compare();
-            return new Comparing(copy, staged);
+            content.SendAll(machine.KeyImage());
+            return new Copying(copy);
         }
 
-        copy.Content.SendAll(machine.KeyImage());
-        return new Copying(copy);
+        // A leader makes a second attempt only if the staged data is wrong, so it trusts no bookmark then.
+        if (_attempt.Number == 1 && machine.Store.JournalOf(move) is { From: { } from } journal)
+        {
+            content.SendRest(from, journal.Written, machine.KeyImage());
+            return new Copying(copy);
+        }
+
+        // The slots that differ will be reset, which makes the bookmarks of other replicas wrong.
+        ProposeBookmark(new ShardLogEntry.Bookmark(id.Begin, Through: LogIndex.Zero, From: default), machine, output);
+        content.Compare();
+        return new Comparing(copy, staged);
+    }
+
+    private static void ProposeBookmark(ShardLogEntry.Bookmark bookmark, StateMachine machine, MoveOutput output)
+    {
+        if (machine.Level >= FormatLevel.Bookmarks)
+        {
+            output.Steps.Add(bookmark);
+        }
     }
 
     private void CatchUp(CatchingUp round, StateMachine machine, Instant now)
@@ -286,6 +328,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             _rounds++;
             _state = new CatchingUp(round.Copy, now, _bytesSent);
             round.Copy.Content.SendChanges(machine.KeyImage());
+            round.Copy.Rounds.NoteBegun(machine.LastApplied);
         }
     }
 
@@ -325,42 +368,41 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         if (copy.Unacknowledged.Count > 0 && now.MsSince(copy.LastResent) >= _retryMs)
         {
             copy.LastResent = now;
+            copy.IsTargetSilent = true;
             _retryMs = Math.Min(_retryMs * 2, options.SlowRetryMs);
             foreach (var (number, items) in copy.Unacknowledged)
             {
-                Emit(move, number, items, ref allowance, output);
+                Emit(move, number, items, output);
             }
         }
 
-        var mayNotWait = MayNotWait(move);
-        while (!copy.Content.IsDone && looks > 0 && (allowance > 0 || mayNotWait) && copy.Unacknowledged.Count < options.Window)
+        while (!copy.Content.IsDone && looks > 0 && copy.Unacknowledged.Count < options.Window)
         {
-            if (copy.Content.Next(options.ChunkBytes, ref looks) is not { } items)
+            var costBefore = copy.Content.Cost;
+            var items = copy.Content.Next(options.ChunkBytes, ref looks, runsPasses: allowance > 0 || MayNotWait(move));
+            var cost = copy.Content.Cost - costBefore;
+            output.Spent += cost;
+            allowance -= cost;
+            if (items is null)
             {
                 continue;
             }
 
             copy.LastResent = copy.Unacknowledged.Count == 0 ? now : copy.LastResent;
             copy.Unacknowledged.Enqueue((copy.Sent, items));
-            Emit(move, copy.Sent++, items, ref allowance, output);
+            Emit(move, copy.Sent++, items, output);
             _bytesSent += items.Length;
         }
     }
 
-    // Two cases may exceed the allowance. Changes must be sent faster than clients write, or the rounds would never get
-    // small. And nobody serves frozen slots.
-    private bool MayNotWait(OutgoingMove move) => move.Phase == OutgoingPhase.Frozen || _state is CatchingUp;
+    // Three cases may exceed the allowance. Nobody serves frozen slots. Changes must be sent faster than clients write, or the rounds
+    // would never get small. And a scan must be faster than clients add records ahead of it, or change those behind it.
+    private bool MayNotWait(OutgoingMove move) =>
+        move.Phase == OutgoingPhase.Frozen || _state is CatchingUp
+        || (_state is Copying({ Content: var content }) && (content.ScanLags || content.Records.AddedBytes >= options.UrgentBacklogBytes));
 
-    // The allowance is in bytes of small records. A large one costs far less for each byte.
-    private void Emit(OutgoingMove move, uint number, byte[] items, ref long allowance, MoveOutput output)
-    {
+    private void Emit(OutgoingMove move, uint number, byte[] items, MoveOutput output) =>
         output.Messages.Add((move.TargetShard, move.Target, new MoveMessage.Data(id, shard, _attempt, number, items)));
-        var read = Chunk.Read(items);
-        var cost = Math.Min(items.Length, (read.Count * CostOfItem) + (items.Length / BytesPerCost));
-        cost /= read.TrueForAll(item => options.IsLarge(item.Slot, Records!.Store)) ? options.LargeSlotSpeedup : 1;
-        output.Spent += cost;
-        allowance -= cost;
-    }
 
     private void End(OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {

@@ -1,6 +1,5 @@
 using Flotilla.Raft;
 using Flotilla.Shards.State.Moves;
-using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Drivers.Moves;
 
@@ -41,10 +40,13 @@ internal abstract record SourceState
 }
 
 /// <summary>The data that one attempt sends, and how much of it has arrived.</summary>
-internal sealed class Copy(ChecksummedStore store, OutgoingMove move)
+internal sealed class Copy(MoveContent content, MoveRounds rounds)
 {
     /// <summary>The data.</summary>
-    public MoveContent Content { get; } = new(store, move.Slots);
+    public MoveContent Content => content;
+
+    /// <summary>The rounds of changes.</summary>
+    public MoveRounds Rounds => rounds;
 
     /// <summary>How many chunks were sent.</summary>
     public uint Sent { get; set; }
@@ -54,6 +56,12 @@ internal sealed class Copy(ChecksummedStore store, OutgoingMove move)
 
     /// <summary>When these chunks were last sent, or one was acknowledged.</summary>
     public Instant LastResent { get; set; }
+
+    /// <summary>The target has acknowledged nothing since chunks had to be sent again.</summary>
+    public bool IsTargetSilent { get; set; }
+
+    /// <summary>Changes reach the target now, so writes that wait for that do not wait long.</summary>
+    public bool SendsChanges => !IsTargetSilent && !content.SendsResets;
 }
 
 /// <summary>

@@ -7,12 +7,12 @@ namespace Flotilla.Shards.Hosting.Moves;
 public sealed record MoveOptions
 {
     /// <summary>
-    /// The size at which a chunk ends; one with a large value may be longer. Default 64 KiB, which takes about two milliseconds to apply.
+    /// The size at which a chunk ends; one with a large value may be longer. Default 32 KiB, which takes about a millisecond to apply.
     /// </summary>
-    public int ChunkBytes { get; init; } = 64 << 10;
+    public int ChunkBytes { get; init; } = 32 << 10;
 
-    /// <summary>The most unacknowledged chunks of a move. Default 4.</summary>
-    public int Window { get; init; } = 4;
+    /// <summary>The most unacknowledged chunks of a move. Default 8.</summary>
+    public int Window { get; init; } = 8;
 
     /// <summary>
     /// The most records of one move that a source examines in one step. Default 4096, which takes less than a millisecond.
@@ -22,11 +22,14 @@ public sealed record MoveOptions
     /// <summary>The most records that one Purge step examines. Default 4096.</summary>
     public int PurgeLooks { get; init; } = 4096;
 
-    /// <summary>From this size on, a slot is sent and purged faster, and never dropped in one entry. Default 16 MiB.</summary>
+    /// <summary>From this size on, a staged slot is never dropped in one entry. Default 16 MiB.</summary>
     public long LargeSlotBytes { get; init; } = 16 << 20;
 
-    /// <summary>How many times faster that is. A slot moves only as a whole, so a new leader must begin it again. Default 8.</summary>
-    public int LargeSlotSpeedup { get; init; } = 8;
+    /// <summary>During a scan, changes are sent and a bookmark is made at least this often. Milliseconds, default 250.</summary>
+    public double EarlyRoundMs { get; init; } = 250;
+
+    /// <summary>Writes wait while a move lags behind them by so many bytes. Default 4 MiB.</summary>
+    public int MaxBacklogBytes { get; init; } = 4 << 20;
 
     /// <summary>
     /// The slots are frozen after a round of catching up that sent no more than this. Bytes, default 64 KiB. It doubles
@@ -55,6 +58,9 @@ public sealed record MoveOptions
     /// If the target acknowledges no data of frozen slots for this long, the source asks it to abort the move. Milliseconds, default 2,000.
     /// </summary>
     public double FrozenMs { get; init; } = 2000;
+
+    /// <summary>A move works off such a backlog at once, whatever its allowance.</summary>
+    internal int UrgentBacklogBytes => MaxBacklogBytes / 4;
 
     internal bool IsLarge(Slot slot, ChecksummedStore store) => store.Counts.BytesOf(slot) >= LargeSlotBytes;
 }

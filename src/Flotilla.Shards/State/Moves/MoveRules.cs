@@ -90,6 +90,7 @@ internal sealed class MoveRules(
             ShardLogEntry.SetRing s => SetRing(s),
             ShardLogEntry.SetMode s => SetMode(s.Mode),
             ShardLogEntry.Yield s => Yield(s, index),
+            ShardLogEntry.Bookmark s => KeepBookmark(s, index),
             ShardLogEntry.SetInSync s => s.IsIn
                 ? ownership.OutOfSync.Remove(s.Node)
                 : ownership.NeedsAllInSync && ownership.OutOfSync.Add(s.Node),
@@ -108,6 +109,8 @@ internal sealed class MoveRules(
             {
                 staged.Clear();
             }
+
+            DropJournalsOfEndedMoves();
         }
 
         return done;
@@ -132,6 +135,7 @@ internal sealed class MoveRules(
         if (doubtful.Length > 0)
         {
             Array.ForEach(doubtful, move => ownership.OutgoingByBegin.Remove(move.Begin));
+            DropJournalsOfEndedMoves();
             ownership.Changed();
             ownership.Recount();
             expiry.Held = ownership.Held;
@@ -215,6 +219,26 @@ internal sealed class MoveRules(
         return true;
     }
 
+    // It has no effect on the state.
+    private bool KeepBookmark(ShardLogEntry.Bookmark step, LogIndex index)
+    {
+        if (ownership.OutgoingByBegin.GetValueOrDefault(step.Move) is { Slots.Count: > 0 } move)
+        {
+            if (store.JournalOf(move) is not { } journal)
+            {
+                journal = new MoveJournal(move, index);
+                store.Journals.Add(journal);
+            }
+
+            journal.Keep(step);
+        }
+
+        return false;
+    }
+
+    private void DropJournalsOfEndedMoves() =>
+        store.Journals.RemoveAll(journal => ownership.OutgoingByBegin.GetValueOrDefault(journal.Move.Begin) is not { Slots.Count: > 0 });
+
     private bool Cede(OutgoingMove move)
     {
         Give(move.Slots.Next(), move.TargetShard, move.Target, move.FrozenAt);
@@ -289,6 +313,7 @@ internal sealed class MoveRules(
                 Slots = step.Slots,
                 Lineages = step.Lineages,
                 Digests = new UInt128[step.Slots.Count],
+                HighestKey = step.Slots.Slots.Slots().All(slot => store.Counts.BytesOf(slot) == 0) ? [] : null,
             };
             ownership.IncomingById.Add(step.Id, move);
         }

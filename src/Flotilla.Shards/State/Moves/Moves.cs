@@ -107,6 +107,12 @@ public sealed class IncomingMove
     /// <summary>The digest of each slot's staged data, by the slot's index. Computed from the records, so not in images.</summary>
     internal UInt128[] Digests { get; set; } = [];
 
+    /// <summary>
+    /// No staged record has a higher key, so the disk need not be asked for one. Null if this replica knows no such key. It may differ
+    /// between replicas.
+    /// </summary>
+    internal byte[]? HighestKey { get; set; }
+
     /// <summary>The staged sessions.</summary>
     internal List<CopiedSession> Sessions { get; } = [];
 

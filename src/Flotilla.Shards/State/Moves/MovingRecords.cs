@@ -12,15 +12,22 @@ namespace Flotilla.Shards.State.Moves;
 /// <list type="number">
 /// <item>A slot's digest is the sum over its present records before <see cref="Unscanned"/>. It does not depend on what was sent, so the
 /// target accepts no move that has missed a change.</item>
-/// <item>A key is <em>changed</em> from a write until a round takes it or sends it. Scans send no changed key, so they end however fast
-/// clients add records.</item>
+/// <item>A key is <em>ahead</em> while the scan will still send its record. A put of such a key needs no note.</item>
+/// <item>Any other write makes a key <em>changed</em>, until a round takes it or sends it. That includes the removal of a key ahead,
+/// since an earlier attempt may have staged it. Scans send no changed key.</item>
 /// <item>A changed key that had no record, and has none again, is forgotten. So short-lived records take no memory.</item>
 /// </list>
 /// </remarks>
 internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots)
 {
+    /// <summary>Sending a change takes about as long as sending so many more bytes.</summary>
+    private const int BytesPerChange = 256;
+
+    private static readonly Version SomeVersion = new(1, 0, 1, 0);
+
     private readonly UInt128[] _sinceStart = new UInt128[slots.Count];
     private BTree _changed = new(); // with the version before the first write
+    private SlotSet _unsentSlots = SlotSet.Empty;
 
     /// <summary>All records of the shard.</summary>
     public ChecksummedStore Store => store;
@@ -33,7 +40,48 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots)
     public UInt128[] Digests { get; } = new UInt128[slots.Count];
 
     /// <summary>The first key that the first scan has not added to the digests; null after its end.</summary>
-    public byte[]? Unscanned { get; set; } = [];
+    public byte[]? Unscanned { get; private set; } = [];
+
+    /// <summary>The first key that is ahead; null unless a scan sends records.</summary>
+    public byte[]? Unsent { get; private set; }
+
+    /// <summary>What clients have changed since this round began, less half of what it has sent. It bounds the next round.</summary>
+    public long ChangedBytes { get; private set; }
+
+    /// <summary>What clients have added ahead, less half of what the scan has read since. While this is bounded, the scan ends.</summary>
+    public long AddedBytes { get; private set; }
+
+    /// <summary>About the memory of the changed keys.</summary>
+    public long MemoryBytes => RecordMemory.Of(_changed.Bytes, _changed.Count);
+
+    /// <summary>Counts no more of the backlog than this, so that writes will not wait until all of it is sent.</summary>
+    public void CapBacklog(long bytes)
+    {
+        ChangedBytes = Math.Min(ChangedBytes, bytes);
+        AddedBytes = Math.Min(AddedBytes, bytes);
+    }
+
+    /// <summary>The next scan sends the records of some slots, from a key on.</summary>
+    public void BeginScan(SlotSet sent, byte[] from)
+    {
+        _unsentSlots = sent;
+        Unsent = from;
+    }
+
+    /// <summary>A scan has read so many more bytes, and continues at a key, or has ended.</summary>
+    public void Scanned(long bytes, byte[]? next)
+    {
+        AddedBytes = next is null ? 0 : Math.Max(0, AddedBytes - (bytes / 2));
+        if (Unscanned is not null)
+        {
+            Unscanned = next;
+        }
+
+        if (Unsent is not null && (next is null || next.AsSpan().SequenceCompareTo(Unsent) > 0))
+        {
+            Unsent = next;
+        }
+    }
 
     /// <summary>After the first scan: a slot's digest when the attempt began.</summary>
     public UInt128 FirstDigest(int index) => Digests[index] - _sinceStart[index];
@@ -42,13 +90,15 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots)
     /// <returns>The bytes of the old value that it has read.</returns>
     public int Note(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
     {
-        var index = Indexes.IndexOf(Slot.Of(key));
+        var slot = Slot.Of(key);
+        var index = Indexes.IndexOf(slot);
         if (index < 0)
         {
             return 0;
         }
 
-        var before = store.TryGet(key, out var old) ? ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs) : 0;
+        var existed = store.TryGet(key, out var old);
+        var before = existed ? ItemDigest.OfRecord(key, old.Value.Span, old.Version, old.ExpiresAtMs) : 0;
         var after = version is null ? 0 : ItemDigest.OfRecord(key, value, version.Value, expiresAtMs);
         _sinceStart[index] += after - before;
         if (Unscanned is null || key.SequenceCompareTo(Unscanned) < 0)
@@ -56,9 +106,14 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots)
             Digests[index] += after - before;
         }
 
-        if (!_changed.TryGet(key, out var first))
+        if (version is not null && IsAhead(slot, key))
+        {
+            AddedBytes += existed ? value.Length - old.Value.Length : key.Length + value.Length;
+        }
+        else if (!_changed.TryGet(key, out var first))
         {
             _changed.Put(key, [], old.Version, 0);
+            ChangedBytes += key.Length + value.Length + BytesPerChange;
         }
         else if (first.Version.IsNone && version is null)
         {
@@ -68,15 +123,27 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots)
         return old.Value.Length;
     }
 
+    /// <summary>A key was written before this attempt, so the target may have any record of it.</summary>
+    public void NoteEarlier(ReadOnlySpan<byte> key) => _changed.Put(key, [], SomeVersion, 0);
+
+    public bool IsAhead(Slot slot, ReadOnlySpan<byte> key) =>
+        Unsent is not null && _unsentSlots.Contains(slot) && key.SequenceCompareTo(Unsent) >= 0;
+
     public bool IsChanged(ReadOnlySpan<byte> key) => _changed.TryGet(key, out _);
 
     /// <summary>The present state of a key was sent.</summary>
-    public void Sent(ReadOnlySpan<byte> key) => _changed.Remove(key);
+    public void Sent(ReadOnlySpan<byte> key, int valueBytes)
+    {
+        _changed.Remove(key);
+        ChangedBytes = Math.Max(0, ChangedBytes - ((key.Length + valueBytes + BytesPerChange) / 2));
+    }
 
     /// <summary>The changed keys, for a round.</summary>
     public BTree TakeChanged()
     {
-        (var taken, _changed) = (_changed, new BTree());
+        var taken = _changed;
+        _changed = new BTree();
+        ChangedBytes = 0;
         return taken;
     }
 }

@@ -31,6 +31,7 @@ namespace Flotilla.Shards.State.Moves;
 ///   20 Renew    above:varint  id:varint (not 0)                                    since format level 6
 ///   21 Accept   as 10, and then  modeEpoch:varint  id:varint (not 0): the source's renewal   since format level 6
 ///   22 Yield    ownerShard:varint (1 or more)  owner:varint  slots                 since format level 7
+///   23 Bookmark move:varint  through:varint  from:bytes                            since format level 9
 /// id      = source:varint  begin:varint             attempt = term:varint  number:varint
 /// set     = ranges:varint  ranges × (gap:varint  length:varint (1 or more))    gap: slots that are not in it before the range
 /// slots   = set   runs of (epoch:varint (1 or more)  count:varint), neighbours with different epochs, over the set's slots
@@ -157,6 +158,11 @@ public static class ShardLogCodec
                 writer.Varint(s.Owner.Value);
                 writer.Slots(s.Slots);
                 break;
+            case ShardLogEntry.Bookmark s:
+                WriteMove(writer, 23, s.Move);
+                writer.Varint(s.Through.Value);
+                writer.Bytes(s.From.Span);
+                break;
             default:
                 throw new InvalidOperationException($"{step.GetType().Name} is not encoded.");
         }
@@ -257,6 +263,8 @@ public static class ShardLogCodec
             case 22:
                 var owner = new ShardId(reader.Int32(1, int.MaxValue));
                 return new ShardLogEntry.Yield(owner, new GroupId(reader.Varint(ulong.MaxValue)), reader.Slots());
+            case 23:
+                return new ShardLogEntry.Bookmark(reader.Index(), reader.Index(), reader.Bytes());
             default:
                 throw new MalformedPayloadException($"there is no step of kind {kind}", reader.At - 1);
         }

@@ -27,6 +27,15 @@ public abstract record ShardLogEntry
     /// <summary>Source: cancels a move that is not frozen.</summary>
     public sealed record Cancel(LogIndex Move) : ShardLogEntry;
 
+    /// <summary>
+    /// Source: tells the next leader where to continue (<see cref="MoveJournal"/>). It changes no state. Only at format level
+    /// <see cref="FormatLevel.Bookmarks"/> and above.
+    /// </summary>
+    /// <param name="Move">The move.</param>
+    /// <param name="Through">The target has the changes up to this entry. 0 withdraws the last bookmark.</param>
+    /// <param name="From">The first key that the target may lack.</param>
+    public sealed record Bookmark(LogIndex Move, LogIndex Through, ReadOnlyMemory<byte> From) : ShardLogEntry;
+
     /// <summary>Source: stops serving the move's slots, which no longer change.</summary>
     public sealed record Freeze(LogIndex Move) : ShardLogEntry;
 

@@ -20,33 +20,43 @@ internal abstract class SlotPass
     public abstract bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks);
 }
 
+/// <summary>What one step of a <see cref="RecordScan"/> has done.</summary>
+/// <param name="Looked">The records that it examined.</param>
+/// <param name="ReadBytes">Their keys and values.</param>
+/// <param name="Moving">Those of them that belong to the move.</param>
+internal readonly record struct ScanStep(int Looked, long ReadBytes, int Moving);
+
 /// <summary>
-/// Scans all records in key order, and sends those of some slots. The first scan also computes the slots' digests. One scan serves all
-/// slots, because records are ordered by key and slots are hashes.
+/// Scans all records in key order, and sends those that are ahead (<see cref="MovingRecords"/>). The first scan also computes the slots'
+/// digests. One scan serves all slots, because records are ordered by key and slots are hashes.
 /// </summary>
-/// <param name="records">The records.</param>
-/// <param name="sent">The slots to send; none for a pass that only compares.</param>
-/// <param name="done">Receives the number of records examined, and of those sent.</param>
-internal sealed class RecordScan(MovingRecords records, SlotSet sent, Action<int, int> done) : SlotPass
+internal sealed class RecordScan(MovingRecords records) : SlotPass
 {
     private byte[] _from = [];
 
+    /// <summary>The work of the last <see cref="Advance"/>.</summary>
+    public ScanStep Last { get; private set; }
+
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
     {
-        var visitor = new Visitor(records, sent, chunk, chunkBytes, looks);
+        var visitor = new Visitor(records, chunk, chunkBytes, looks);
         var unknown = records.Store.VisitKnown([], _from, ref visitor);
         var next = RedisDatabase.SkipOther(unknown ?? visitor.Next, records.Slots);
-        done(looks - visitor.Looks, visitor.Sent);
-        (looks, _from, Waits) = (visitor.Looks, next ?? [], unknown is not null);
-        records.Unscanned = records.Unscanned is null ? null : next;
+        Last = new ScanStep(looks - visitor.Looks, visitor.ReadBytes, visitor.Moving);
+        looks = visitor.Looks;
+        _from = next ?? [];
+        Waits = unknown is not null;
+        records.Scanned(visitor.ReadBytes, next);
         return next is null;
     }
 
-    private struct Visitor(MovingRecords records, SlotSet sent, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
+    private struct Visitor(MovingRecords records, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
     {
         public int Looks { get; private set; } = looks;
 
-        public int Sent { get; private set; }
+        public long ReadBytes { get; private set; }
+
+        public int Moving { get; private set; }
 
         /// <summary>The key to continue at; null at the end.</summary>
         public byte[]? Next { get; private set; }
@@ -60,19 +70,20 @@ internal sealed class RecordScan(MovingRecords records, SlotSet sent, Action<int
             }
 
             Looks--;
+            ReadBytes += key.Length + value.Length;
             var slot = Slot.Of(key);
             var index = records.Indexes.IndexOf(slot);
             if (index >= 0)
             {
+                Moving++;
                 if (records.Unscanned is not null)
                 {
                     records.Digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);
                 }
 
-                if (sent.Contains(slot) && !records.IsChanged(key))
+                if (records.IsAhead(slot, key) && !records.IsChanged(key))
                 {
                     Chunk.Record(chunk, key, value, version, expiresAtMs);
-                    Sent++;
                 }
             }
 
@@ -81,8 +92,8 @@ internal sealed class RecordScan(MovingRecords records, SlotSet sent, Action<int
     }
 }
 
-/// <summary>Sends the present state of the keys that have changed so far, and reports each.</summary>
-internal sealed class RecordChanges(MovingRecords records, Action sent) : SlotPass
+/// <summary>Sends the present state of the keys that have changed so far. It leaves records that are ahead to the scan.</summary>
+internal sealed class RecordChanges(MovingRecords records) : SlotPass
 {
     private readonly BTree _keys = records.TakeChanged();
 
@@ -94,19 +105,18 @@ internal sealed class RecordChanges(MovingRecords records, Action sent) : SlotPa
         Waits = false;
         foreach (var key in next.Keys.TakeWhile(key => chunk.Length < chunkBytes && !(Waits = !records.Store.Fetch(key))))
         {
-            if (records.Store.TryGet(key, out var record))
-            {
-                Chunk.Record(chunk, key, record.Value.Span, record.Version, record.ExpiresAtMs);
-            }
-            else
+            if (!records.Store.TryGet(key, out var record))
             {
                 Chunk.Gone(chunk, key);
             }
+            else if (!records.IsAhead(Slot.Of(key), key))
+            {
+                Chunk.Record(chunk, key, record.Value.Span, record.Version, record.ExpiresAtMs);
+            }
 
             _keys.Remove(key);
-            records.Sent(key);
+            records.Sent(key, record.Value.Length);
             looks--;
-            sent();
         }
 
         return _keys.Count == 0;

@@ -43,7 +43,7 @@ internal sealed class Staging(
         for (var at = 0; at < items.Count;)
         {
             var run = items.Skip(at).TakeWhile(static item => item.Kind != ChunkItemKind.Reset).ToList();
-            foreach (var pause in run.Count == 0 ? Reset(items[at].Slot) : store.ForEach(run, static item => item.Key, Apply))
+            foreach (var pause in run.Count == 0 ? Reset(items[at].Slot) : store.ForEach(run, KeyToFetch, Apply))
             {
                 yield return pause;
             }
@@ -52,10 +52,20 @@ internal sealed class Staging(
         }
     }
 
+    private ReadOnlyMemory<byte> KeyToFetch(ChunkItem item) => IsNew(item) ? default : item.Key;
+
+    // The slots were empty when the move began, and the source's scan sends rising keys.
+    private bool IsNew(in ChunkItem item) => move.HighestKey is { } highest && item.Key.Span.SequenceCompareTo(highest) > 0;
+
     private void Apply(ChunkItem item)
     {
         switch (item.Kind)
         {
+            case ChunkItemKind.Record when IsNew(item):
+                Insert(item);
+                break;
+            case ChunkItemKind.Gone when IsNew(item):
+                break;
             case ChunkItemKind.Record:
                 Put(item);
                 break;
@@ -77,6 +87,16 @@ internal sealed class Staging(
             default:
                 throw new InvalidOperationException($"The codec let item {item.Kind} through.");
         }
+    }
+
+    private void Insert(in ChunkItem item)
+    {
+        var key = item.Key.Span;
+        move.HighestKey = key.ToArray();
+        staged.Add(move, item.Slot, key);
+        expiry.Change(key, 0, item.ExpiresAtMs);
+        store.Insert(key, item.Value.Span, item.Version, item.ExpiresAtMs);
+        move.Digests[IndexOf(item.Slot)] += ItemDigest.OfRecord(key, item.Value.Span, item.Version, item.ExpiresAtMs);
     }
 
     private void Put(in ChunkItem item)

@@ -30,6 +30,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     // A sum, so that the order of changes within an entry does not count.
     private ulong _changes;
+    private LogIndex _lastEnded;
 
     /// <summary>The checksum after the last entry; 0 until an entry counts.</summary>
     public ulong Checksum { get; private set; } = checksum;
@@ -55,6 +56,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>The moves that this replica drives. They hear of every change. Not part of the state.</summary>
     public List<MovingRecords> Moving { get; } = [];
 
+    /// <summary>Likewise, the moves that this replica may have to continue.</summary>
+    public List<MoveJournal> Journals { get; } = [];
+
     /// <summary>Likewise, the ranges of scans that wait for the disk.</summary>
     public List<EmptyRange> EmptyRanges { get; } = [];
 
@@ -62,6 +66,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public IKeyListener? Listener { get; set; }
 
     private bool HasDeferred => _deferred.Dictionary.Count > 0;
+
+    /// <summary>The journal of a move; null if this replica has none.</summary>
+    public MoveJournal? JournalOf(OutgoingMove move) => Journals.Find(journal => journal.Move == move);
 
     /// <inheritdoc/>
     public bool Fetch(ReadOnlySpan<byte> key) => Cache?.Fetch(key) ?? true;
@@ -124,6 +131,15 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         }
 
         _changes = 0;
+        _lastEnded = entry.Index;
+    }
+
+    /// <inheritdoc/>
+    public void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        Note(key, value, version, expiresAtMs);
+        Counts.Add(Slot.Of(key), key, RecordCount.Of(key, value, expiresAtMs));
+        store.Insert(key, value, version, expiresAtMs);
     }
 
     /// <inheritdoc/>
@@ -247,6 +263,11 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         for (var i = 0; i < Moving.Count; i++)
         {
             DigestedBytes += Moving[i].Note(key, value, version, expiresAtMs);
+        }
+
+        for (var i = 0; i < Journals.Count; i++)
+        {
+            Journals[i].Note(_lastEnded.Next, key);
         }
     }
 

@@ -1,0 +1,84 @@
+using Flotilla.Raft;
+
+namespace Flotilla.Node.Replicas.Pacing;
+
+/// <summary>
+/// Shares one rate (<see cref="PaceRule"/>) among all bulk work of a node: snapshots, moves, purges and backups. Each worker pays for
+/// what it has done, and then waits behind those that paid before. Thread-safe.
+/// </summary>
+internal sealed class BulkPace
+{
+    /// <summary>More is paid in parts, so that other workers get their turns in between.</summary>
+    private const long MaxPaymentBytes = 64 << 10;
+
+    /// <summary>Unused time is kept up to this, because timers are late.</summary>
+    private const double CreditMs = 20;
+
+    private readonly Lock _gate = new();
+    private readonly PaceRule _rule = new();
+    private Instant _paidUntil;
+    private Instant _windowBegan = NodeClock.Now;
+    private long _windowBytes;
+    private long _requests;
+    private long _waitedUs;
+
+    /// <summary>The present rate, in bytes a second.</summary>
+    public double Rate
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _rule.Rate;
+            }
+        }
+    }
+
+    /// <summary>A loop has answered requests. It never blocks.</summary>
+    public void Note(Latencies clients)
+    {
+        Interlocked.Add(ref _requests, clients.Count);
+        Interlocked.Add(ref _waitedUs, clients.SumUs);
+    }
+
+    /// <summary>Pays for work, and returns when the worker may go on.</summary>
+    public Instant Pay(long bytes)
+    {
+        NodeMetrics.BulkBytes.Add(bytes);
+        lock (_gate)
+        {
+            var now = NodeClock.Now;
+            _windowBytes += bytes;
+            if (now.MsSince(_paidUntil) > CreditMs)
+            {
+                _paidUntil = now.PlusMs(-CreditMs);
+            }
+
+            _paidUntil = _paidUntil.PlusMs(bytes * 1000 / _rule.Rate);
+            if (now.MsSince(_windowBegan) >= PaceRule.WindowMs)
+            {
+                var clients = new Latencies(Interlocked.Exchange(ref _requests, 0), Interlocked.Exchange(ref _waitedUs, 0));
+                _rule.EndWindow(now.MsSince(_windowBegan), _windowBytes, clients, now);
+                _windowBegan = now;
+                _windowBytes = 0;
+            }
+
+            return _paidUntil;
+        }
+    }
+
+    /// <summary>Pays for work, and waits until the worker may go on.</summary>
+    /// <param name="bytes">The work.</param>
+    /// <param name="pause">How the worker waits for a time.</param>
+    public async Task PayAsync(long bytes, Func<TimeSpan, Task> pause)
+    {
+        for (; bytes > 0; bytes -= MaxPaymentBytes)
+        {
+            var waitMs = Pay(Math.Min(bytes, MaxPaymentBytes)).MsSince(NodeClock.Now);
+            if (waitMs >= 1)
+            {
+                await pause(TimeSpan.FromMilliseconds(waitMs));
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+
+namespace Flotilla.Node.Replicas.Pacing;
+
+/// <summary>Moves and purges run on the loops, which can't wait. So this waits for the pace in their place. One thread at a time.</summary>
+internal sealed class MoveAllowances(BulkPace pace)
+{
+    /// <summary>A byte of small records passes the log of every replica, and so costs about as much as 32 bytes of a snapshot.</summary>
+    private const int Weight = 32;
+
+    /// <summary>After a longer pause, the missed bytes are not sent later.</summary>
+    private const double MaxStepMs = 20;
+
+    private Instant _last;
+    private Instant _next;
+    private long _unpaid;
+
+    /// <summary>Pays for what the replicas have spent, and divides a new allowance among them.</summary>
+    public void Grant(IReadOnlyList<HostedReplica> moving)
+    {
+        var now = NodeClock.Now;
+        if (now < _next)
+        {
+            return;
+        }
+
+        var step = (long)(pace.Rate * Math.Min(now.MsSince(_last), MaxStepMs) / 1000 / Weight);
+        _last = now;
+
+        // A replica that has spent more than a step waits for its debt itself, so the rest is paid with the next steps.
+        var paid = Math.Min(Volatile.Read(ref _unpaid), step);
+        Interlocked.Add(ref _unpaid, -paid);
+        _next = pace.Pay(Weight * paid);
+        var bytes = step / moving.Count;
+        foreach (var hosted in moving)
+        {
+            hosted.Loop.Inbox.Post(
+                LoopInput.ForAct(hosted, (replica, _) => Interlocked.Add(ref _unpaid, replica.Moves.AllowMoveBytes(bytes))));
+        }
+    }
+}

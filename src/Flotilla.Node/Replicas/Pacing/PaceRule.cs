@@ -1,0 +1,93 @@
+using Flotilla.Raft;
+
+namespace Flotilla.Node.Replicas.Pacing;
+
+/// <summary>Decides the rate of a node's bulk work from the latency of its clients (docs/internals/overload.md). Not thread-safe.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>The rate is never below <see cref="LeastRate"/>, so all work ends. Without clients it is <see cref="FullRate"/>.</item>
+/// <item>A <em>probe</em> is a window at the least rate. It shows the latency that clients cause themselves. Probes repeat, because
+/// their load changes. The median of the last ones counts, since merges and collections outlast the work that has caused them.</item>
+/// <item>In other windows the rate halves if the latency is well above that of the probes, and grows otherwise.</item>
+/// </list>
+/// </remarks>
+internal sealed class PaceRule
+{
+    /// <summary>Bytes a second that take about a tenth of a processor.</summary>
+    public const double LeastRate = 8 << 20;
+
+    /// <summary>More bytes a second than a thread can handle.</summary>
+    public const double FullRate = 1 << 30;
+
+    /// <summary>The time between two decisions.</summary>
+    public const double WindowMs = 200;
+
+    private const double ProbeEveryMs = 3000;
+    private const double FewRequestsPerSecond = 50;
+    private const double LittleWaitingShare = 0.2;
+    private const int KeptProbes = 5;
+
+    /// <summary>Clients that have got no answers for a shorter time may be waiting for them.</summary>
+    private const double GoneAfterMs = 1000;
+
+    private const double ToleratedFactor = 1.3;
+    private const double ToleratedMs = 0.1;
+    private const double Growth = 1.25;
+
+    private readonly Queue<double> _probesMs = [];
+    private double _rate = LeastRate;
+    private bool _isProbing = true;
+    private Instant _probedAt;
+    private double _withoutClientsMs = GoneAfterMs;
+
+    /// <summary>Bytes a second.</summary>
+    public double Rate => _isProbing ? LeastRate : _rate;
+
+    /// <summary>Sets the rate for the next window.</summary>
+    /// <param name="lengthMs">The length of the last window. It includes any time without bulk work.</param>
+    /// <param name="bytes">The bulk work in it.</param>
+    /// <param name="clients">The requests that were answered in it.</param>
+    /// <param name="now">The monotonic clock.</param>
+    public void EndWindow(double lengthMs, long bytes, Latencies clients, Instant now)
+    {
+        var hasClients = clients.Count * 1000 >= FewRequestsPerSecond * lengthMs || clients.SumUs / 1000.0 >= LittleWaitingShare * lengthMs;
+        var hadClients = _withoutClientsMs < GoneAfterMs && lengthMs < ProbeEveryMs;
+        _withoutClientsMs = hasClients ? 0 : _withoutClientsMs + lengthMs;
+        if (!hasClients)
+        {
+            _rate = _withoutClientsMs < GoneAfterMs ? LeastRate : FullRate;
+            _isProbing &= _withoutClientsMs < GoneAfterMs;
+        }
+        else if (!hadClients)
+        {
+            _probesMs.Clear();
+            _rate = LeastRate;
+            _isProbing = true;
+        }
+        else if (_isProbing)
+        {
+            EndProbe(clients.MeanMs, now);
+        }
+        else
+        {
+            // Work that was slower than allowed has not shown what the allowed rate would do.
+            var used = Math.Min(_rate, bytes * 1000 / lengthMs);
+            var usualMs = _probesMs.Order().ElementAt((_probesMs.Count - 1) / 2);
+            var isLate = clients.MeanMs > (usualMs * ToleratedFactor) + ToleratedMs;
+            _rate = Math.Clamp(isLate ? used / 2 : Math.Min(_rate * Growth, 2 * used), LeastRate, FullRate);
+            _isProbing = now.MsSince(_probedAt) >= ProbeEveryMs;
+        }
+    }
+
+    private void EndProbe(double meanMs, Instant now)
+    {
+        _probesMs.Enqueue(meanMs);
+        if (_probesMs.Count > KeptProbes)
+        {
+            _probesMs.Dequeue();
+        }
+
+        _probedAt = now;
+        _isProbing = false;
+    }
+}

@@ -1,0 +1,54 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.State.Moves;
+
+namespace Flotilla.Shards.Drivers.Moves;
+
+/// <summary>Begins the early rounds of one attempt (<see cref="MoveContent"/>), and makes bookmarks of rounds that have arrived.</summary>
+internal sealed class MoveRounds(MoveOptions options, LogIndex move, MoveContent content, Instant start)
+{
+    private Instant _beganAt = start;
+    private byte[]? _from;
+    private ShardLogEntry.Bookmark? _ofRound;
+    private (ShardLogEntry.Bookmark Bookmark, uint Chunks)? _sent;
+
+    /// <summary>Begins an early round, if one is due.</summary>
+    /// <param name="applied">The last entry whose writes are all noted.</param>
+    /// <param name="now">The monotonic clock.</param>
+    public void BeginEarly(LogIndex applied, Instant now)
+    {
+        var isDue = now.MsSince(_beganAt) >= options.EarlyRoundMs || content.Records.ChangedBytes >= options.UrgentBacklogBytes;
+        if (!isDue || content.IsDone || content.HasEarlyRound || content.SendsResets)
+        {
+            return;
+        }
+
+        _beganAt = now;
+        _from = content.Records.Unsent ?? _from;
+        content.BeginEarlyRound();
+        NoteBegun(applied);
+    }
+
+    /// <summary>A round has taken the changes up to an entry. A scan that was too short for an early round needs no bookmarks.</summary>
+    public void NoteBegun(LogIndex applied) => _ofRound = _from is null ? null : new ShardLogEntry.Bookmark(move, applied, _from);
+
+    /// <summary>A bookmark that has become true, or null.</summary>
+    /// <param name="sent">How many chunks were sent.</param>
+    /// <param name="staged">How many of them the target has staged.</param>
+    public ShardLogEntry.Bookmark? TakeBookmark(uint sent, uint staged)
+    {
+        if (_sent is null && _ofRound is not null && !content.SendsRound)
+        {
+            _sent = (_ofRound, sent);
+            _ofRound = null;
+        }
+
+        if (_sent is not { } round || staged < round.Chunks)
+        {
+            return null;
+        }
+
+        _sent = null;
+        return round.Bookmark;
+    }
+}

@@ -1,0 +1,73 @@
+using Flotilla.Raft;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Moves;
+
+/// <summary>
+/// What a replica of the source needs to continue a move as the next leader: the last bookmark, and the keys written since. It is not
+/// part of the state. A replica begins it at the first bookmark that it applies.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A bookmark speaks of the keys that no entry after its <c>Through</c> has written. If such a key has no record, the target has
+/// none either. If it has one and lies before <c>From</c>, the target has the same.</item>
+/// <item>The journal has the keys of all entries after <c>_since</c>. It offers no bookmark that is older.</item>
+/// <item>A wrong bookmark loses nothing. The leader computes the digests from its own records, so the target would not accept.</item>
+/// </list>
+/// </remarks>
+/// <param name="move">The move.</param>
+/// <param name="since">The entry after which it hears of all writes.</param>
+internal sealed class MoveJournal(OutgoingMove move, LogIndex since)
+{
+    /// <summary>Beyond this memory it forgets the oldest keys.</summary>
+    public const int MaxBytes = 8 << 20;
+
+    private const int BytesBesideKey = 48;
+
+    private readonly Queue<(LogIndex Entry, byte[] Key)> _writes = [];
+    private LogIndex _since = since;
+    private long _bytes;
+    private ShardLogEntry.Bookmark? _bookmark;
+
+    /// <summary>The move.</summary>
+    public OutgoingMove Move => move;
+
+    /// <summary>The key at which a leader can continue; null if it can't.</summary>
+    public byte[]? From => _bookmark is { } bookmark && bookmark.Through >= _since ? bookmark.From.ToArray() : null;
+
+    /// <summary>The keys written since the bookmark. They may repeat.</summary>
+    public IEnumerable<byte[]> Written => _writes.Select(static write => write.Key);
+
+    /// <summary>An entry writes or removes a record.</summary>
+    public void Note(LogIndex entry, ReadOnlySpan<byte> key)
+    {
+        if (!move.Slots.Slots.Contains(Slot.Of(key)))
+        {
+            return;
+        }
+
+        _writes.Enqueue((entry, key.ToArray()));
+        _bytes += key.Length + BytesBesideKey;
+        while (_bytes > MaxBytes)
+        {
+            ForgetOldest();
+        }
+    }
+
+    /// <summary>Replaces the bookmark.</summary>
+    public void Keep(ShardLogEntry.Bookmark bookmark)
+    {
+        _bookmark = bookmark with { From = bookmark.From.ToArray() };
+        while (_writes.TryPeek(out var oldest) && oldest.Entry <= bookmark.Through)
+        {
+            ForgetOldest();
+        }
+    }
+
+    private void ForgetOldest()
+    {
+        var oldest = _writes.Dequeue();
+        _since = oldest.Entry;
+        _bytes -= oldest.Key.Length + BytesBesideKey;
+    }
+}

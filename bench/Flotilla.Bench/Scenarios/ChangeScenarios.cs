@@ -1,10 +1,8 @@
 using System.Diagnostics;
-using System.Text;
 using System.Text.Json.Nodes;
 using Flotilla.Bench.Loads;
 using Flotilla.Bench.Results;
 using Flotilla.Bench.Servers;
-using Flotilla.Client;
 
 namespace Flotilla.Bench.Scenarios;
 
@@ -26,11 +24,6 @@ internal static class ChangeScenarios
         {
             Setup = Setup.Fresh(),
             Options = "--clients 16 --records 200000 --value-bytes 100 --seconds 15 --rounds 1",
-        },
-        new("database-move", "SET while its Redis database moves to another shard; 15 GB of disk", MoveDatabaseAsync)
-        {
-            Setup = Setup.Fresh("--shards 2 --memory 1GiB"),
-            Options = "--clients 8 --records 1048576 --value-bytes 1024 --seconds 5 --rounds 1",
         },
         new("switch", "each switch between two replication modes, after all records have changed", SwitchAsync)
         {
@@ -103,32 +96,6 @@ internal static class ChangeScenarios
                 await AddShardAsync(trial.Nodes);
             }
         });
-    }
-
-    private static async Task MoveDatabaseAsync(Trial trial)
-    {
-        const string Prefix = "{redis:1}key:";
-        var nodes = trial.Nodes;
-        await trial.SendAllAsync(Commands.ForEach($"SET {Prefix}<i> {trial.Value}", trial.Records));
-        using var clients = await RespLoad.OpenAsync(nodes, new Commands($"SET {Prefix}<{trial.Records}> {trial.Value}", trial.Clients));
-        var slot = KeySlot.Of(Encoding.UTF8.GetBytes(Prefix));
-        var source = await OwnerAsync();
-        await AroundAsync(trial, clients, "move", async () =>
-        {
-            await nodes.RunAsync("remove-shard", $"{source}");
-            await nodes.UntilAsync("the move", async () => await OwnerAsync() is { } owner && owner != source, minutes: 120);
-        });
-
-        using var connection = nodes.Connect(nodes.Servers[0]);
-        connection.Call("SELECT 1");
-        var keys = int.Parse(connection.Call("DBSIZE").TrimStart(':'));
-        if (keys != trial.Records)
-        {
-            throw new InvalidDataException($"the database has {keys:N0} of {trial.Records:N0} keys");
-        }
-
-        async Task<int?> OwnerAsync() =>
-            (await nodes.ShardsAsync()).FirstOrDefault(shard => shard.Ranges.Any(range => range[0] <= slot && slot <= range[1]))?.Id;
     }
 
     private static async Task SwitchAsync(Trial trial)

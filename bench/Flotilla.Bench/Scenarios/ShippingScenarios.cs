@@ -1,0 +1,166 @@
+using System.Text;
+using Flotilla.Bench.Loads;
+using Flotilla.Bench.Results;
+using Flotilla.Bench.Servers;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+
+namespace Flotilla.Bench.Scenarios;
+
+/// <summary>How fast a shard travels that is larger than the memory.</summary>
+internal static class ShippingScenarios
+{
+    private const string InDatabase = "{redis:1}key:";
+
+    public static IEnumerable<Scenario> All =>
+    [
+        new("shipping", "a new replica, a backup and a new shard, without clients", IdleAsync)
+        {
+            Setup = Setup.Fresh("--memory 512MiB"),
+            Options = "--nodes 2 --records 600000 --value-bytes 1024 --rounds 1",
+        },
+        new("shipping-busy", "how many records a new shard gets beside a few clients", BusyAsync)
+        {
+            Setup = Setup.Fresh("--shards 1 --memory 512MiB"),
+            Options = "--clients 4 --records 2000000 --value-bytes 100 --seconds 15 --rounds 1",
+        },
+        new("database-move", "SET while its Redis database moves to another shard; 15 GB of disk", MoveDatabaseAsync)
+        {
+            Setup = Setup.Fresh("--shards 2 --memory 1GiB"),
+            Options = "--clients 8 --records 1048576 --value-bytes 1024 --seconds 5 --rounds 1",
+        },
+        new("database-kills", "the same move, while the source's leader is killed after each period", KillLeadersAsync)
+        {
+            Setup = Setup.Fresh("--shards 2 --memory 1GiB"),
+            Options = "--clients 8 --records 1048576 --value-bytes 1024 --seconds 90 --rounds 1",
+        },
+    ];
+
+    private static async Task IdleAsync(Trial trial)
+    {
+        var nodes = trial.Nodes;
+        await trial.FillAsync();
+        await trial.TimeAsync("a new replica", async () =>
+        {
+            var node = await nodes.JoinAsync();
+            await UntilKeysAsync(trial, node, "the new replica");
+        });
+
+        var folder = nodes.Workspace.NewFolder();
+        await trial.TimeAsync("backup", () => nodes.RunAsync("backup", $"{folder}/backup"));
+        Directory.Delete(folder, recursive: true);
+        await trial.TimeAsync("a new shard, with the purge", async () =>
+        {
+            await ChangeScenarios.AddShardAsync(nodes);
+            await UntilKeysAsync(trial, nodes.Servers[0], "the purge");
+        });
+    }
+
+    private static async Task BusyAsync(Trial trial)
+    {
+        var nodes = trial.Nodes;
+        await trial.FillAsync();
+        using var clients = await RespLoad.OpenAsync(nodes, new Commands($"SET key:<10000> {trial.Value}", trial.Clients));
+        await trial.MeasureAsync(clients);
+        trial.Report("before", await trial.MeasureAsync(clients));
+        var moved = 0.0;
+        var during = await trial.MeasureAsync(clients, async () =>
+        {
+            await nodes.GetAsync(nodes.Servers[0], "/addshard?shardID=2");
+            await nodes.UntilAsync("the first records", async () => await MovedAsync() > 0);
+            var before = await MovedAsync();
+            await Task.Delay(trial.Duration);
+            moved = await MovedAsync() - before;
+        });
+        trial.Report("slots move", during, new Figure("moved a second", moved / trial.Duration.TotalSeconds));
+
+        async Task<double> MovedAsync() =>
+            (await Task.WhenAll(nodes.Servers.Select(node => nodes.MetricAsync(node, "flotilla_moved_records_total")))).Sum();
+    }
+
+    private static async Task MoveDatabaseAsync(Trial trial)
+    {
+        var source = await FillDatabaseAsync(trial);
+        using var clients = await OpenWritersAsync(trial);
+        await ChangeScenarios.AroundAsync(trial, clients, "move", async () =>
+        {
+            await trial.Nodes.RunAsync("remove-shard", $"{source}");
+            await trial.Nodes.UntilAsync("the move", () => HasLeftAsync(trial.Nodes, source), minutes: 120);
+        });
+        CheckDatabase(trial);
+    }
+
+    private static async Task KillLeadersAsync(Trial trial)
+    {
+        var source = await FillDatabaseAsync(trial);
+        var kills = 0;
+        await trial.TimeAsync("move", async () =>
+        {
+            await trial.Nodes.RunAsync("remove-shard", $"{source}");
+            while (await WriteAndKillAsync(trial, source) is { } killed)
+            {
+                kills++;
+                killed.StartAgain();
+                await trial.Nodes.UntilReadyAsync();
+            }
+        });
+        trial.Report("move", new Figure("kills", kills));
+        CheckDatabase(trial);
+    }
+
+    /// <summary>Writes for one period, and kills the source's leader at its end. Null if the database has arrived before.</summary>
+    private static async Task<Server?> WriteAndKillAsync(Trial trial, int source)
+    {
+        var nodes = trial.Nodes;
+        using var clients = await OpenWritersAsync(trial);
+        using var stop = new CancellationTokenSource();
+        var writing = clients.RunAsync(stop.Token);
+        var period = Task.Delay(trial.Duration);
+        await nodes.UntilAsync("the move", async () => period.IsCompleted || await HasLeftAsync(nodes, source), minutes: 120);
+        if (writing.IsFaulted)
+        {
+            await writing;
+        }
+
+        var owner = await OwnerAsync(nodes);
+        var leader = owner?.Id == source ? nodes.Servers.Single(node => node.Name == owner.Leader) : null;
+        leader?.Process.Dispose();
+        await stop.CancelAsync();
+        await Task.WhenAny(writing); // The kill may have closed their connections.
+        return leader;
+    }
+
+    /// <summary>Returns the database's shard.</summary>
+    private static async Task<int> FillDatabaseAsync(Trial trial)
+    {
+        await trial.SendAllAsync(Commands.ForEach($"SET {InDatabase}<i> {trial.Value}", trial.Records));
+        return (await OwnerAsync(trial.Nodes))!.Id;
+    }
+
+    private static Task<ILoad> OpenWritersAsync(Trial trial) =>
+        RespLoad.OpenAsync(trial.Nodes, new Commands($"SET {InDatabase}<{trial.Records}> {trial.Value}", trial.Clients));
+
+    private static async Task<bool> HasLeftAsync(NodeCluster nodes, int source) =>
+        await OwnerAsync(nodes) is { } owner && owner.Id != source;
+
+    private static async Task<ShardDocument?> OwnerAsync(NodeCluster nodes)
+    {
+        var slot = KeySlot.Of(Encoding.UTF8.GetBytes(InDatabase));
+        return (await nodes.ShardsAsync()).FirstOrDefault(shard => shard.Ranges.Any(range => range[0] <= slot && slot <= range[1]));
+    }
+
+    private static void CheckDatabase(Trial trial)
+    {
+        using var connection = trial.Nodes.Connect(trial.Nodes.Servers[0]);
+        connection.Call("SELECT 1");
+        var keys = int.Parse(connection.Call("DBSIZE").TrimStart(':'));
+        if (keys != trial.Records)
+        {
+            throw new InvalidDataException($"the database has {keys:N0} of {trial.Records:N0} keys");
+        }
+    }
+
+    // The cluster has a few keys of its own, which show that it serves.
+    private static Task UntilKeysAsync(Trial trial, Server node, string what) => trial.Nodes.UntilAsync(
+        what, async () => await trial.Nodes.MetricAsync(node, "flotilla_shard_keys") - trial.Records is >= 0 and < 100, minutes: 120);
+}

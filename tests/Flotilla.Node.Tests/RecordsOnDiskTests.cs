@@ -371,7 +371,11 @@ public sealed class RecordsOnDiskTests
         var (leader, away, _) = cluster.Roles();
         (away.Host.HeapBytes, away.Host.OtherBytes) = (32 << 20, 0);
         await LeaveBehindAsync(cluster, away);
-        await Claim.WithinAsync(1, () => away.Host.Records!.Bytes > 12 * Long.Length, "most of the snapshot is imported");
+
+        // After its second part of three, the import waits for merges.
+        var records = away.Host.Records!;
+        away.Host.Disk.Observer = (_, _) => records.IsBehind = records.Bytes > 6 * Long.Length;
+        await Claim.WithinAsync(1, () => records.Bytes > 12 * Long.Length, "most of the snapshot is imported");
         await away.KillAsync();
         Assert.True(HasSnapshot(away));
         away.Host.Disk.FreeBytes = 15 * Long.Length;

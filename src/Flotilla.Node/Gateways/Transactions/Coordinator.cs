@@ -62,24 +62,27 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     }
 
     /// <summary>Reads while writers are kept off some keys, as far as the shards agree to that.</summary>
+    /// <remarks>Pins in order meet fewer conflicts, but take a round for each shard.</remarks>
     public async Task<T> WhilePinnedAsync<T>(
         IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, ClockReading born, Instant deadline,
-        Func<Task<T>> read)
+        Locking locking, Func<Task<T>> read)
     {
         var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstPatienceMs);
-        var isInOrder = shares.All(static share => HasReservations(share.Route));
+        var isInOrder = locking == Locking.InOrder && shares.All(static share => HasReservations(share.Route));
         attempt = isInOrder ? attempt.AsInOrder() : attempt;
-        var isPinned = true;
+        var pins = new List<Task<Outcome>>();
         foreach (var (route, keys) in shares.OrderBy(static share => share.Route.Shard.Value))
         {
             var checks = Command.Atomic([.. keys.Select(static key => Command.Check(key, default))]);
             var pin = new TransactionStep(StepKind.Pin, attempt, route.Group, checks) { IsOneOfSeveral = !isInOrder };
-            if ((await PrepareAsync(route, pin, deadline)).Code != ResultCode.Ok)
+            pins.Add(PrepareAsync(route, pin, deadline));
+            if (isInOrder && (await pins[^1]).Code != ResultCode.Ok)
             {
-                isPinned = false;
                 break;
             }
         }
+
+        var isPinned = Array.TrueForAll(await Task.WhenAll(pins), static pin => pin.Code == ResultCode.Ok);
 
         // Whoever has got a conflict must not wait with its other pins.
         var result = isPinned ? read() : null;

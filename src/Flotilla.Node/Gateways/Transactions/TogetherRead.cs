@@ -48,9 +48,10 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
             var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
             (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
             var how = new Ask(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
+            var locking = changes > TriesWithoutPins ? Locking.InOrder : Locking.AtOnce;
             var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
                 : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
-                : await coordinator.WhilePinnedAsync(shares, born, deadline, () => TryAsync(shares, how, maxBytes));
+                : await coordinator.WhilePinnedAsync(shares, born, deadline, locking, () => TryAsync(shares, how, maxBytes));
             answer = changes > 0 && answer.Code == ResultCode.NoQuorum && NodeClock.Now >= deadline ? Changing : answer;
             if (answer.Code == ResultCode.Ok)
             {

@@ -23,6 +23,9 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     private const int TriesWithoutPins = 2;
     private const double MaxPauseMs = 20;
 
+    /// <summary>After this part of its time, a read begins no other try without pins. With them it needs three more rounds.</summary>
+    private const double PartWithoutPins = 0.2;
+
     private static readonly Comparer<ReadOnlyMemory<byte>> ByBytes =
         Comparer<ReadOnlyMemory<byte>>.Create(static (a, b) => a.Span.SequenceCompareTo(b.Span));
 
@@ -64,7 +67,12 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
                 return answer;
             }
 
-            changes += answer == Changing ? 1 : 0;
+            if (answer == Changing)
+            {
+                var isLate = NodeClock.Now.MsSince(born.Now) >= PartWithoutPins * deadline.MsSince(born.Now);
+                changes = isLate ? Math.Max(changes + 1, TriesWithoutPins) : changes + 1;
+            }
+
             await runner.UntilAsync(changed, Math.Min(Math.Min(tries, MaxPauseMs), deadline.MsSince(NodeClock.Now)));
         }
     }

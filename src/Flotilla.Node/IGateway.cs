@@ -328,7 +328,7 @@ public sealed record ReplicaView(
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 
-    /// <summary>It sends a snapshot, or slots of a large shard. Another leader would have to repeat some of that work.</summary>
+    /// <summary>This replica sends a snapshot, or slots of a large shard. A new leader would repeat some of that work.</summary>
     public bool RunsTransfer { get; init; }
 
     /// <summary>Its group is idle: heartbeats between nodes replace its own.</summary>

@@ -2,7 +2,8 @@
 # Builds an earlier commit below artifacts/releases, starts its three nodes under clients whose every answer is checked,
 # replaces node after node by what is here, goes back to the earlier one, forth again, and finishes the upgrade. Then it
 # upgrades the ring and starts each node again, and the earlier release is refused. Fails on any client error, on a lost
-# write, and on a history that is not linearizable. Takes about three minutes.
+# write, and on a history that is not linearizable. A second cluster is upgraded while slots move and a new replica is on its
+# way. Takes about six minutes.
 #
 # From 97d4b0d4 on, Redis clients also fill collections by scripts and transactions, and nodes are killed, so that each
 # release replays the other's logs. These clients may get the errors of an outage; all their values are checked.

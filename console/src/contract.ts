@@ -74,6 +74,18 @@ export interface Shard {
     slots: number;
     /** How many more nodes may fail before the shard takes no writes; -1: it takes none now. */
     spare: number;
+    transfers: Transfer[];
+}
+
+/** Records that a shard's leader is sending. */
+export interface Transfer {
+    /** "node n4" for a replica, "shard 5" for slots. */
+    to: string;
+    bytes: number;
+    bytesTotal: number;
+    bytesPerSecond: number;
+    /** Null while it stands still. */
+    secondsLeft: number | null;
 }
 
 export type Mode = "raft" | "sync" | "chain" | "quorum" | "async";

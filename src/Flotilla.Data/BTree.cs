@@ -17,6 +17,8 @@ public sealed class BTree : IRecordStore, IKeyIndex
     /// <summary>The longest key, in bytes. Options limit the keys of clients further.</summary>
     public const int MaxKeyBytes = 16 * 1024;
 
+    private static readonly byte[] HighestKey = [.. Enumerable.Repeat(byte.MaxValue, MaxKeyBytes)];
+
     private readonly PageStore _pages;
     private readonly TreeLimits _limits;
     private readonly TreePath _path;
@@ -149,6 +151,18 @@ public sealed class BTree : IRecordStore, IKeyIndex
 
         leaf.CellAt(index).Mark(isUsed: true); // No borrower reads the mark, so this is no change that ends loans.
         return true;
+    }
+
+    /// <summary>The lowest key above all records.</summary>
+    internal byte[] KeyAfterLast()
+    {
+        if (Count == 0)
+        {
+            return [];
+        }
+
+        var leaf = _path.Descend(HighestKey);
+        return [.. leaf.Key(leaf.Count - 1), 0];
     }
 
     /// <summary>Removes the first records of a range, as far as they lie in one leaf. Returns the range that it has passed.</summary>

@@ -244,6 +244,9 @@ public sealed record ShardView(
     string Version,
     IReadOnlyList<MoveView>? Moves = null)
 {
+    /// <summary>What its leader is sending, some seconds ago.</summary>
+    public IReadOnlyList<TransferDocument> Transfers { get; init; } = [];
+
     /// <summary>The voter that leads it when leaders are spread over the nodes; none if it has no voters.</summary>
     public NodeId Preferred { get; init; }
 

@@ -230,6 +230,11 @@ internal static partial class NodeLog
     public static partial void SnapshotUnreadable(this ILogger log, ShardId shard, NodeId peer, string reason);
 
     [LoggerMessage(
+        EventId = 2307, Level = LogLevel.Warning,
+        Message = "Shard {Shard}: the records for a follower could not be read: {Reason} The transfer starts again. Check the disk.")]
+    public static partial void StreamUnreadable(this ILogger log, ShardId shard, string reason);
+
+    [LoggerMessage(
         EventId = 2303, Level = LogLevel.Warning,
         Message = "Shard {Shard}: the leader's snapshot could not be stored: {Reason} The transfer starts again. "
             + "This replica stays behind until it succeeds.")]

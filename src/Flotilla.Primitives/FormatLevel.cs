@@ -98,6 +98,12 @@ public static class FormatLevel
     /// <summary>From this level on, a source's log says how far a move has come, so that the next leader continues there.</summary>
     public const int Bookmarks = 9;
 
+    /// <summary>From this level on, a follower that lacks old entries gets a stream instead of a snapshot file.</summary>
+    public const int Streams = 9;
+
+    /// <summary>Releases that read this level can send a backup the fingerprints of records, and single values.</summary>
+    public const int Fingerprints = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = EntryLimits;
 

@@ -73,15 +73,30 @@ public abstract record Effect
     /// <summary>A snapshot holds the entries up to <paramref name="Through"/>, so the disk may delete them.</summary>
     public sealed record DropEntries(LogIndex Through) : Effect;
 
+    /// <summary>Reads the next chunk of a stream. The host reports to the <see cref="Raft.StreamSender"/>. One at a time.</summary>
+    public sealed record ReadStream(ulong Id) : Effect;
+
+    /// <summary>Closes the view of a stream.</summary>
+    public sealed record CloseStream(ulong Id) : Effect;
+
+    /// <summary>
+    /// Imports a chunk of the leader's stream, after all earlier ones. Offset 0 begins a new store. The host reports to the
+    /// <see cref="Raft.StreamReceiver"/>.
+    /// </summary>
+    public sealed record ImportChunk(Snapshots.StreamId Stream, SnapshotMeta Snapshot, long Offset, ReadOnlyMemory<byte> Data) : Effect;
+
+    /// <summary>Ends the import of a stream, and deletes its store unless that was installed.</summary>
+    public sealed record EndImport(Snapshots.StreamId Stream) : Effect;
+
     /// <summary>
     /// Reads up to <paramref name="MaxBytes"/> of a snapshot file at <paramref name="Offset"/> for <paramref name="To"/>. The
-    /// host reports <see cref="Raft.SnapshotRead"/>. At most one read per peer is in progress.
+    /// host reports <see cref="Snapshots.SnapshotFiles.ChunkRead"/>. At most one read per peer is in progress.
     /// </summary>
     public sealed record ReadSnapshot(NodeId To, SnapshotMeta Snapshot, long Offset, int MaxBytes) : Effect;
 
     /// <summary>
-    /// Stores a chunk of a snapshot from the leader. The host reports <see cref="Raft.SnapshotStored"/>. A chunk of another
-    /// snapshot abandons the previous one. After the last chunk the host verifies the whole file, makes it durable, loads it, and
+    /// Stores a chunk of a file from the leader. The host reports <see cref="Snapshots.SnapshotFiles.ChunkStored"/>. One of another
+    /// file abandons the previous one. After the last chunk the host verifies the whole file, makes it durable, loads it, and
     /// reports <see cref="Raft.SnapshotInstalled"/> instead. At most one store is in progress.
     /// </summary>
     public sealed record StoreSnapshot(SnapshotMeta Snapshot, long Offset, ReadOnlyMemory<byte> Data, uint Crc) : Effect;

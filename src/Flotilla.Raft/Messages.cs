@@ -118,11 +118,9 @@ public sealed record AppendEntriesReply(
 /// A chunk of a snapshot for a follower that needs entries which the leader no longer has (Raft paper, section 7, figure 13).
 /// </summary>
 /// <param name="Term">The leader's term.</param>
-/// <param name="Snapshot">The snapshot file.</param>
-/// <param name="Offset">
-/// The chunk's offset in the file. Equal to the file's length if the leader only asks for the follower's progress.
-/// </param>
-/// <param name="Data">The bytes.</param>
+/// <param name="Snapshot">The stream or file.</param>
+/// <param name="Offset">The chunk's offset in it.</param>
+/// <param name="Data">The bytes. There are none if the leader only asks for the follower's progress.</param>
 /// <param name="Crc">The CRC32C of the bytes.</param>
 /// <param name="ReceiverIncarnation">As in <see cref="AppendEntries"/>.</param>
 public sealed record InstallSnapshot(
@@ -135,13 +133,17 @@ public sealed record InstallSnapshot(
 
 /// <summary>Answers <see cref="InstallSnapshot"/>.</summary>
 /// <param name="Term">The follower's term.</param>
-/// <param name="Id">The id of the snapshot file.</param>
-/// <param name="NextOffset">The offset that the follower needs next; the file's length once it has the whole file.</param>
+/// <param name="Id">The id of the snapshot.</param>
+/// <param name="NextOffset">The follower has stored the bytes before this offset.</param>
 /// <param name="MatchIndex">
 /// Up to this index the log equals the leader's and is durable at the follower. At least the snapshot's index once it is
 /// installed, and 0 before.
 /// </param>
-public sealed record InstallSnapshotReply(Term Term, ulong Id, long NextOffset, LogIndex MatchIndex) : Message(Term);
+public sealed record InstallSnapshotReply(Term Term, ulong Id, long NextOffset, LogIndex MatchIndex) : Message(Term)
+{
+    /// <summary>The follower does not take this stream, or has lost what it had of it.</summary>
+    public bool IsRefused { get; init; }
+}
 
 /// <summary>The leader asks its successor to start an election at once (dissertation, section 3.10).</summary>
 public sealed record TimeoutNow(Term Term) : Message(Term);

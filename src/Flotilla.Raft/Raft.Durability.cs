@@ -28,7 +28,7 @@ public sealed partial class Raft
     /// The persist with this replica's newest term, vote and identity, or 0 if they are durable. Every message that promises
     /// something waits for it.
     /// </summary>
-    private PersistSequence PendingHardState =>
+    internal PersistSequence PendingHardState =>
         new(_hardStateDirty || _identityDirty || _resetTo is not null ? _sequence + 1 : _vowSequence > _durableSequence ? _vowSequence : 0);
 
     private Instant CommitHintDeadline => _commitHintDue ? _now : _commitHintAt;

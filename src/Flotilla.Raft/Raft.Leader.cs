@@ -28,7 +28,7 @@ public sealed partial class Raft
                 return Instant.Never;
             }
 
-            var next = Instant.Min(Instant.Min(_heartbeatAt, _checkQuorumAt), Instant.Min(SnapshotDeadline, ChainDeadline));
+            var next = Instant.Min(Instant.Min(_heartbeatAt, _checkQuorumAt), Instant.Min(Files.Deadline, ChainDeadline));
             if (_followers.Count > 0 && _underWay.Count > 0 && !DiskIsStalled)
             {
                 next = Instant.Min(next, DiskOwesSince.PlusMs(_options.DiskStallMs + 1));
@@ -136,7 +136,7 @@ public sealed partial class Raft
         _followers.Clear();
         _farewells.Clear();
         _transfer = null;
-        DropUnusedSnapshots();
+        Files.DropUnused();
         FailLeaderReads();
     }
 
@@ -315,7 +315,7 @@ public sealed partial class Raft
             {
                 follower.Acknowledged(reply.MatchIndex);
                 NoteGrant(follower, reply.Lease);
-                DropUnusedSnapshots();
+                Files.DropUnused();
                 MaybeCommit();
                 MaybeFinishTransfer(follower);
             }
@@ -370,7 +370,7 @@ public sealed partial class Raft
     }
 
     /// <summary>The incarnation that the configuration names for a follower. The follower compares it with its own.</summary>
-    private Incarnation MemberIncarnation(NodeId id) => Configuration.Find(id) is { } member ? member.Incarnation : default;
+    internal Incarnation MemberIncarnation(NodeId id) => Configuration.Find(id) is { } member ? member.Incarnation : default;
 
     /// <summary>
     /// Up to which index this leader's log is durable on a member, which may be this replica (see <see cref="MatchOf"/>).
@@ -387,7 +387,7 @@ public sealed partial class Raft
     /// </summary>
     public LogIndex MatchOf(NodeId voter) => FollowerOf(voter)?.Match ?? LogIndex.Zero;
 
-    private Follower? FollowerOf(NodeId id)
+    internal Follower? FollowerOf(NodeId id)
     {
         foreach (var follower in _followers)
         {

@@ -325,7 +325,7 @@ public sealed partial class Raft
             {
                 _farewells.Remove(follower.Id);
                 _followers.Remove(follower);
-                DropUnusedSnapshots();
+                Files.DropUnused();
             }
         }
     }

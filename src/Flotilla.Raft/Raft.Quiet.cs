@@ -115,7 +115,7 @@ public sealed partial class Raft
         !Pulse.IsNone && _options.QuietAfterMs > 0 && !StaysAwake && !HasNoRoom && !_hasToWake
         && CommitIndex == Log.LastIndex && _applied >= CommitIndex && _durableIndex == Log.LastIndex
         && _underWay.Count == 0 && _unpersisted.Count == 0 && !_hardStateDirty && !_identityDirty && _resetTo is null
-        && _waitingReads.Count == 0 && _roundReads.Count == 0 && !_storing
+        && _waitingReads.Count == 0 && _roundReads.Count == 0 && !Files.IsStoring
         && Configuration.IsVoter(_self) && !Configuration.IsJoint && Configuration.Learners.Count == 0;
 
     private bool MayAskToBeQuiet =>

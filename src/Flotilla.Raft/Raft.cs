@@ -1,6 +1,7 @@
 using Flotilla.Primitives;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
+using Flotilla.Raft.Snapshots;
 
 namespace Flotilla.Raft;
 
@@ -67,6 +68,9 @@ public sealed partial class Raft
         _now = now;
 
         Log = new RaftLog(recovered);
+        Files = new SnapshotFiles(this, options);
+        StreamSender = new StreamSender(this, options);
+        StreamReceiver = new StreamReceiver(this, options);
         Term = recovered.HardState.Term;
         _votedFor = recovered.HardState.VotedFor;
         CommitIndex = LogIndex.Max(LogIndex.Min(recovered.HardState.Commit, Log.LastIndex), Log.Base.Index);
@@ -159,7 +163,7 @@ public sealed partial class Raft
                 : Role == Role.Leader ? LeaderDeadline
                 : IsQuiet ? Instant.Never
                 : _electionDeadline;
-            return Instant.Min(Instant.Min(next, ReadDeadline), Instant.Min(CommitHintDeadline, PostponedDeadline));
+            return Instant.Earliest(next, ReadDeadline, CommitHintDeadline, PostponedDeadline, StreamReceiver.Deadline);
         }
     }
 
@@ -390,13 +394,15 @@ public sealed partial class Raft
             ReadByLease();
             StartReadRound();
             SendAppends();
-            SendSnapshots();
+            Files.Send(_unwanted, _now);
         }
         else
         {
             ForwardReads();
         }
 
+        StreamSender.Advance(_now);
+        StreamReceiver.EndIfUseless(_now);
         EmitPersist(_taken);
         _taken.AddRange(_effects);
         if (CommitIndex > _announcedCommit)
@@ -469,7 +475,9 @@ public sealed partial class Raft
         }
     }
 
-    private void Send(NodeId to, Message message, PersistSequence after) => _effects.Add(new Effect.Send(to, message, after));
+    internal void Emit(Effect effect) => _effects.Add(effect);
+
+    internal void Send(NodeId to, Message message, PersistSequence after) => _effects.Add(new Effect.Send(to, message, after));
 
     private double RandomMs(double bound) => _random.Below((long)(bound * 1000)) / 1000.0;
 }

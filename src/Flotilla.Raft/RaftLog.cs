@@ -25,7 +25,6 @@ public sealed class RaftLog
     private int _head;
     private readonly long _recoveredCost;
     private long _windowBytes;
-    private long _appendedBytes;
     private long _markedBytes;
 
     internal RaftLog(RaftRecovery recovered)
@@ -49,6 +48,9 @@ public sealed class RaftLog
 
     /// <summary>The last entry's index, or 0.</summary>
     public LogIndex LastIndex { get; private set; }
+
+    /// <summary>The bytes of all entries that this process has appended.</summary>
+    internal long AppendedBytes { get; private set; }
 
     /// <summary>The last entry's term, or that of <see cref="Base"/>.</summary>
     public Term LastTerm => _runs.Count == 0 ? Base.Term : _runs[^1].Term;
@@ -134,11 +136,11 @@ public sealed class RaftLog
         _window.Add(entry);
         _windowBytes += entry.Cost;
         LastIndex = entry.Index;
-        _appendedBytes += entry.Cost;
-        if (_appendedBytes - _markedBytes >= MarkBytes)
+        AppendedBytes += entry.Cost;
+        if (AppendedBytes - _markedBytes >= MarkBytes)
         {
-            _markedBytes = _appendedBytes;
-            _marks.Add((LastIndex, _appendedBytes));
+            _markedBytes = AppendedBytes;
+            _marks.Add((LastIndex, AppendedBytes));
         }
     }
 
@@ -157,7 +159,7 @@ public sealed class RaftLog
         var before = Base.Index;
         foreach (var (index, appended) in _marks)
         {
-            if (_appendedBytes - appended < bytes)
+            if (AppendedBytes - appended < bytes)
             {
                 break;
             }

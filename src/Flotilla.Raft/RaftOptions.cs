@@ -81,11 +81,14 @@ public sealed record RaftOptions
     /// </summary>
     public long MaxLagBytes { get; init; } = 256L << 20;
 
+    /// <summary>During a stream, writers wait once the log has grown by this much more than the follower has got. Default 1 GiB.</summary>
+    public long StreamLeadBytes { get; init; } = 1L << 30;
+
     /// <summary>Bytes of a snapshot in one InstallSnapshot message. Default 256 KiB.</summary>
     public int SnapshotChunkBytes { get; init; } = 256 << 10;
 
     /// <summary>
-    /// The maximum speed of a snapshot transfer to one follower, in bytes per second. By default only the host's reads set the pace.
+    /// The maximum speed of a snapshot file to one follower, in bytes per second. By default only the host's reads set the pace.
     /// </summary>
     public int SnapshotBytesPerSecond { get; init; } = int.MaxValue;
 

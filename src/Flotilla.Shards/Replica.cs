@@ -21,6 +21,7 @@ using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.State.Transactions;
 using Flotilla.Shards.State.Watching;
+using Flotilla.Topology;
 
 namespace Flotilla.Shards;
 
@@ -91,7 +92,7 @@ public sealed class Replica
         var moveHost = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
         Moves = new ReplicaMoves(_context, moveHost, Registers.Driver, Modes, Room, Admission.Path.Locks);
         Backups = new ReplicaBackups(_context, Registers.Driver, Admission.Path.Locks);
-        Saves = new ReplicaSaves(_context);
+        Saves = new ReplicaSaves(_context, _registerHost);
         _committed = new CommittedEntries(self);
         _cache = new CacheKeeper(_context, claim, Admission.Path.Scripts, _committed);
         _applier = new LogApplier(_context, _committed, Admission.Path.Proposals, _cache, Saves, Registers);
@@ -241,6 +242,11 @@ public sealed class Replica
     /// <summary>Receives a message of this group.</summary>
     public void Receive(NodeId from, Incarnation incarnation, Message message, ClockReading clock)
     {
+        if (message is InstallSnapshot { Snapshot.IsStream: true } chunk && Crc32C.Compute(0, chunk.Data.Span) != chunk.Crc)
+        {
+            return; // A damaged chunk counts as lost, so the leader repeats it.
+        }
+
         Registers.HeardOf(from, incarnation, clock);
         Raft.Receive(from, incarnation, message, clock.Now);
     }
@@ -284,44 +290,6 @@ public sealed class Replica
 
     /// <summary>Hands over leadership; without a target, to any voter (<see cref="Raft.Raft.TransferLeadership"/>).</summary>
     public bool TransferLeadership(NodeId target, ClockReading clock) => Raft.TransferLeadership(target, clock.Now);
-
-    /// <summary>See <see cref="Raft.Raft.SnapshotRead"/>.</summary>
-    public void SnapshotRead(NodeId to, ulong id, long offset, ReadOnlyMemory<byte> data, uint crc, ClockReading clock) =>
-        Raft.SnapshotRead(to, id, offset, data, crc, clock.Now);
-
-    /// <summary>See <see cref="Raft.Raft.SnapshotStored"/>.</summary>
-    public void SnapshotStored(ulong id, long nextOffset, ClockReading clock) => Raft.SnapshotStored(id, nextOffset, clock.Now);
-
-    /// <summary>A snapshot from the leader is durable.</summary>
-    /// <param name="snapshot">The file.</param>
-    /// <param name="state">Its state, which this replica takes over. Dropped if the replica is already past it.</param>
-    /// <param name="configuration">The group's configuration in the snapshot.</param>
-    /// <param name="clock">The time.</param>
-    public void SnapshotInstalled(SnapshotMeta snapshot, StateMachine state, Configuration configuration, ClockReading clock)
-    {
-        ArgumentNullException.ThrowIfNull(snapshot);
-        ArgumentNullException.ThrowIfNull(state);
-        if (state.LastApplied != snapshot.Index)
-        {
-            throw new ArgumentException($"The snapshot is of {snapshot}, and the state of {state.LastApplied}.", nameof(state));
-        }
-
-        if (state.LastApplied > Machine.LastApplied)
-        {
-            state.Level = Math.Max(Machine.Level, configuration.Level);
-            state.KeepEvents(_context.Options.EventBytes);
-            Cache?.EvictAll();
-            _context.Install(state, clock.Now);
-            Saves.NoteInstalled();
-            Raft.NoteChecksum(state.Checksum);
-        }
-
-        Raft.SnapshotInstalled(snapshot, configuration, clock.Now);
-        if (ReferenceEquals(state, Machine))
-        {
-            _registerHost.Restore(Machine, Raft, clock);
-        }
-    }
 
     /// <summary>See <see cref="Raft.Raft.AddMember"/>.</summary>
     public ChangeOutcome AddMember(NodeId id, Incarnation incarnation, string address, ClockReading clock) =>
@@ -374,7 +342,7 @@ public sealed class Replica
         // Heartbeats show which members are in sync. Requests to the registers need no log.
         Raft.StaysAwake = Admission.NeedsRaft || Ownership.HasMoves || Ownership.NeedsAllInSync || Registers.Driver.IsBusy;
         hasProposed |= _timeEntries.Drive(clock);
-        hasProposed |= Moves.Drive(Saves.HoldsWrites, clock);
+        hasProposed |= Moves.Drive(Saves.HoldsWrites || Raft.StreamSender.HoldsWrites, clock);
         if (hasProposed)
         {
             CarryOut(Raft.TakeEffects());
@@ -388,7 +356,7 @@ public sealed class Replica
             return BusyCause.Checkpoint;
         }
 
-        return Moves.HoldsWrites ? BusyCause.Queue : null;
+        return Moves.HoldsWrites || Raft.StreamSender.HoldsWrites ? BusyCause.Queue : null;
     }
 
     private bool IsEpochOpening() => Registers.Driver.IsOpening;

@@ -25,10 +25,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     [Trait("Hazard", "70")]
     public async Task An_earlier_release_is_upgraded_one_node_at_a_time_and_back_without_a_client_error()
     {
-        Needs.Commit(LastRelease);
-        var built = Shell.Run($"{WorkTree.Root}/scripts/shared/build-release.sh", [From ?? LastRelease], Timeout.InfiniteTimeSpan);
-        Assert.True(built.ExitCode == 0, built.Error);
-        var earlier = built.Output.Trim();
+        var earlier = Build(From ?? LastRelease);
         await using var cluster = new TestCluster(3);
         foreach (var node in cluster.Nodes)
         {
@@ -69,6 +66,69 @@ public sealed class UpgradeTests(ITestOutputHelper output)
             output.WriteLine(await collections.FinishAsync());
             await cluster.ConvergedAsync();
         }
+    }
+
+    [Fact(SkipType = typeof(Soak), SkipUnless = nameof(Soak.IsOn), Skip = Soak.Why)]
+    [Trait("Hazard", "70")]
+    public async Task A_move_and_a_new_replica_that_the_last_release_has_begun_arrive_after_the_upgrade()
+    {
+        const int Records = 300_000;
+        var earlier = Build(LastRelease);
+        await using var cluster = new TestCluster(3, "--shards", "1");
+        cluster.Nodes.ToList().ForEach(node => node.Program = earlier);
+        await cluster.StartAsync();
+        var file = $"{cluster.DataDir(cluster.Nodes[0])}.tsv";
+        var lines = Enumerable.Range(0, Records).Select(static number => $"bulk/{number:D6}\t{number:D999}");
+        await File.WriteAllLinesAsync(file, lines, TestContext.Current.CancellationToken);
+        Succeed(cluster, "load", file);
+        Succeed(cluster, "snapshot");
+        await using var load = new KeyedLoad(cluster.Options, cluster.Options with { DirectRouting = true });
+
+        Succeed(cluster, "add-shard", "2");
+        var joining = cluster.Join(cluster.Nodes[0], earlier);
+        await Eventually.IsTrueAsync(async () => await joining.StatusAsync() is not null, "the new node runs");
+        _ = cluster.Flotilla("add-node", joining.Id, $"{joining.Rpc}", "--shard", "1", "--wait", "1s");
+        await BothAreUnderWayAsync(cluster, joining);
+        joining.Pause();
+        foreach (var node in cluster.Nodes)
+        {
+            await ReplaceAsync(node, Shell.Cli, cluster, load);
+        }
+
+        await joining.KillAsync();
+        joining.Program = Shell.Cli;
+        cluster.StartJoining(joining, cluster.Nodes[0]);
+        await Eventually.IsTrueAsync(async () => await joining.StatusAsync() is not null, "the new node runs again");
+        await BothAreUnderWayAsync(cluster, joining);
+        Succeed(cluster, "upgrade", "finish");
+        Succeed(cluster, "transfer-leader", "1"); // The next leader sends a stream instead of the file.
+        Succeed(cluster, "add-node", joining.Id, $"{joining.Rpc}", "--shard", "1", "--wait", "10m");
+        output.WriteLine(await load.FinishAsync());
+        Succeed(cluster, "ring", "upgrade", "--yes", "--wait", "10m");
+        Succeed(cluster, "transfer-leader", "1", joining.Id);
+        var found = cluster.Flotilla("scan", "--prefix", "bulk/").Output.Split('\n', StringSplitOptions.RemoveEmptyEntries);
+        Assert.True(lines.SequenceEqual(found, StringComparer.Ordinal), $"{found.Length} records were found");
+    }
+
+    private static string Build(string commit)
+    {
+        Needs.Commit(LastRelease);
+        var built = Shell.Run($"{WorkTree.Root}/scripts/shared/build-release.sh", [commit], Timeout.InfiniteTimeSpan);
+        Assert.True(built.ExitCode == 0, built.Error);
+        return built.Output.Trim();
+    }
+
+    private static Task BothAreUnderWayAsync(TestCluster cluster, TestNode joining) => Eventually.IsTrueAsync(
+        async () => Directory.EnumerateFiles($"{cluster.DataDir(joining)}/snapshots", "*.part").Any()
+            && (await cluster.ConfigAsync()).Shards.Any(static shard => shard.Moves is not null),
+        "slots move, and the new node receives a snapshot file");
+
+    private void Succeed(TestCluster cluster, params string[] command)
+    {
+        string[] line = [Shell.Cli, .. command, "--endpoint", string.Join(',', cluster.Endpoints)];
+        var result = Shell.Run("dotnet", line, TimeSpan.FromMinutes(10));
+        output.WriteLine($"{string.Join(' ', command)}: {result.Error}");
+        Assert.Equal(0, result.ExitCode);
     }
 
     private async Task GoTheWholeWayAsync(TestCluster cluster, string earlier, KeyedLoad load)

@@ -112,6 +112,22 @@ public sealed class RecordCacheTests
     }
 
     [Fact]
+    public void Rising_keys_need_no_read_however_much_is_evicted()
+    {
+        var records = new CachedRecords(100_000);
+        for (var number = 0; number < 5000; number++)
+        {
+            Assert.True(records.Cache.Fetch(Key(number)));
+            records.Cache.Put(Key(number), new byte[100], default, 0);
+            records.Cache.Evict();
+        }
+
+        Assert.InRange(records.Cache.CachedBytes, 0, 101_000);
+        var known = Enumerable.Range(0, 5000).Where(number => records.Cache.Knows(Key(number)));
+        Assert.All(known, number => Assert.True(records.Cache.TryGet(Key(number), out _)));
+    }
+
+    [Fact]
     public void An_empty_cache_with_little_room_does_not_warm_up_without_end()
     {
         for (var maxBytes = 0; maxBytes < 100; maxBytes++)

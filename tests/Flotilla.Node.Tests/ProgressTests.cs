@@ -1,6 +1,7 @@
 using System.Net;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Testing;
@@ -91,7 +92,7 @@ public sealed class ProgressTests
     [SimulatedFact(Seeds = "1")]
     public async Task A_leader_that_cannot_write_a_snapshot_leaves_that_to_another()
     {
-        var cluster = await StartAsync(3);
+        var cluster = await StartAsync(3, FormatLevel.Streams - 1);
         var (leader, away, other) = cluster.Roles();
         FailWrites(leader, "snapshots/", TooManyOpenFiles);
         await LeaveBehindAsync(leader, away);
@@ -201,10 +202,11 @@ public sealed class ProgressTests
     }
 
     /// <summary>Small nodes, whose records are only on the disk.</summary>
-    private static async Task<SimulatedCluster> StartAsync(int nodes)
+    private static async Task<SimulatedCluster> StartAsync(int nodes, int level = FormatLevel.Newest)
     {
-        var cluster = SimulatedCluster.Make(nodes, shards: 1, change: static options => options with
+        var cluster = SimulatedCluster.Make(nodes, shards: 1, change: options => options with
         {
+            Level = level,
             Replica = options.Replica with { MaxCacheBytes = 20_000, Raft = options.Replica.Raft with { LogTailBytes = 0 } },
         });
         for (var node = 0; node < nodes; node++)

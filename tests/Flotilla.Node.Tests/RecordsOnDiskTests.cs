@@ -327,7 +327,7 @@ public sealed class RecordsOnDiskTests
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
     public async Task An_import_that_runs_out_of_room_is_given_up_and_repeated_and_does_not_prevent_a_start()
     {
-        var cluster = await FilledAsync(3);
+        var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
         var (leader, away, _) = cluster.Roles();
         await LeaveBehindAsync(cluster, away);
         away.Host.Records!.IsBehind = true;
@@ -367,7 +367,7 @@ public sealed class RecordsOnDiskTests
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
     public async Task A_start_after_half_an_import_needs_no_room_for_it_twice()
     {
-        var cluster = await FilledAsync(3);
+        var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
         var (leader, away, _) = cluster.Roles();
         (away.Host.HeapBytes, away.Host.OtherBytes) = (32 << 20, 0);
         await LeaveBehindAsync(cluster, away);

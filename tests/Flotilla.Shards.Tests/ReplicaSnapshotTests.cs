@@ -81,8 +81,8 @@ public sealed class ReplicaSnapshotTests
         var state = Image.Images.Read(Image.Images.Blocks(replica.Backups.TakeBackup()!)).Machine;
         Put(fleet, 3);
         fleet.Until(() => replica.LastApplied == fleet.Leader.Replica!.LastApplied);
-        replica.SnapshotInstalled(overtaken, state, replica.Raft.Configuration, fleet.Clock(node));
-        Assert.Equal((overtaken, fleet.Leader.Replica!.StateDigest()), (replica.Raft.Snapshot, replica.StateDigest()));
+        replica.Saves.InstallFile(overtaken, state, replica.Raft.Configuration, fleet.Clock(node));
+        Assert.Equal((overtaken, fleet.Leader.Replica!.StateDigest()), (replica.Raft.Files.Newest, replica.StateDigest()));
     }
 
     [Fact]

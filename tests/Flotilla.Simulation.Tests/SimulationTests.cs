@@ -184,6 +184,15 @@ public sealed class SimulationTests
     }
 
     [Fact]
+    [Trait("Hazard", "25")]
+    public void Streams_end_and_lose_nothing_whatever_interrupts_them()
+    {
+        var totals = RunFrom(SimulationOptions.FirstWithStreams, 10);
+        string[] events = ["installed stream", "strike at a stream", "damaged chunk", "failed import", "unreadable stream"];
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} did not happen"));
+    }
+
+    [Fact]
     [Trait("Hazard", "17")]
     public void A_rolled_back_disk_is_noticed_and_a_second_process_refused_and_neither_loses_anything()
     {

@@ -36,6 +36,9 @@ public sealed record SimulationOptions
     /// <summary>From this seed on replicas have only a few of their records in memory, in each kind of run in turn.</summary>
     public const ulong FirstWithCaches = 4_500_001;
 
+    /// <summary>From this seed on followers often need streams, in several kinds of runs in turn.</summary>
+    public const ulong FirstWithStreams = 4_600_001;
+
     /// <summary>From this seed on monotonic clocks crawl, race and stand still, in several kinds of runs in turn.</summary>
     public const ulong FirstWithBrokenClocks = 4_700_001;
 
@@ -47,6 +50,9 @@ public sealed record SimulationOptions
 
     /// <summary>Most starts of a replica are with <see cref="RaftOptions.ReadsByLease"/>.</summary>
     public bool Leases { get; init; }
+
+    /// <summary>Streams are frequent, and are interrupted (<see cref="Faults.StreamStrikes"/>).</summary>
+    public bool Streams { get; init; }
 
     /// <summary>The largest cache of a replica (<see cref="Nodes.SimulatedRecords"/>); 0 if all records are in memory.</summary>
     public long CacheBytes { get; init; }
@@ -182,6 +188,11 @@ public sealed record SimulationOptions
         if (seed >= FirstWithBrokenClocks)
         {
             return WithClockStrikes(seed, leases: seed >= FirstWithLeases);
+        }
+
+        if (seed >= FirstWithStreams)
+        {
+            return WithStreams(seed);
         }
 
         if (seed >= FirstWithCaches)
@@ -332,6 +343,23 @@ public sealed record SimulationOptions
             FirstLevel = seed % 3 == 0 ? FormatLevel.Newest : options.Registers ? FormatLevel.Access : FormatLevel.First,
             RingUpgradeUs = options.Moves && !mixed && ring.Hit(0.6) ? ring.Between(500_000, 10_000_000) : 0,
         };
+    }
+
+    private static SimulationOptions WithStreams(ulong seed)
+    {
+        ulong[] kinds = [1, FirstWithMoves, FirstWithModes, FirstWithRegisters, FirstWithTransfers];
+        var (round, kind) = Math.DivRem(seed - FirstWithStreams, (ulong)kinds.Length);
+        var options = For(kinds[kind] + round);
+        var raft = options.Replica.Raft with { SnapshotChunkBytes = 200, StreamLeadBytes = seed % 3 == 0 ? 1000 : 1 << 30 };
+        options = options with
+        {
+            Streams = true,
+            CacheBytes = 1500,
+            Lasting = false,
+            FaultEveryMs = 2 * options.FaultEveryMs,
+            Replica = options.Replica with { Raft = raft },
+        };
+        return options.MixedReleases ? options : options with { FirstRing = Ring.Newest, FirstLevel = FormatLevel.Newest };
     }
 
     private static SimulationOptions WithClockStrikes(ulong seed, bool leases)

@@ -198,6 +198,12 @@ public sealed class World
     /// <summary>Called when a replica says that it has become leader.</summary>
     public Action<HostedReplica>? LeaderElected { get; set; }
 
+    /// <summary>Called when a follower has imported a chunk of a stream, with whether that was the last one.</summary>
+    public Action<HostedReplica, bool>? Streamed { get; set; }
+
+    /// <summary>Returns a message as it arrives.</summary>
+    public Func<Message, Message> Tamper { get; set; } = static message => message;
+
     /// <summary>Called when a replica begins to use another configuration.</summary>
     public Action<HostedReplica, Configuration>? Reconfigured { get; set; }
 
@@ -305,7 +311,7 @@ public sealed class World
                     Say(hosted, $"<- {sender.Id} {Transcript.Describe(message)}");
                 }
 
-                receiver.Post(hosted, (replica, clock) => replica.Receive(sender.Id, incarnation, message, clock));
+                receiver.Post(hosted, (replica, clock) => replica.Receive(sender.Id, incarnation, Tamper(message), clock));
             }
         });
     }

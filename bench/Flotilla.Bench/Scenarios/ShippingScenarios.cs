@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Text;
 using Flotilla.Bench.Loads;
 using Flotilla.Bench.Results;
@@ -14,10 +15,15 @@ internal static class ShippingScenarios
 
     public static IEnumerable<Scenario> All =>
     [
-        new("shipping", "a new replica, a backup and a new shard, without clients", IdleAsync)
+        new("shipping", "a new replica and a new shard, without clients", IdleAsync)
         {
             Setup = Setup.Fresh("--memory 512MiB"),
             Options = "--nodes 2 --records 600000 --value-bytes 1024 --rounds 1",
+        },
+        new("backups", "a full backup, an incremental one after 1 % has changed, and a restore", BackUpAsync)
+        {
+            Setup = Setup.Fresh("--memory 512MiB"),
+            Options = "--records 600000 --value-bytes 1024 --rounds 1",
         },
         new("shipping-busy", "how many records a new shard gets beside a few clients", BusyAsync)
         {
@@ -40,20 +46,44 @@ internal static class ShippingScenarios
     {
         var nodes = trial.Nodes;
         await trial.FillAsync();
-        await trial.TimeAsync("a new replica", async () =>
+        await TimeAsync(trial, "a new replica", async () =>
         {
             var node = await nodes.JoinAsync();
             await UntilKeysAsync(trial, node, "the new replica");
         });
 
-        var folder = nodes.Workspace.NewFolder();
-        await trial.TimeAsync("backup", () => nodes.RunAsync("backup", $"{folder}/backup"));
-        Directory.Delete(folder, recursive: true);
-        await trial.TimeAsync("a new shard, with the purge", async () =>
+        await TimeAsync(trial, "a new shard, with the purge", async () =>
         {
             await ChangeScenarios.AddShardAsync(nodes);
             await UntilKeysAsync(trial, nodes.Servers[0], "the purge");
         });
+    }
+
+    private static async Task TimeAsync(Trial trial, string step, Func<Task> work)
+    {
+        var before = ReadMiB();
+        await trial.TimeAsync(step, work);
+        trial.Report(step, new Figure("read MiB, all nodes", ReadMiB() - before));
+
+        double ReadMiB() => trial.Nodes.Servers.Sum(static server => server.Process.ReadMiB);
+    }
+
+    private static async Task BackUpAsync(Trial trial)
+    {
+        var nodes = trial.Nodes;
+        var folder = nodes.Workspace.NewFolder() + "/";
+        await trial.FillAsync();
+        await trial.TimeAsync("full", () => nodes.RunAsync("backup", folder));
+        await trial.SendAllAsync(Commands.ForEach($"SET key:<{trial.Records}> {trial.Value.ToUpperInvariant()}", trial.Records / 100));
+        await trial.TimeAsync("incremental", () => nodes.RunAsync("backup", folder, "--incremental"));
+
+        using var empty = new NodeCluster(nodes.Workspace, nodes.Build, nodes.Servers.Count, nodes.Settings);
+        nodes.Dispose();
+        await empty.StartAsync();
+        await Task.WhenAll("abcdef".Select(key => empty.RunAsync("del", $"probe-{key}")));
+        var clock = Stopwatch.StartNew();
+        await empty.RunAsync("restore", folder);
+        trial.Report("restore", new Figure("s", clock.Elapsed.TotalSeconds));
     }
 
     private static async Task BusyAsync(Trial trial)

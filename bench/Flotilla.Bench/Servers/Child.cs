@@ -36,6 +36,9 @@ internal sealed class Child : IDisposable
 
     public double PeakMiB => FieldOf(Read("status"), "VmHWM:") / 1024;
 
+    /// <summary>What it has read from files so far, also from the kernel's cache.</summary>
+    public double ReadMiB => FieldOf(Read("io"), "rchar:") / (1 << 20);
+
     /// <summary>The threads that exist now, with their totals so far.</summary>
     public List<ThreadUse> Threads()
     {

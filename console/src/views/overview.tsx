@@ -4,6 +4,7 @@ import type { Sample, Shard } from "../contract";
 import { byName, bytes, compact, count, latency, margin, plural } from "../format";
 import { Command, Explain, Mark, Meter, Spark } from "../parts";
 import { history, useKnown } from "../store";
+import { Transfers } from "../transfers";
 import { dataBesideCache } from "./memory";
 
 export function OverviewView() {
@@ -48,6 +49,7 @@ export function OverviewView() {
                 </ul>
             )}
             {total && <Tiles total={total} />}
+            <Transfers shards={cluster.shards} />
             <Nodes />
         </>
     );

@@ -13,7 +13,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// Reads a backup once and checks all of it. A second reader, which knows from the first one what counts, hands out the records.
+/// Reads a backup once and checks all of it. A second reader, which knows from the first one what counts, hands out the records. It
+/// relies on the checksums, and computes no digests.
 /// </summary>
 internal sealed class BackupReader(StoredBackup backup, Selection selection, TimeProvider time) : IDisposable
 {
@@ -98,7 +99,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
 
             blocks.EndHead(image.Head.Offset);
             var bytes = 0;
-            await foreach (var record in backup.RecordsOf(image, stop))
+            await foreach (var record in Counting is null ? backup.CheckedRecordsOf(image, stop) : backup.RecordsOf(image, stop))
             {
                 Take(record.Key, record.Value, default, record.ExpiresAtMs);
                 if ((bytes += record.Bytes.Length) >= ImageWriter.MaxBlockBytes)
@@ -170,7 +171,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             }
 
             HasRedisTypes |= RecordTypes.Of(value) != RecordType.String;
-            Cover.Add(slot, _digest.Of(key, value));
+            Cover.Add(slot, Counting is null ? _digest.Of(key, value) : 0);
             Volatile.Write(ref _records, _records + 1);
         }
 

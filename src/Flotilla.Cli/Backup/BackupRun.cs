@@ -10,6 +10,9 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup;
 
+/// <summary>What a backup holds, or else why it can't be restored.</summary>
+internal sealed record BackupCheck(BackupSummary? Summary, string? Damage);
+
 /// <summary>Fetches all shards of a cluster into one file, and shows the progress.</summary>
 /// <param name="shell">The command's surroundings.</param>
 /// <param name="client">Reaches the cluster.</param>
@@ -30,7 +33,10 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
         var head = new BackupHead(_clusterId, shell.Time.UtcMs(), cluster.Shards.Count);
         await using var upload = await BeginAsync(store, name, isOfMany);
         using var backup = await BackupWriter.BeginAsync(upload, head, hasIndex: isOfMany, earlier, shell.Stop);
-        using var source = new ShardSource(client.Options);
+        using var source = new ShardSource(client.Options)
+        {
+            UsesFingerprints = cluster.FormatLevel >= FormatLevel.Fingerprints && !ignoresTransactions,
+        };
         var fetching = FetchAsync(source, backup);
         var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(static shard => shard.Keys)), 0);
         await progress.FollowAsync(fetching, () => (source.Records, source.Records));
@@ -45,10 +51,10 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
         return summary with { IgnoresTransactions = ignoresTransactions };
     }
 
-    /// <summary>Reads a backup, with all that it builds on. Returns why it can't be restored, or null.</summary>
-    public Task<string?> FindDamageAsync(IStore store, string name) => DamageOfAsync(StoredBackup.OpenAsync(store, name, shell.Stop));
+    /// <summary>Reads a backup, with all that it builds on.</summary>
+    public Task<BackupCheck> CheckAsync(IStore store, string name) => CheckAsync(StoredBackup.OpenAsync(store, name, shell.Stop));
 
-    /// <summary>The error for a new backup in which <see cref="FindDamageAsync"/> has found damage.</summary>
+    /// <summary>The error for a new backup whose check has found damage.</summary>
     public static StoreException FailedCheck(string damage) =>
         new($"the new backup has failed its check, and is not recorded. Check the disk or the object store: {damage}");
 
@@ -62,29 +68,28 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
         var expectedBytes = Math.Max(cluster.Shards.Sum(static shard => shard.Bytes), cluster.LastBackup?.Bytes ?? 0);
         return isOfMany
             ? await store.CreateAsync(name, expectedBytes, shell.Stop)
-            : await store.CreateCheckedAsync(name, expectedBytes, CheckAsync, shell.Stop);
+            : await store.CreateCheckedAsync(name, expectedBytes, RequireSoundAsync, shell.Stop);
 
-        async Task CheckAsync(IStoredFile file)
+        async Task RequireSoundAsync(IStoredFile file)
         {
-            if (await DamageOfAsync(StoredBackup.OpenAsync($"the new {store.PathOf(name)}", file, null, shell.Stop)) is { } damage)
+            if (await CheckAsync(StoredBackup.OpenAsync($"the new {store.PathOf(name)}", file, null, shell.Stop)) is { Damage: { } damage })
             {
                 throw FailedCheck(damage);
             }
         }
     }
 
-    private async Task<string?> DamageOfAsync(Task<StoredBackup> opening)
+    private async Task<BackupCheck> CheckAsync(Task<StoredBackup> opening)
     {
         try
         {
             using var backup = await opening;
             using var reader = new BackupReader(backup, default, shell.Time);
-            await reader.CheckAsync(shell);
-            return null;
+            return new BackupCheck(await reader.CheckAsync(shell), Damage: null);
         }
         catch (Exception problem) when (BackupFolder.IsUnsound(problem))
         {
-            return BackupFolder.Describe(problem);
+            return new BackupCheck(Summary: null, BackupFolder.Describe(problem));
         }
     }
 

@@ -72,11 +72,12 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
             return null;
         }
 
-        if (await run.FindDamageAsync(store, next.Name.Text) is not { } damage)
+        var check = await run.CheckAsync(store, next.Name.Text);
+        if (check.Damage is not { } damage)
         {
             _made = next.Name;
             await shell.Err.WriteLineAsync($"stored as {summary.File}");
-            return summary;
+            return check.Summary; // Only the check has seen the values that did not change.
         }
 
         await DeleteAsync([next.Name]);
@@ -108,7 +109,7 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
 
             var isOldest = kept + counting.Count >= keep;
             var needsCheck = chain.Key != made.Chain && (isOldest || counting.Count < longestChain);
-            if (needsCheck && await run.FindDamageAsync(store, counting[0].Text) is { } damage)
+            if (needsCheck && await run.CheckAsync(store, counting[0].Text) is { Damage: { } damage })
             {
                 warn($"--keep does not count {counting[0].Text} and the backups that it builds on: {damage}");
             }

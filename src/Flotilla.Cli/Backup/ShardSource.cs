@@ -1,4 +1,6 @@
+using System.Buffers.Binary;
 using System.Net;
+using System.Runtime.CompilerServices;
 using System.Text.Json;
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Flags;
@@ -27,7 +29,10 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <summary>Records received so far. Thread-safe.</summary>
     public long Records => Volatile.Read(ref _records);
 
-    /// <summary>Which image counts for each slot, among the images received so far.</summary>
+    /// <summary>Whether nodes can send fingerprints, and then only the values that an incremental backup lacks. It needs a view.</summary>
+    public bool UsesFingerprints { get; init; }
+
+    /// <summary>Which image counts for each slot, among those received so far. Its digest leaves out images of fingerprints.</summary>
     public SlotCover Cover { get; private set; } = new();
 
     /// <summary>The highest format level among them.</summary>
@@ -81,65 +86,22 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     private async Task<(string? Reason, bool IsSilent)> TryFetchAsync(
         HostPort from, string path, BackupShard shard, BackupWriter into, CancellationToken cancel)
     {
-        await into.BeginImageAsync(shard.Shard, cancel);
+        var url = $"http://{from}{path}";
+        var hasValues = !UsesFingerprints || !into.HasBaseOf(shard.Shard);
+        await into.BeginImageAsync(shard.Shard, hasValues ? null : keys => FetchValuesAsync(url, keys, cancel), cancel);
         var before = _records;
-        using var digest = new ContentDigest();
-        using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
         var isWhole = false;
         Cover.Begin();
         try
         {
-            var asked = _http.GetAsync(new Uri($"http://{from}{path}"), HttpCompletionOption.ResponseHeadersRead, silence.Token);
-            using var answer = await OfTheNode(asked, cancel);
-            if (!answer.IsSuccessStatusCode)
-            {
-                IsViewGone = answer.StatusCode == HttpStatusCode.NotFound;
-                return (await OfTheNode(RefusalAsync(answer, silence.Token), cancel), false);
-            }
-
-            var content = await answer.Content.ReadAsStreamAsync(silence.Token);
-            await using var body = new PatientStream(content, options.Timeout, options.TimeProvider);
-            var frames = new BackupFrameReader(body);
-            var first = await OfTheNode(NextAsync(frames, cancel), cancel);
-            first.Require(
-                first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
-                "the node sent another shard, or the shard of another cluster");
-            var records = new List<Change>();
-            var blocks = new ShardBlocks(options.TimeProvider, (key, value, version, expiresAtMs) =>
-            {
-                records.Add(Change.Of(key, value, expiresAtMs));
-                into.ModeEpoch = Math.Max(into.ModeEpoch, version.ModeEpoch);
-                if (!HiddenRange.Contains(key))
-                {
-                    Cover.Add(Slot.Of(key), digest.Of(key, value));
-                    Volatile.Write(ref _records, _records + 1);
-                }
-            });
-            while (true)
-            {
-                var frame = await OfTheNode(NextAsync(frames, cancel), cancel);
-                if (blocks.Take(frame))
-                {
-                    await into.EndImageAsync(cancel);
-                    Cover.End(blocks.Owned, blocks.Frozen);
-                    Level = Math.Max(Level, blocks.Level);
-                    isWhole = true;
-                    return (null, false);
-                }
-
-                if (blocks.IsInHead)
-                {
-                    await into.AddHeadAsync(frame.Content, cancel);
-                }
-
-                foreach (var record in records)
-                {
-                    await into.AddAsync(record, cancel);
-                }
-
-                records.Clear();
-                LastNews = options.TimeProvider.MonotonicMs();
-            }
+            using var request = new HttpRequestMessage(HttpMethod.Get, hasValues ? url : $"{url}&salt={into.Salt:x16}");
+            await using var body = await SendAsync(request, cancel);
+            var blocks = await ReadImageAsync(new BackupFrameReader(body), shard, into, hasValues, cancel);
+            await into.EndImageAsync(cancel);
+            Cover.End(blocks.Owned, blocks.Frozen);
+            Level = Math.Max(Level, blocks.Level);
+            isWhole = true;
+            return (null, false);
         }
         catch (NodeFailure failure)
         {
@@ -160,6 +122,93 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
             {
                 Volatile.Write(ref _records, before);
             }
+        }
+    }
+
+    private async Task<ShardBlocks> ReadImageAsync(
+        BackupFrameReader frames, BackupShard shard, BackupWriter into, bool hasValues, CancellationToken cancel)
+    {
+        var first = await OfTheNode(NextAsync(frames, cancel), cancel);
+        first.Require(
+            first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
+            "the node sent another shard, or the shard of another cluster");
+        using var digest = new ContentDigest();
+        var records = new List<Change>();
+        var blocks = new ShardBlocks(options.TimeProvider, (key, value, version, expiresAtMs) =>
+        {
+            records.Add(Change.Of(key, value, expiresAtMs));
+            into.ModeEpoch = Math.Max(into.ModeEpoch, version.ModeEpoch);
+            if (!HiddenRange.Contains(key))
+            {
+                Cover.Add(Slot.Of(key), hasValues ? digest.Of(key, value) : 0);
+                Volatile.Write(ref _records, _records + 1);
+            }
+        });
+        while (await OfTheNode(NextAsync(frames, cancel), cancel) is var frame && !blocks.Take(frame))
+        {
+            if (blocks.IsInHead)
+            {
+                await into.AddHeadAsync(frame.Content, cancel);
+            }
+
+            foreach (var record in records)
+            {
+                await into.AddAsync(record, cancel);
+            }
+
+            records.Clear();
+            LastNews = options.TimeProvider.MonotonicMs();
+        }
+
+        if (!hasValues)
+        {
+            // The view takes the next request only after the end of this answer.
+            _ = await OfTheNode(frames.ReadAsync(cancel).AsTask(), cancel);
+        }
+
+        return blocks;
+    }
+
+    private async IAsyncEnumerable<byte[]> FetchValuesAsync(
+        string url, ReadOnlyMemory<byte> keys, [EnumeratorCancellation] CancellationToken cancel)
+    {
+        using var request = new HttpRequestMessage(HttpMethod.Post, url) { Content = new ReadOnlyMemoryContent(keys) };
+        await using var body = await SendAsync(request, cancel);
+        while (await OfTheNode(ReadValueAsync(body, cancel), cancel) is { } value)
+        {
+            LastNews = options.TimeProvider.MonotonicMs();
+            yield return value;
+        }
+    }
+
+    private static async Task<byte[]?> ReadValueAsync(Stream body, CancellationToken cancel)
+    {
+        var head = new byte[sizeof(uint)];
+        if (await body.ReadAtLeastAsync(head, head.Length, throwOnEndOfStream: false, cancel) < head.Length)
+        {
+            return null;
+        }
+
+        var length = BinaryPrimitives.ReadUInt32LittleEndian(head);
+        var value = length <= SectionReader.LongestItemBytes ? new byte[length] : throw new NodeFailure("it sent a value that is too long");
+        await body.ReadExactlyAsync(value, cancel);
+        return value;
+    }
+
+    /// <summary>Returns the body of a successful answer. Its disposal ends the request.</summary>
+    private async Task<Stream> SendAsync(HttpRequestMessage request, CancellationToken cancel)
+    {
+        using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
+        var answer = await OfTheNode(_http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, silence.Token), cancel);
+        if (answer.IsSuccessStatusCode)
+        {
+            return new PatientStream(await answer.Content.ReadAsStreamAsync(cancel), options.Timeout, options.TimeProvider);
+        }
+
+        using (answer)
+        {
+            IsViewGone = answer.StatusCode == HttpStatusCode.NotFound;
+            throw new NodeFailure(await OfTheNode(RefusalAsync(answer, silence.Token), cancel));
         }
     }
 

@@ -67,6 +67,12 @@ internal sealed class StatusCommand : CliCommand
             Moves(overview, shell.Time.GetUtcNow()).Write(shell);
         }
 
+        if (overview.Shards.Any(static s => s.Transfers is not null))
+        {
+            shell.Out.WriteLine();
+            Transfers(overview).Write(shell);
+        }
+
         if (overview.LastBackup is ({ } atMs, { } ageMs, { } bytes))
         {
             var backup = new Grid("backups", "last backup", "hours ago", "bytes");
@@ -166,6 +172,20 @@ internal sealed class StatusCommand : CliCommand
                 move.RecordsTotal is { } all ? $"{Text(move.Records)} of ~{Text(all)}" : Text(move.Records),
                 move.Bytes is { } bytes ? Size(bytes) : "-",
                 Age(move.BeganMs, now));
+        }
+
+        return grid;
+    }
+
+    private static Grid Transfers(ClusterOverview overview)
+    {
+        var grid = new Grid("data on its way", "shard", "to", "done", "rate", "time left");
+        foreach (var shard in overview.Shards)
+        {
+            foreach (var transfer in shard.Transfers ?? [])
+            {
+                grid.Add(Text(shard.Id), transfer.To, transfer.DoneText, transfer.RateText, transfer.LeftText);
+            }
         }
 
         return grid;

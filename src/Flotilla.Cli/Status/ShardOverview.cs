@@ -36,6 +36,9 @@ internal sealed record ShardOverview(
     int Slots, ulong CommitIndex, long Keys, long Bytes, bool Approximate, IReadOnlyList<ReplicaOverview> Replicas,
     IReadOnlyList<MoveDocument> Moves)
 {
+    /// <summary>What its leader is sending; null for nothing.</summary>
+    public IReadOnlyList<TransferDocument>? Transfers { get; init; }
+
     /// <summary>Its Redis databases; null for none.</summary>
     public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
 
@@ -68,6 +71,7 @@ internal sealed record ShardOverview(
             best?.Epoch is { Keys: > 0 },
             [.. replicas.Select(r => ReplicaOverview.Of(r.Node, r.Replica, commit))], shard.Moves ?? [])
         {
+            Transfers = shard.Transfers,
             Databases = best?.Databases,
             Transactions = counts.Count == 0 ? null : ((leading.Replica ?? best)?.Transactions ?? new(0, 0, 0)) with
             {

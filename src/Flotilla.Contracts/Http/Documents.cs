@@ -134,6 +134,9 @@ public sealed record ShardDocument(
 
     /// <summary>True if an operator has paused its moves; otherwise absent.</summary>
     public bool? Paused { get; init; }
+
+    /// <summary>What its leader is sending, some seconds ago; absent for nothing.</summary>
+    public IReadOnlyList<TransferDocument>? Transfers { get; init; }
 }
 
 /// <summary>

@@ -19,6 +19,9 @@ internal sealed class ChangeLog
 
     private int _indexed;
 
+    /// <summary>Counts the logs of a cache, from 0.</summary>
+    public long Number { get; init; }
+
     public ChangeList Changes { get; } = new();
 
     /// <summary>Its approximate memory.</summary>
@@ -96,6 +99,26 @@ internal sealed class ChangeLog
         Index(int.MaxValue);
         var replayer = new Replayer(Changes, tree);
         range.Visit(_index, ref replayer);
+    }
+
+    /// <summary>The last changes of the first keys of a range, in key order.</summary>
+    public List<Change> LastChangesIn(KeyRange range, int maxKeys)
+    {
+        Index(int.MaxValue);
+        var collector = new Collector(Changes, maxKeys);
+        range.Visit(_index, ref collector);
+        return collector.Found;
+    }
+
+    private readonly struct Collector(ChangeList changes, int maxKeys) : IRecordVisitor
+    {
+        public List<Change> Found { get; } = [];
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            Found.Add(changes[(int)version.Counter]);
+            return Found.Count < maxKeys;
+        }
     }
 
     private readonly struct Replayer(ChangeList changes, BTree tree) : IRecordVisitor

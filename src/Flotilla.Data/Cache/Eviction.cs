@@ -23,10 +23,58 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     /// <summary>A cache may exceed its limit by this part, while the hand looks for unused records.</summary>
     private const int Tolerance = 256;
 
+    /// <summary>In a smaller cache, the page for one known range would count.</summary>
+    private const int LeastBytesForTail = 32 << 10;
+
     private byte[] _hand = [];
 
     /// <summary>Evicts until the cache is within its limit, or has only pinned records. Returns false if it has stopped early.</summary>
     public bool EvictRecords()
+    {
+        // That no record follows the last one stays known. So rising keys, such as those of a restore, are written without a read.
+        var tail = cache.CachedBytes > cache.MaxBytes && cache.MaxBytes >= LeastBytesForTail ? EmptyTail() : null;
+        var isDone = MoveHand();
+        if (tail is { } range)
+        {
+            known.Add(range);
+        }
+
+        return isDone;
+    }
+
+    /// <summary>Evicts long values until they are within their limit, or all are pinned. Returns false if it has stopped early.</summary>
+    public bool EvictLongValues(LongValues values)
+    {
+        var twoRounds = 2 * values.Count;
+        for (var sweeps = 0; sweeps < twoRounds && values.Bytes > cache.MaxLongBytes; sweeps++)
+        {
+            if (sweeps == SweepsPerCall)
+            {
+                return !pinned.IsEmpty;
+            }
+
+            var key = values.NextKey();
+            if (pinned.Around(key) is null)
+            {
+                Sweep(KeyRange.Of(key), sparesUsed: true);
+            }
+        }
+
+        return true;
+    }
+
+    private KeyRange? EmptyTail()
+    {
+        var from = tree.KeyAfterLast();
+        if (known.AtOrAfter(from) is not { To: null } last)
+        {
+            return null;
+        }
+
+        return last.From.AsSpan().SequenceCompareTo(from) > 0 ? last : last with { From = from };
+    }
+
+    private bool MoveHand()
     {
         // The rest of this round, one that takes all marks, and one that takes their records.
         var rounds = 3;
@@ -53,27 +101,6 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
 
             rounds -= next is null ? 1 : 0;
             _hand = next ?? [];
-        }
-
-        return true;
-    }
-
-    /// <summary>Evicts long values until they are within their limit, or all are pinned. Returns false if it has stopped early.</summary>
-    public bool EvictLongValues(LongValues values)
-    {
-        var twoRounds = 2 * values.Count;
-        for (var sweeps = 0; sweeps < twoRounds && values.Bytes > cache.MaxLongBytes; sweeps++)
-        {
-            if (sweeps == SweepsPerCall)
-            {
-                return !pinned.IsEmpty;
-            }
-
-            var key = values.NextKey();
-            if (pinned.Around(key) is null)
-            {
-                Sweep(KeyRange.Of(key), sparesUsed: true);
-            }
         }
 
         return true;

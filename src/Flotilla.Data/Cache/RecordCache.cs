@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
@@ -46,13 +45,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     private readonly RangeSet _known;
     private readonly RangeSet _pinned = new(new BTree());
     private readonly Eviction _eviction;
-    private readonly BTree _reading = new(); // the names of unanswered reads
-    private readonly List<RecordRead> _reads = [];
-    private ChangeLog _unwritten;
     private ChangeLog _newest;
     private long _frozenBytes;
-    private StrongBox<ChangeLog?> _forReads; // those that begin now
-    private StrongBox<ChangeLog?> _forEarlierReads = new();
     private double _roomAtEviction;
 
     /// <summary>An empty cache in front of a disk with so many records, of so many bytes.</summary>
@@ -66,8 +60,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         _rangeTree = new BTree(_rangePages, TreeLimits.Default);
         _known = new RangeSet(_rangeTree);
         _eviction = new Eviction(this, _tree, _known, _pinned);
-        _unwritten = _newest = new ChangeLog();
-        _forReads = new(_unwritten);
+        Unwritten = _newest = new ChangeLog();
+        Reads = new PendingReads(this, Unwritten);
         if (count == 0)
         {
             _known.Add(KeyRange.All);
@@ -116,6 +110,11 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>Some records stay for callers that wait.</summary>
     public bool KeepsAny => !_pinned.IsEmpty;
 
+    /// <summary>The oldest changes that are not durable yet.</summary>
+    internal ChangeLog Unwritten { get; private set; }
+
+    internal PendingReads Reads { get; }
+
     // How many times all records would fit, by the estimate.
     private double Room => MaxBytes / (WholeBytes + 1.0);
 
@@ -129,7 +128,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return true;
         }
 
-        Ask(KeyRange.Of(key), maxBytes: 0);
+        Reads.Ask(KeyRange.Of(key), maxBytes: 0);
         return false;
     }
 
@@ -176,7 +175,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
 
         _pinned.Add(known);
-        Ask(range with { From = unknown }, Math.Clamp(MaxBytes / ReadsPerCache, 1, MaxReadBytes));
+        Reads.Ask(range with { From = unknown }, Math.Clamp(MaxBytes / ReadsPerCache, 1, MaxReadBytes));
         return unknown;
     }
 
@@ -199,7 +198,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         // The estimate may be too low. So after an eviction it takes more room than then, or the cache would read and evict without end.
         if (!IsWhole && Room > Math.Max(1, _roomAtEviction) * 17 / 16)
         {
-            Ask(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
+            Reads.Ask(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
         }
     }
 
@@ -243,8 +242,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void TakeReads(List<RecordRead> into)
     {
         ArgumentNullException.ThrowIfNull(into);
-        into.AddRange(_reads);
-        _reads.Clear();
+        Reads.TakeNew(into);
     }
 
     /// <summary>Takes the answer to a read. All who wait must try again before the next <see cref="Evict"/>.</summary>
@@ -252,14 +250,16 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     {
         ArgumentNullException.ThrowIfNull(read);
         var (range, records) = read.Answer;
-        if (read.Cache != this || !_reading.Remove(read.Name))
+        if (!Reads.TryRemove(read))
         {
             throw new ArgumentException("This cache does not wait for that read.", nameof(read));
         }
 
+        read.Window?.Fill(read);
         read.Forget();
-        if (read.Unwritten.Value is null)
+        if (read.Window is not null || read.Unwritten.Value is null)
         {
+            Reads.ForgetWritten();
             return;
         }
 
@@ -282,7 +282,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             _known.Add(range);
         }
 
-        _forEarlierReads.Value = _reading.Count > 0 ? _forEarlierReads.Value : null;
+        Reads.ForgetWritten();
         _pinned.Clear();
     }
 
@@ -292,28 +292,23 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         if (_newest.Changes.Count > 0)
         {
             _frozenBytes += _newest.Bytes;
-            _newest = _newest.Next = new ChangeLog();
+            _newest = _newest.Next = new ChangeLog { Number = _newest.Number + 1 };
         }
 
-        return new RecordCheckpoint(_unwritten, _newest, Count, Bytes);
+        return new RecordCheckpoint(Unwritten, _newest, Count, Bytes);
     }
 
     /// <summary>The changes of a checkpoint are durable, and later reads of the disk see them.</summary>
     public void Committed(RecordCheckpoint checkpoint)
     {
         ArgumentNullException.ThrowIfNull(checkpoint);
-        while (checkpoint.Includes(_unwritten))
+        while (checkpoint.Includes(Unwritten))
         {
-            _frozenBytes -= _unwritten.Bytes;
-            _unwritten = _unwritten.Next!;
+            _frozenBytes -= Unwritten.Bytes;
+            Unwritten = Unwritten.Next!;
         }
 
-        if (_forReads.Value != _unwritten)
-        {
-            _forEarlierReads.Value = null;
-            (_forEarlierReads, _forReads) = (_forReads, new(_unwritten));
-            _forEarlierReads.Value = _reading.Count > 0 ? _forEarlierReads.Value : null;
-        }
+        Reads.NoteWrittenBefore(Unwritten);
     }
 
     /// <summary>The same as <see cref="TakeCheckpoint"/>.</summary>
@@ -400,6 +395,15 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         return true;
     }
 
+    /// <summary>Removes a record that certainly exists, with a value of this length. Its key need not be known.</summary>
+    public void RemoveUnread(ReadOnlySpan<byte> key, int valueBytes)
+    {
+        _newest.Remove(key);
+        _tree.Remove(key);
+        Count--;
+        Bytes -= key.Length + valueBytes;
+    }
+
     /// <inheritdoc/>
     public void Insert(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
@@ -418,12 +422,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     void IKeyIndex.Add(ReadOnlySpan<byte> key) => Insert(key, [], Version.None, 0);
 
-    void IKeyIndex.Delete(ReadOnlySpan<byte> key)
-    {
-        _newest.Remove(key);
-        _tree.Remove(key);
-        (Count, Bytes) = (Count - 1, Bytes - key.Length);
-    }
+    void IKeyIndex.Delete(ReadOnlySpan<byte> key) => RemoveUnread(key, valueBytes: 0);
 
     void IKeyIndex.Clear()
     {
@@ -445,7 +444,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
 
         var left = IndexedPerCall;
-        for (var changes = _unwritten; changes is not null && left > 0; changes = changes.Next)
+        for (var changes = Unwritten; changes is not null && left > 0; changes = changes.Next)
         {
             left -= changes.Index(left);
         }
@@ -480,16 +479,6 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         if (!Knows(key))
         {
             throw new InvalidOperationException("A record was used before it was fetched.");
-        }
-    }
-
-    private void Ask(KeyRange range, long maxBytes)
-    {
-        var read = new RecordRead(this, _forReads, range, maxBytes);
-        if (_reading.Count < MaxReads && !_reading.Contains(read.Name))
-        {
-            _reading.Put(read.Name, [], Version.None, 0);
-            _reads.Add(read);
         }
     }
 }

@@ -11,6 +11,9 @@ public sealed class RecordRead
     /// <summary>A longer list would be a large object, which only a full collection frees.</summary>
     private const int MaxRecords = 1024;
 
+    /// <summary>A read for a window passes up to so many times what it may return.</summary>
+    private const int PassedPerReturned = 4;
+
     private readonly long _maxBytes; // 0 for one key
     private (KeyRange Range, List<Record> Records)? _answer;
 
@@ -25,10 +28,19 @@ public sealed class RecordRead
 
     internal KeyRange Range { get; }
 
+    /// <summary>The window that gets the answer instead of the cache, or null.</summary>
+    internal RecordWindow? Window { get; init; }
+
+    /// <summary>Tells the <see cref="Window"/> from all others of the cache.</summary>
+    internal long WindowNumber { get; init; }
+
+    /// <summary>The records of the answer's range that the window does not want.</summary>
+    internal ScanTotals Skipped { get; private set; }
+
     internal bool IsOfOneKey => _maxBytes == 0;
 
     /// <summary>Equal for reads that need not run both. A key does not stand for a range, or its readers could starve a scan.</summary>
-    internal byte[] Name => [.. Range.From, IsOfOneKey ? (byte)0 : (byte)1];
+    internal byte[] Name => Window is null ? [.. Range.From, IsOfOneKey ? (byte)0 : (byte)1] : [.. BitConverter.GetBytes(WindowNumber), 2];
 
     /// <summary>The beginning of the range, with all its records on the disk.</summary>
     internal (KeyRange Range, List<Record> Records) Answer =>
@@ -46,28 +58,49 @@ public sealed class RecordRead
             return found.Value.Length;
         }
 
-        var copier = new Copier(_maxBytes);
+        var copier = new Copier(_maxBytes, Window?.Selection);
         disk.Visit(Range.From, Range.To, ref copier);
-        _answer = (copier.HasRoom ? Range : Range with { To = [.. copier.Records[^1].Key.Span, 0] }, copier.Records);
+        _answer = (Range with { To = copier.End ?? Range.To }, copier.Records);
+        Skipped = copier.Skipped;
         return copier.Bytes;
     }
 
     /// <summary>Frees the answer, once the cache has it.</summary>
     internal void Forget() => _answer = null;
 
-    private struct Copier(long maxBytes) : IRecordVisitor
+    private struct Copier(long maxBytes, RecordSelection? selection) : IRecordVisitor
     {
+        private long _passedBytes;
+
         public long Bytes { get; private set; }
 
         public List<Record> Records { get; } = [];
 
-        public readonly bool HasRoom => Bytes < maxBytes && Records.Count < MaxRecords;
+        public ScanTotals Skipped { get; private set; }
+
+        /// <summary>The key before which it has stopped; null while it has room.</summary>
+        public byte[]? End { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            Records.Add(new Record(key.ToArray(), value.ToArray(), version, expiresAtMs));
-            Bytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
-            return HasRoom;
+            if (selection?.Has(key) == false)
+            {
+                Skipped = Skipped.Plus(1, key.Length + value.Length);
+            }
+            else
+            {
+                var copy = selection is { HasValues: false } ? RecordSelection.EncodeLength(value.Length) : value.ToArray();
+                Records.Add(new Record(key.ToArray(), copy, version, expiresAtMs));
+                Bytes += key.Length + copy.Length + RecordMemory.BytesBesideRecord;
+            }
+
+            _passedBytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
+            if (Bytes >= maxBytes || Records.Count == MaxRecords || _passedBytes >= PassedPerReturned * maxBytes)
+            {
+                End = [.. key, 0];
+            }
+
+            return End is null;
         }
     }
 }

@@ -40,6 +40,9 @@ internal sealed record AppliedShard(
     ImmutableArray<MoveProgress> Outgoing,
     ImmutableArray<MoveProgress> Incoming)
 {
+    /// <summary>What its leader is sending.</summary>
+    public ImmutableArray<TransferProgress> Transfers { get; init; } = [];
+
     /// <summary>Its replication mode.</summary>
     public ShardMode Mode { get; init; } = ShardMode.Raft;
 
@@ -93,6 +96,7 @@ internal sealed record AppliedShard(
             RingDigest = ringDigest,
             Outgoing = Outgoing,
             Incoming = Incoming,
+            Transfers = Transfers,
             EpochVoters = [.. EpochVoters],
             FormatLevel = Configuration.Level,
             RingVersion = RingVersion,

@@ -279,12 +279,12 @@ internal sealed partial class Gossip : IAsyncDisposable
         }
     }
 
-    /// <summary>Publishes the progress of moves once a second, because a move may have no log entry for a while.</summary>
+    /// <summary>Publishes the progress of moves and snapshots once a second, because they may have no log entry for a while.</summary>
     private void TellMoves()
     {
         foreach (var (key, descriptor) in _published)
         {
-            if (descriptor.Outgoing.Length + descriptor.Incoming.Length > 0)
+            if (descriptor.Outgoing.Length + descriptor.Incoming.Length + descriptor.Transfers.Length > 0)
             {
                 TellBeyond(key, descriptor.Version, isUrgent: false);
             }

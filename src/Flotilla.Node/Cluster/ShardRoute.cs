@@ -30,6 +30,9 @@ internal sealed record ShardFacts(ShardState State, ShardMode Mode, DescriptorVe
     /// <summary>The version of the ring that it uses, and whether its moves are paused.</summary>
     public (int Version, bool IsPaused) Ring { get; init; } = (Flotilla.Topology.Ring.First, false);
 
+    /// <summary>What its leader is sending.</summary>
+    public IReadOnlyList<TransferProgress> Transfers { get; init; } = [];
+
     /// <summary>The in-sync set; null for all voters.</summary>
     public IReadOnlyList<NodeId>? InSync { get; init; }
 

@@ -163,6 +163,7 @@ internal sealed class Topology(ClusterState cluster)
                 ? null
                 : [.. descriptor.InSync.Select(static id => new NodeId(id))],
             EpochVoters = [.. descriptor.EpochVoters.Select(static id => new NodeId(id))],
+            Transfers = descriptor.Transfers,
             Overruled = descriptor.Slots.Slots.Except(slots),
             Ring = (descriptor.RingVersion, descriptor.IsPaused),
         };

@@ -109,6 +109,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
             route.Local?.View.Moves ?? facts.Moves)
         {
             Preferred = preferred,
+            Transfers = shown.IsNone ? [] : [.. facts.Transfers.Select(TransferView.Of)],
             IsOpen = facts.IsOpen,
             Level = members.Level,
             Ring = facts.Ring.Version,

@@ -9,6 +9,7 @@ using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
+using Flotilla.Node.Replicas.Streams;
 using Flotilla.Raft;
 using Flotilla.Raft.Identity;
 using Flotilla.Raft.Membership;
@@ -39,6 +40,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private readonly DiskWatch _disk;
     private readonly WalWriter _wal;
     private readonly SnapshotWorker _snapshots;
+    private readonly OutgoingStreams _outgoing;
+    private readonly IncomingStreams _incoming;
     private readonly HeardPulses _heard = new();
     private readonly LatenessWatch _lateness;
     private readonly MoveCourier _courier;
@@ -74,13 +77,15 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             SpareTried = _disk.SpareTried,
         };
         Records = new LocalRecords(state.Records, _disk, state.Obstacles, fail);
-        _snapshots = new SnapshotWorker(state.Snapshots, state.Checkpoints, _wal.EndCheckpoint, _disk.HasRoomFor, fail, log)
+        _snapshots = new SnapshotWorker(state.Snapshots, state.Checkpoints, _wal.EndCheckpoint, fail, log)
         {
             Records = Records,
             Pace = Pace,
             IsLogTooLong = () => _wal.IsTooLong,
         };
-        var services = new LoopServices(_wal, _snapshots, Records, _heard, _lateness, Pace, this);
+        _outgoing = new OutgoingStreams(Records, Pace, () => _wal.IsTooLong, log);
+        _incoming = new IncomingStreams(Records, Pace, log);
+        var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _lateness, Pace, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
         Records.Writer.KeepLevel = Host.TryKeepLevel;
         _budgets = new MemberBudgets(state.MemberBudgets);
@@ -185,6 +190,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
 
         await _snapshots.DisposeAsync();
+        await _outgoing.DisposeAsync();
+        await _incoming.DisposeAsync();
         await Records.DisposeAsync();
     }
 
@@ -325,7 +332,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private IEnumerable<Stall?> Stalls() =>
     [
         _disk.Stall, _wal.Stall, .. Host.Replicas.SelectMany(static hosted => hosted.Progress.Stalls),
-        Records.Readers.Stall, Records.Writer.Stall, _snapshots.Stall,
+        Records.Readers.Stall, Records.Writer.Stall, _snapshots.Stall, _outgoing.Stall,
     ];
 
     private IEnumerable<StatusProblem> Problems()
@@ -341,7 +348,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
                 $"the checkpoints of node {_options.NodeId} lag, so writes wait for them. Write less, or get a faster disk");
         }
 
-        foreach (var text in new[] { _disk.Refusal, Memory.Warning, _snapshots.Warning }.OfType<string>())
+        foreach (var text in new[] { _disk.Refusal, Memory.Warning, _snapshots.Warning, _incoming.Warning }.OfType<string>())
         {
             yield return new(StatusProblem.Warning, text);
         }

@@ -1,3 +1,5 @@
+using Flotilla.Raft.Snapshots;
+
 namespace Flotilla.Raft.Progress;
 
 /// <summary>How a leader replicates to one follower.</summary>
@@ -79,6 +81,9 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// <summary>The snapshot that is being sent; null except in <see cref="Flow.Snapshot"/>.</summary>
     public SnapshotTransfer? Transfer { get; private set; }
 
+    /// <summary>After a stream has failed, the next one begins no earlier than this.</summary>
+    public Instant StreamAgainAt { get; set; } = now;
+
     /// <summary>
     /// The end of the leader's log when this follower had installed a snapshot. Until the follower has reached it, the leader keeps
     /// what the follower lacks. Otherwise a log that grows quickly would need one snapshot after the other.
@@ -99,10 +104,10 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     public LogIndex AskedFor { get; set; }
 
     /// <summary>Begins to send a snapshot.</summary>
-    public void BeginSnapshot(SnapshotMeta snapshot, Instant now)
+    public void BeginSnapshot(SnapshotTransfer transfer)
     {
         Flow = Flow.Snapshot;
-        Transfer = new SnapshotTransfer(snapshot, now);
+        Transfer = transfer;
         ForgetInflight();
     }
 

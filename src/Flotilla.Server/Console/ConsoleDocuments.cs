@@ -21,7 +21,10 @@ internal sealed record NodePart(string Id, string? Http, string? Rpc, bool Alive
 
 internal sealed record ShardPart(
     int Shard, string State, string Mode, bool IsOpen, string? Leader, ulong Term, IReadOnlyList<string> Voters,
-    IReadOnlyList<string> Learners, IReadOnlyList<string> InSync, int Slots, int Spare);
+    IReadOnlyList<string> Learners, IReadOnlyList<string> InSync, int Slots, int Spare)
+{
+    public IReadOnlyList<TransferDocument> Transfers { get; init; } = [];
+}
 
 internal sealed record MovePart(int From, int To, string Stage, int Slots, long Records, long RecordsTotal, long Began);
 

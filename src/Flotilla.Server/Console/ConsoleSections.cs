@@ -71,7 +71,10 @@ internal static class ConsoleSections
             [.. view.Shards.Select(shard => new ShardPart(
                 shard.Shard.Value, shard.State, shard.Mode, shard.IsOpen, shard.Leader.Value, shard.Term.Value,
                 Ids(shard.Voters), Ids(shard.Learners), Ids(shard.InSync),
-                shard.Ranges.Sum(static range => range.Last - range.First + 1), ClusterHealth.SpareOf(shard, alive.Contains)))],
+                shard.Ranges.Sum(static range => range.Last - range.First + 1), ClusterHealth.SpareOf(shard, alive.Contains))
+            {
+                Transfers = shard.Transfers,
+            })],
             [.. view.Shards.SelectMany(static shard => (shard.Moves ?? []).Where(static move => !move.IsIncoming && move.Slots > 0)
                 .Select(
                     move => new MovePart(

@@ -1,18 +1,17 @@
 using System.Buffers;
 using System.Globalization;
-using System.IO.Pipelines;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Node;
-using Flotilla.Shards.Image;
-using Flotilla.Shards.State;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup (docs/internals/backups.md).</summary>
+/// <summary>
+/// <c>GET /backup?shard=N</c>: the state of one shard, as frames of a backup. POST returns some of its values (docs/internals/backups.md).
+/// </summary>
 internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
     /// <summary>Each backup keeps old records on the disk, and takes processor time from clients.</summary>
@@ -23,11 +22,15 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
     private readonly NodeRelay _relay = new(gateway, credentials);
     private int _underWay;
 
+    /// <summary>Whether a request to <c>/backup</c> is about one shard.</summary>
+    public static bool Takes(HttpExchange exchange, RequestTarget target) =>
+        exchange.Verb == Verbs.Get || (exchange.Verb == Verbs.Post && target.Query.Contains("shard=", StringComparison.Ordinal));
+
     /// <summary>Answers a request.</summary>
     public Task Stream(HttpExchange exchange, RequestTarget target)
     {
-        const Parameters Known = Parameters.Shard | Parameters.Node | Parameters.View;
-        if (!QueryParameters.TryParse(target.Query, Known, strict: true, out var query, out var problem))
+        var known = Parameters.Shard | Parameters.Node | Parameters.View | (exchange.Verb == Verbs.Get ? Parameters.Salt : Parameters.None);
+        if (!QueryParameters.TryParse(target.Query, known, strict: true, out var query, out var problem))
         {
             return exchange.Fail(Problems.BadRequest, problem);
         }
@@ -43,13 +46,43 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
             return exchange.Fail(Problems.BadRequest, BackupViewRoute.BadName);
         }
 
+        var salt = BackupViewRoute.Parse(query.Salt);
+        if (query.Has(Parameters.Salt) && salt is null)
+        {
+            return exchange.Fail(Problems.BadRequest, "\"salt\" must be 16 hexadecimal digits.");
+        }
+
         exchange.Act = $"shard {number}";
-        if (_relay.Passes(exchange, query.Node, $"/backup?shard={number}{(view is null ? "" : $"&view={view}")}", out var answered))
+        var request = new Request(new ShardId(number), query.Node.ToString(), view, salt);
+        return exchange.Verb == Verbs.Get ? Answer(exchange, request) : AnswerValues(exchange, request);
+    }
+
+    private async Task AnswerValues(HttpExchange exchange, Request request)
+    {
+        if (!exchange.Permit.TryHold(2 * ValueRequest.MaxBytes))
+        {
+            await exchange.Fail(Problems.Overloaded);
+            return;
+        }
+
+        var (keys, problem) = await ShortBody.ReadAsync<byte[]>(exchange, static body => (body.ToArray(), null), ValueRequest.MaxBytes);
+        if (keys is null || ValueRequest.Parse(keys) is null)
+        {
+            await exchange.Fail(Problems.BadRequest, problem ?? "The body must be keys, each behind its length in 2 bytes.");
+            return;
+        }
+
+        await Answer(exchange, request with { Keys = keys });
+    }
+
+    private Task Answer(HttpExchange exchange, Request request)
+    {
+        if (_relay.Passes(exchange, request.Node, request.Target, out var answered, request.Keys))
         {
             return answered;
         }
 
-        return backups is null ? Elsewhere(exchange, new ShardId(number)) : Stream(exchange, backups, new ShardId(number), view);
+        return backups is null ? Elsewhere(exchange, request.Shard) : Stream(exchange, backups, request);
     }
 
     /// <summary>A router has no replicas, but it can name a node that has one.</summary>
@@ -70,8 +103,9 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
                 new LeaderHint(known.Leader.Value, leader?.Http)));
     }
 
-    private async Task Stream(HttpExchange exchange, IBackups from, ShardId shard, string? view)
+    private async Task Stream(HttpExchange exchange, IBackups from, Request request)
     {
+        var (shard, _, view, salt) = request;
         if (Interlocked.Increment(ref _underWay) > MaxAtOnce)
         {
             Interlocked.Decrement(ref _underWay);
@@ -101,8 +135,10 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
                 LogWithoutView(logger, shard);
             }
 
-            var output = await exchange.Begin(200, ContentType);
-            await Send(exchange, output, from, answer.ClusterId, shard, answer.Image);
+            using var writer = new BackupAnswerWriter(exchange, await exchange.Begin(200, ContentType), from, answer.Image);
+            await (request.Keys is { } keys
+                ? writer.SendValuesAsync(new(ValueRequest.Parse(keys)!))
+                : writer.SendImageAsync(new BackupShard(answer.ClusterId, shard.Value), salt));
         }
         catch (Exception e)
         {
@@ -120,38 +156,6 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         }
     }
 
-    private static async Task Send(
-        HttpExchange exchange, PipeWriter output, IBackups from, ulong clusterId, ShardId shard, StateImage image)
-    {
-        var frames = new BackupFrameWriter();
-        var blocks = new ImageWriter(image);
-        var block = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
-        var count = 0L;
-        frames.Write(output, BackupFrameKind.Shard, new BackupShard(clusterId, shard.Value).Encode());
-        using var disk = Machine.Current.StartThread("backup");
-        while (await disk.Run(() => Task.FromResult(blocks.TryWrite(block))))
-        {
-            if (exchange.HasLostRights())
-            {
-                exchange.Abort();
-                return;
-            }
-
-            frames.Write(output, BackupFrameKind.Block, block.WrittenSpan);
-            count++;
-            if ((await output.FlushAsync()).IsCompleted || exchange.ClientIsGone)
-            {
-                return;
-            }
-
-            await from.PaceAsync(block.WrittenCount);
-            block.ResetWrittenCount();
-        }
-
-        frames.Write(output, BackupFrameKind.ShardEnd, new BackupShardEnd(count, image.Records.Count).Encode());
-        await output.FlushAsync();
-    }
-
     [LoggerMessage(
         1043, LogLevel.Warning,
         "Shard {Shard} takes part in transactions, and is backed up without a view, as by flotilla backup before 1.8.0. "
@@ -163,4 +167,13 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         "A backup of shard {Shard} has failed: the client was disconnected and can ask another node. "
         + "Unless the disk is the cause, please report it with this line.")]
     private static partial void LogBroken(ILogger logger, Exception exception, ShardId shard);
+
+    private sealed record Request(ShardId Shard, string Node, string? View, ulong? Salt)
+    {
+        /// <summary>The <see cref="ValueRequest"/> of a POST.</summary>
+        public byte[]? Keys { get; init; }
+
+        /// <summary>The path and query for the node that answers.</summary>
+        public string Target => $"/backup?shard={Shard}{(View is null ? "" : $"&view={View}")}{(Salt is null ? "" : $"&salt={Salt:x16}")}";
+    }
 }

@@ -103,6 +103,7 @@ internal static class ClusterDocuments
         FormatLevel = shard.Level > FormatLevel.First ? shard.Level : null,
         Ring = shard.Ring > Topology.Ring.First ? shard.Ring : null,
         Paused = shard.IsPaused ? true : null,
+        Transfers = shard.Transfers.Count > 0 ? shard.Transfers : null,
     });
 
     private static MoveDocument Move(MoveView move) => new(

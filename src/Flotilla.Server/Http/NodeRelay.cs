@@ -25,7 +25,8 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     /// <param name="node">The node's name from the query.</param>
     /// <param name="target">The path and query to request from the node.</param>
     /// <param name="answered">Completes when the answer has been sent.</param>
-    public bool Passes(HttpExchange exchange, ReadOnlySpan<char> node, string target, out Task answered)
+    /// <param name="content">The body of a POST; null for a GET.</param>
+    public bool Passes(HttpExchange exchange, ReadOnlySpan<char> node, string target, out Task answered, byte[]? content = null)
     {
         answered = Task.CompletedTask;
         if (node.IsEmpty)
@@ -43,7 +44,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         var known = view.Nodes.FirstOrDefault(one => one.Node.ToString() == name);
         answered = known is null ? exchange.Fail(Problems.BadRequest, $"There is no node {name} in this cluster: /status lists them.")
             : known.Http is null ? exchange.Fail(Problems.ReplicaUnavailable, $"Where node {name} serves HTTP is not known here.")
-            : PassOnAsync(exchange, name, new Uri($"http://{known.Http}{target}"));
+            : PassOnAsync(exchange, name, new Uri($"http://{known.Http}{target}"), content);
         return true;
     }
 
@@ -53,12 +54,14 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         return await body.ReadAsync(part, patience.Token);
     }
 
-    private async Task PassOnAsync(HttpExchange exchange, string node, Uri target)
+    private async Task PassOnAsync(HttpExchange exchange, string node, Uri target, byte[]? content)
     {
+        using var request = new HttpRequestMessage(content is null ? HttpMethod.Get : HttpMethod.Post, target);
+        request.Content = content is null ? null : new ByteArrayContent(content);
         using var patience = new TimeLimit(Patience, Machine.Current, exchange.Gone);
         try
         {
-            using var answer = await _nodes.GetAsync(target, HttpCompletionOption.ResponseHeadersRead, patience.Token);
+            using var answer = await _nodes.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, patience.Token);
             patience.Restart(Timeout.InfiniteTimeSpan);
             if (answer.Headers.RetryAfter is { } retryAfter)
             {

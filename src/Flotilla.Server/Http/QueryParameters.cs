@@ -63,6 +63,9 @@ internal enum Parameters
 
     /// <summary><c>view</c>: the view that a backup reads.</summary>
     View = 262144,
+
+    /// <summary><c>salt</c>: a backup wants fingerprints with this salt instead of values.</summary>
+    Salt = 524288,
 }
 
 /// <summary>The parameters of one request, split but not decoded.</summary>
@@ -126,6 +129,9 @@ internal ref struct QueryParameters
 
     /// <summary>Raw <c>view</c>.</summary>
     public ReadOnlySpan<char> View { get; private set; }
+
+    /// <summary>Raw <c>salt</c>.</summary>
+    public ReadOnlySpan<char> Salt { get; private set; }
 
     /// <summary>True if the parameter was given, even with an empty value.</summary>
     public readonly bool Has(Parameters parameter) => (_present & parameter) != Parameters.None;
@@ -197,6 +203,7 @@ internal ref struct QueryParameters
         "heartbeatSeconds" => Parameters.HeartbeatSeconds,
         "keepExpiry" => Parameters.KeepExpiry,
         "view" => Parameters.View,
+        "salt" => Parameters.Salt,
         _ => Parameters.None,
     };
 
@@ -206,7 +213,7 @@ internal ref struct QueryParameters
         ReadOnlySpan<string> all =
         [
             "key", "val", "keyBase64", "prefix", "limit", "cursor", "consistency", "forward", "ttlSeconds", "verbose", "shard", "from",
-            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry", "view",
+            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry", "view", "salt",
         ];
         foreach (var name in all)
         {
@@ -274,6 +281,9 @@ internal ref struct QueryParameters
                 break;
             case Parameters.HeartbeatSeconds:
                 HeartbeatSeconds = value;
+                break;
+            case Parameters.Salt:
+                Salt = value;
                 break;
             case Parameters.View:
                 View = value;

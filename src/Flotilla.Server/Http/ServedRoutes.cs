@@ -89,7 +89,7 @@ internal sealed class ServedRoutes(
                 return _insight.Answer(exchange, target);
             case Route.Redis:
                 return _redis.Answer(exchange, target);
-            case Route.Backup when exchange.Verb == Verbs.Get:
+            case Route.Backup when BackupRoute.Takes(exchange, target):
                 return _backup.Stream(exchange, target);
             case Route.Backup when exchange.Verb == Verbs.Put && served.Users is { } keeper:
                 return LastBackupRoute.AnswerAsync(exchange, target.Query.ToString(), keeper);

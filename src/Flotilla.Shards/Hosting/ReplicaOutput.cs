@@ -37,6 +37,12 @@ public sealed class ReplicaOutput
     /// </summary>
     public StateImage? Image { get; internal set; }
 
+    /// <summary>A stream that begins, or null. Open its view, and report its first chunk to <c>Raft.StreamSender</c>.</summary>
+    public ImageStream? Stream { get; internal set; }
+
+    /// <summary>The store that a received stream has replaced, or null. Abandon it.</summary>
+    public CachedStore? ReplacedStore { get; internal set; }
+
     /// <summary>A checkpoint to write; null if none is due. Report <c>Replica.Saves.CheckpointTaken</c> afterwards.</summary>
     public StateCheckpoint? Checkpoint { get; internal set; }
 
@@ -68,6 +74,8 @@ public sealed class ReplicaOutput
     internal void Clear()
     {
         Image = null;
+        Stream = null;
+        ReplacedStore = null;
         Checkpoint = null;
         RegisterPersist = null;
         RegisterSends.Clear();

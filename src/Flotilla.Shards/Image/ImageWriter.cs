@@ -6,6 +6,9 @@ using Flotilla.Shards.State.ExactlyOnce;
 
 namespace Flotilla.Shards.Image;
 
+/// <summary>Returns a number that differs if a record does.</summary>
+public delegate ulong RecordFingerprint(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs);
+
 /// <summary>
 /// Encodes an image, one block per call, so that the caller can do other work in between. Equal states give equal blocks.
 /// A block takes well under a millisecond. Any thread may call it, but only one at a time, since the image is immutable.
@@ -50,6 +53,22 @@ public sealed class ImageWriter
         _keys = new KeyBlocks(keys);
         _keyCount = keys.Count;
         _records = new RecordBlocks(records);
+    }
+
+    /// <summary>If set, each record is written with the 8 bytes of its fingerprint instead of its value.</summary>
+    public RecordFingerprint? Fingerprint { get => _records.Fingerprint; init => _records.Fingerprint = value; }
+
+    /// <summary>The bytes of the keys and values that the last block of records stands for.</summary>
+    public int ScannedBytes => _records.ScannedBytes;
+
+    /// <summary>A block takes no further record once it stands for so many bytes of keys and values.</summary>
+    internal int RecordBlockBytes { get => _records.EnoughBytes; init => _records.EnoughBytes = value; }
+
+    /// <summary>About how many bytes these records take in an image.</summary>
+    public static long SizeOf(IRecordView records)
+    {
+        ArgumentNullException.ThrowIfNull(records);
+        return records.Bytes + (records.Count * BytesBesideRecord);
     }
 
     /// <summary>Writes exactly the next block to <paramref name="to"/>. False if there is none.</summary>

@@ -1,3 +1,4 @@
+using System.Buffers.Binary;
 using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
@@ -19,11 +20,21 @@ internal sealed class RecordBlocks(IRecordView view)
     private bool _isDone;
     private ReadOnlyMemory<byte> _rest; // of the current large record
 
+    /// <inheritdoc cref="ImageWriter.RecordBlockBytes"/>
+    public int EnoughBytes { get; set; } = ImageWriter.MaxBlockBytes;
+
+    /// <inheritdoc cref="ImageWriter.Fingerprint"/>
+    public RecordFingerprint? Fingerprint { get; set; }
+
+    /// <inheritdoc cref="ImageWriter.ScannedBytes"/>
+    public int ScannedBytes { get; private set; }
+
     /// <summary>
     /// Writes the kind and content of the next block after <paramref name="at"/>. Returns the end position, or 0 if there is no block.
     /// </summary>
     public int Write(Memory<byte> block, int at)
     {
+        ScannedBytes = 0;
         if (!_rest.IsEmpty)
         {
             block.Span[at] = (byte)BlockKind.Piece;
@@ -36,7 +47,7 @@ internal sealed class RecordBlocks(IRecordView view)
         }
 
         block.Span[at] = (byte)BlockKind.Records;
-        var writer = new BlockWriter(block, at + 1);
+        var writer = new BlockWriter(this, block, at + 1);
         view.Visit(_from, ref writer);
         _isDone = writer.NoRoomFor is null;
         _from = writer.NoRoomFor ?? [];
@@ -70,7 +81,7 @@ internal sealed class RecordBlocks(IRecordView view)
         return at + length;
     }
 
-    private struct BlockWriter(Memory<byte> block, int at) : IRecordVisitor
+    private struct BlockWriter(RecordBlocks blocks, Memory<byte> block, int at) : IRecordVisitor
     {
         public int At { get; private set; } = at;
 
@@ -79,10 +90,18 @@ internal sealed class RecordBlocks(IRecordView view)
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
+            Span<byte> fingerprint = stackalloc byte[sizeof(ulong)];
+            scoped var content = value;
+            if (blocks.Fingerprint is { } fingerprintOf)
+            {
+                BinaryPrimitives.WriteUInt64LittleEndian(fingerprint, fingerprintOf(key, value, expiresAtMs));
+                content = fingerprint;
+            }
+
             var size = (long)Encoded.BytesSize(key.Length) + VersionEncoding.SizeOf(version)
-                + Encoded.VarintSize((ulong)expiresAtMs) + Encoded.BytesSize(value.Length);
+                + Encoded.VarintSize((ulong)expiresAtMs) + Encoded.BytesSize(content.Length);
             var to = block.Span;
-            if (size > to.Length - At)
+            if (size > to.Length - At || blocks.ScannedBytes >= blocks.EnoughBytes)
             {
                 NoRoomFor = key.ToArray();
                 return false;
@@ -91,7 +110,8 @@ internal sealed class RecordBlocks(IRecordView view)
             var end = Encoded.WriteBytes(to, At, key);
             end = VersionEncoding.Write(to, end, version);
             end = Encoded.WriteVarint(to, end, (ulong)expiresAtMs);
-            At = Encoded.WriteBytes(to, end, value);
+            At = Encoded.WriteBytes(to, end, content);
+            blocks.ScannedBytes += key.Length + value.Length;
             return true;
         }
     }

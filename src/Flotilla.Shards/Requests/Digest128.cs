@@ -79,6 +79,7 @@ internal ref struct Digest128
     }
 
     /// <summary>Adds the number of bytes, then the bytes, padded with zeros to a full word.</summary>
+    [MethodImpl(MethodImplOptions.NoInlining | MethodImplOptions.AggressiveOptimization)] // Inlined, it leaves no budget for its rounds.
     public void Add(ReadOnlySpan<byte> bytes)
     {
         var digest = this; // A copy stays in registers.

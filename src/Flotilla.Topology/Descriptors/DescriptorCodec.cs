@@ -23,6 +23,7 @@ namespace Flotilla.Topology.Descriptors;
 ///    7 ring version:u8  isPaused:u8       absent for version 1 without a pause
 ///    8 version  document:bytes            users and rights before format level 6; absent without a version
 ///    9 count × version                    from then on the versions of their pages, which are items of their own (AccessPage)
+///   10 transfers                          count × (node:text  shard  bytes  bytesTotal  bytesPerSecond)
 /// </code>
 /// <para>A reader skips unknown tags. Nodes forward the bytes that they received, so fields of later releases survive. A
 /// descriptor of three replicas takes about 0.4 KB, or up to 2.2 KB with ring version 1.</para>
@@ -71,6 +72,7 @@ public static class DescriptorCodec
     private const int RingTag = 7;
     private const int AccessTag = 8;
     private const int AccessVersionsTag = 9;
+    private const int TransfersTag = 10;
 
     /// <summary>Seals a descriptor.</summary>
     /// <exception cref="ArgumentException">The descriptor is invalid; the message says why.</exception>
@@ -122,6 +124,12 @@ public static class DescriptorCodec
         }
 
         WriteAccess(to, descriptor);
+        if (!descriptor.Transfers.IsEmpty)
+        {
+            to.Varint(TransfersTag);
+            to.Bytes(TransferProgress.Encode(descriptor.Transfers).Span);
+        }
+
         return Seal.Close(Kind, to.Written.Span);
     }
 
@@ -184,6 +192,7 @@ public static class DescriptorCodec
         var (formatLevel, ringVersion, isPaused) = (1, Ring.First, false);
         var access = AccessPages.Empty;
         ImmutableArray<ulong> accessVersions = [];
+        ImmutableArray<TransferProgress> transfers = [];
         var lastTag = 0UL;
         while (from.Remaining > 0)
         {
@@ -224,6 +233,9 @@ public static class DescriptorCodec
                 case AccessVersionsTag:
                     accessVersions = ReadVersions(ref field);
                     break;
+                case TransfersTag:
+                    transfers = TransferProgress.Decode(ref field);
+                    break;
                 default:
                     break; // A field of a later release. The original bytes keep it.
             }
@@ -245,6 +257,7 @@ public static class DescriptorCodec
             Slots = slots,
             Outgoing = outgoing,
             Incoming = incoming,
+            Transfers = transfers,
             EpochVoters = epochVoters,
             FormatLevel = formatLevel,
             RingVersion = ringVersion,

@@ -143,6 +143,9 @@ public sealed record ShardDescriptor
     /// <summary>Moves of slots to this shard, at most <see cref="DescriptorCodec.MaxMoves"/>.</summary>
     public ImmutableArray<MoveProgress> Incoming { get; init; } = [];
 
+    /// <summary>What its leader is sending, at most <see cref="TransferProgress.MaxCount"/> transfers.</summary>
+    public ImmutableArray<TransferProgress> Transfers { get; init; } = [];
+
     /// <summary>
     /// The voters of the current register epoch, ordered. Each of them serves clients, instead of the leader. Empty if there is
     /// no epoch.

@@ -60,6 +60,7 @@ internal static class MessageCodec
                 {
                     Id = m.Id,
                     NextOffset = (ulong)m.NextOffset,
+                    IsRefused = m.IsRefused,
                     MatchIndex = m.MatchIndex.Value,
                 };
                 break;
@@ -132,7 +133,10 @@ internal static class MessageCodec
                     term,
                     proto.InstallSnapshotReply.Id,
                     Check.NonNegative(proto.InstallSnapshotReply.NextOffset),
-                    new(proto.InstallSnapshotReply.MatchIndex)),
+                    new(proto.InstallSnapshotReply.MatchIndex))
+                {
+                    IsRefused = proto.InstallSnapshotReply.IsRefused,
+                },
             Proto.Envelope.MessageOneofCase.RequestVote => new RequestVote(
                 term,
                 proto.RequestVote.PreVote,
@@ -242,6 +246,7 @@ internal static class MessageCodec
         Index = message.Snapshot.Index.Value,
         LastTerm = message.Snapshot.Term.Value,
         Id = message.Snapshot.Id,
+        IsStream = message.Snapshot.IsStream,
         TotalBytes = (ulong)message.Snapshot.Bytes,
         Offset = (ulong)message.Offset,
         Data = Check.Wrap(message.Data),
@@ -254,11 +259,11 @@ internal static class MessageCodec
         var bytes = Check.NonNegative(proto.TotalBytes);
         Check.That(proto.Index > 0 && proto.LastTerm > 0 && proto.LastTerm <= term.Value, "a snapshot's last entry cannot be");
         Check.That(
-            proto.Offset <= proto.TotalBytes && (ulong)proto.Data.Length <= proto.TotalBytes - proto.Offset,
+            proto.IsStream || (proto.Offset <= proto.TotalBytes && (ulong)proto.Data.Length <= proto.TotalBytes - proto.Offset),
             "a piece of a snapshot lies behind its end");
-        var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, bytes);
+        var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, bytes) { IsStream = proto.IsStream };
         return new InstallSnapshot(
-            term, snapshot, (long)proto.Offset, proto.Data.Memory, proto.Crc, new Incarnation(proto.ReceiverIncarnation));
+            term, snapshot, Check.NonNegative(proto.Offset), proto.Data.Memory, proto.Crc, new Incarnation(proto.ReceiverIncarnation));
     }
 
     private static Proto.RequestVoteReply ToProto(RequestVoteReply message)

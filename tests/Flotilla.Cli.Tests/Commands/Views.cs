@@ -180,6 +180,18 @@ public sealed class Views
     }
 
     [Fact]
+    public async Task Status_shows_how_far_transfers_are_and_when_they_end()
+    {
+        await using var server = await ClusterAsync();
+        TransferDocument[] transfers = [new("node n4", 100 << 20, 700 << 20, 2 << 20), new("shard 2", 0, 1 << 20, 0)];
+        server.Status = server.Status! with { Shards = [server.Status.Shards[0] with { Transfers = transfers }] };
+        Assert.EndsWith(
+            "1\tnode n4\t100.0 of 700.0 MiB\t2.0 MiB/s\t5 min\n1\tshard 2\t0.0 of 1.0 MiB\t0.0 MiB/s\t-\n",
+            (await Terminal.RunAsync("status", "--endpoint", server.Url)).Out,
+            StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Status_as_json_has_every_replica()
     {
         await using var server = await ClusterAsync();

@@ -37,9 +37,12 @@ internal sealed class TestCluster : IAsyncDisposable
     public TestNode Join(TestNode contact, string program)
     {
         _others.Add(new TestNode("joining") { Program = program });
-        Start(_others[^1], ["--join", $"{contact.Rpc}"]);
+        StartJoining(_others[^1], contact);
         return _others[^1];
     }
+
+    /// <summary>Starts the process of a node that is not among the first ones.</summary>
+    public void StartJoining(TestNode node, TestNode contact) => Start(node, ["--join", $"{contact.Rpc}"]);
 
     /// <summary>Starts a router under another program, and waits until it serves.</summary>
     public async Task<TestNode> StartRouterAsync(string[] under, params string[] flags)

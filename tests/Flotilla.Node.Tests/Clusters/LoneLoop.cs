@@ -2,6 +2,7 @@ using Flotilla.Machines.Sockets;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Records;
+using Flotilla.Node.Replicas.Streams;
 using Flotilla.Raft;
 using Flotilla.Shards;
 using Flotilla.Shards.Hosting;
@@ -23,6 +24,8 @@ internal sealed class LoneLoop : IDisposable
     private readonly Wal _wal;
     private readonly WalWriter _writer;
     private readonly SnapshotWorker _snapshots;
+    private readonly OutgoingStreams _outgoing;
+    private readonly IncomingStreams _incoming;
     private readonly LocalRecords _records;
     private readonly EventLoops _loops = new(1);
     private readonly NoNode _node = new();
@@ -38,15 +41,16 @@ internal sealed class LoneLoop : IDisposable
         _records = new(new RecordStores(new SimulatedRecordDisk(new SimulatedDisk())), disk, new(NullLogger.Instance), _node.Fail);
         var files = new SimulatedDisk();
         _snapshots = new SnapshotWorker(
-            SnapshotStore.Open(files), CheckpointStore.Open(files),
-            _writer.EndCheckpoint, static _ => true,
-            _node.Fail, NullLogger.Instance)
+            SnapshotStore.Open(files), CheckpointStore.Open(files), _writer.EndCheckpoint, _node.Fail, NullLogger.Instance)
         {
             Records = _records,
         };
+        _outgoing = new OutgoingStreams(_records, _snapshots.Pace, static () => false, NullLogger.Instance);
+        _incoming = new IncomingStreams(_records, _snapshots.Pace, NullLogger.Instance);
+        var lateness = new LatenessWatch(voters[0]);
         Loop = new ShardLoop(
             _loops.Next(), LoopLimits.Default,
-            new LoopServices(_writer, _snapshots, _records, new HeardPulses(), new LatenessWatch(voters[0]), _snapshots.Pace, _node),
+            new LoopServices(_writer, _snapshots, _outgoing, _incoming, _records, new HeardPulses(), lateness, _snapshots.Pace, _node),
             new QuietShards(voters[0], new RaftOptions(), 0, new HeardPulses(), static (_, _) => { }));
         _voters = voters;
         Hosted = Make(new GroupId(1));
@@ -114,6 +118,8 @@ internal sealed class LoneLoop : IDisposable
     {
         await Loop.StopAsync();
         await _snapshots.DisposeAsync();
+        await _outgoing.DisposeAsync();
+        await _incoming.DisposeAsync();
         await _records.DisposeAsync();
         await _writer.StopAsync();
         _loops.Dispose();

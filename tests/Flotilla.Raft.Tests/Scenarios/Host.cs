@@ -213,7 +213,7 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
                 break;
             case Effect.ReadSnapshot read:
                 var length = (int)Math.Min(read.MaxBytes, read.Snapshot.Bytes - read.Offset);
-                Raft!.SnapshotRead(read.To, read.Snapshot.Id, read.Offset, new byte[length], SnapshotDamaged ? 1u : 0, Now);
+                Raft!.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, new byte[length], SnapshotDamaged ? 1u : 0, Now);
                 break;
             case Effect.StoreSnapshot store:
                 Receive(store);
@@ -237,16 +237,16 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
         var (snapshot, next) = (store.Snapshot, store.Offset + store.Data.Length);
         if (next < snapshot.Bytes)
         {
-            Raft!.SnapshotStored(snapshot.Id, next, Now);
+            Raft!.Files.ChunkStored(snapshot.Id, next);
         }
         else if (store.Crc != 0)
         {
             world.Say($"{Id} can't verify snapshot {snapshot}");
-            Raft!.SnapshotStored(snapshot.Id, 0, Now);
+            Raft!.Files.ChunkStored(snapshot.Id, 0);
         }
         else
         {
-            Raft!.SnapshotStored(snapshot.Id, next, Now);
+            Raft!.Files.ChunkStored(snapshot.Id, next);
             Snapshot = snapshot;
             Load(snapshot);
             world.Say($"{Id} installs snapshot {snapshot}");

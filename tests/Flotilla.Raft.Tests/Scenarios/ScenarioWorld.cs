@@ -465,7 +465,7 @@ internal sealed class ScenarioWorld : StoryWorld
             $"{host.Id} {raft.Role} {raft.Term} leader={raft.Leader} commit={raft.CommitIndex} "
                 + $"log=[{(raft.Log.Base.Index > LogIndex.Zero
                     ? $"..{raft.Log.Base.Index}/{raft.Log.Base.Term} " : "")}{string.Join(' ', terms)}]{(
-                    raft.SnapshotIsSuspect ? " snapshot suspect" : "")}{(
+                    raft.Files.IsSuspect ? " snapshot suspect" : "")}{(
                     raft.ConfigurationIndex > LogIndex.Zero ? $" {{{raft.Configuration}}}" : "")}{(
                     raft.Admitted ? "" : " not admitted")}{(
                     raft.IsRolledBack ? " rolled back" : "")}{(

@@ -28,11 +28,23 @@ public sealed class BackupTests
     [InlineData("/backup?shard=99")]
     [InlineData("/backup?shard=1&view=")]
     [InlineData("/backup?shard=1&view=12")]
+    [InlineData("/backup?shard=1&salt=12")]
     public async Task A_request_that_names_no_shard_is_refused(string target)
     {
         await using var door = await HttpFixture.StartAsync();
         var reply = await door.GetAsync(target);
         Assert.Equal((400, "bad_request"), (reply.Status, reply.Of("code")));
+    }
+
+    [Theory]
+    [InlineData(1, 1), InlineData(2, 0), InlineData(100, 1), InlineData(ValueRequest.MaxBytes + 1, 1)]
+    public async Task A_request_for_values_with_malformed_or_too_many_keys_is_refused(int length, byte filler)
+    {
+        await using var backups = await FakeBackups.StartAsync(new BackupAnswer(ResultCode.NotFound, 77, null, default, null, null));
+        using var client = new HttpClient();
+        using var body = new ByteArrayContent([.. Enumerable.Repeat(filler, length)]);
+        using var answer = await client.PostAsync(new Uri(backups.Url + "/backup?shard=3"), body, TestContext.Current.CancellationToken);
+        Assert.Equal(HttpStatusCode.BadRequest, answer.StatusCode);
     }
 
     [Fact]

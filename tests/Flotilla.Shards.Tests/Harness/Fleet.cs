@@ -291,7 +291,7 @@ internal sealed class Fleet
                 var piece = _files[read.Snapshot.Id].Piece(read.Offset, read.MaxBytes);
                 Later(
                     node, SyncMicroseconds,
-                    (replica, clock) => replica.SnapshotRead(read.To, read.Snapshot.Id, read.Offset, piece, 0, clock));
+                    (replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, piece, 0, clock.Now));
                 break;
             case Effect.StoreSnapshot store:
                 Receive(node, store);
@@ -402,7 +402,7 @@ internal sealed class Fleet
     private void Receive(FleetNode node, Effect.StoreSnapshot store)
     {
         var next = store.Offset + store.Data.Length;
-        Later(node, SyncMicroseconds, (replica, clock) => replica.SnapshotStored(store.Snapshot.Id, next, clock));
+        Later(node, SyncMicroseconds, (replica, _) => replica.Raft.Files.ChunkStored(store.Snapshot.Id, next));
         if (next == store.Snapshot.Bytes)
         {
             Later(node, SnapshotMicroseconds / 2, (replica, clock) =>
@@ -412,7 +412,7 @@ internal sealed class Fleet
                 {
                     node.SnapshotsInstalled++;
                     var (state, configuration) = _files[store.Snapshot.Id].Load();
-                    replica.SnapshotInstalled(store.Snapshot, state!, configuration!, clock);
+                    replica.Saves.InstallFile(store.Snapshot, state!, configuration!, clock);
                 });
             });
         }

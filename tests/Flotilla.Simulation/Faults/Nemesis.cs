@@ -70,6 +70,11 @@ public sealed class Nemesis
             _ = new SwitchStrikes(world, _chance.Fork(), Stopped);
         }
 
+        if (world.Options.Streams)
+        {
+            _ = new StreamStrikes(world, _chance.Fork(), Stopped);
+        }
+
         if (world.Options.Outages)
         {
             _mix.AddRange(Enumerable.Repeat<Action>(new Outages(world, _chance.Fork()).Begin, 1 + (_mix.Count / 8)));

@@ -39,6 +39,11 @@ public sealed class OneHistory(bool isOneLog) : Invariant
         var (watched, at) = _cursors.GetValueOrDefault(hosted);
         if (watched != events)
         {
+            if (hosted.Replica.Cache is { } store && hosted.Node.Records!.Stores.IsDropped(store.Number))
+            {
+                return; // A stream has replaced its records on the disk. They are checked once the replica has heard of that.
+            }
+
             at = events.Floor;
             var records = new Records(this, hosted);
             hosted.Records.Visit([], ref records);

@@ -443,6 +443,9 @@ public sealed partial class SimulatedNode
             case Effect.DropEntries release:
                 _toRelease.Add((hosted, release.Through));
                 break;
+            case Effect.ReadStream or Effect.CloseStream or Effect.ImportChunk or Effect.EndImport:
+                Records!.Streams.CarryOut(hosted, effect);
+                break;
             case Effect.ReadSnapshot read:
                 _snapshots!.Read(hosted, read);
                 break;

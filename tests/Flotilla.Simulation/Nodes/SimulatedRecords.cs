@@ -30,6 +30,8 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
     /// <summary>The size of each cache.</summary>
     public long CacheBytes { get; } = chance.Hit(0.3) ? 0 : chance.Between(0, world.Options.CacheBytes);
 
+    internal SimulatedStreams Streams => field ??= new SimulatedStreams(world, node, Stores, chance);
+
     /// <summary>All records of a checkpoint that was just taken.</summary>
     public IRecordView All(StoreCheckpoint taken) => taken.Records.Over(Stores.RecordsOf(taken.Store.Records, Stores.Disk.TakeView()));
 
@@ -42,6 +44,20 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
             _ = All(image.Changes!); // Makes them readable.
         }
 
+        Streams.CheckViews(hosted);
+        if (output.Stream is { } stream)
+        {
+            _ = All(stream.Image.Changes!);
+            Streams.Open(hosted, stream);
+        }
+
+        if (output.ReplacedStore is { } replaced)
+        {
+            world.Count("installed stream");
+            hosted.Installed++;
+            Stores.Abandon(replaced.Number);
+        }
+
         foreach (var read in output.Reads)
         {
             world.Count(
@@ -52,7 +68,7 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
         if (output.Checkpoint is { } checkpoint)
         {
             _writing.Add((hosted, checkpoint));
-            Later(hosted, () => Write(hosted, checkpoint));
+            Later(hosted, () => Write(hosted, checkpoint), mayBeSlow: true);
         }
         else if (hosted.Replica is { Saves.WritesCheckpoint: false, Saves.Lag: CheckpointLag.None, Cache.UnwrittenBytes: > 0 }
             && chance.Hit(0.05))
@@ -116,7 +132,7 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
         {
             replica.Saves.CheckpointTaken(isWritten ? checkpoint : null, clock);
             replica.Saves.Lag = CheckpointLag.None;
-        }));
+        }), mayBeSlow: checkpoint.Changes.Store != hosted.Replica.Cache);
     }
 
     private bool TryCommit(GroupId group, StateCheckpoint checkpoint)
@@ -132,8 +148,18 @@ public sealed class SimulatedRecords(World world, SimulatedNode node, Chance cha
         }
     }
 
-    private void Later(HostedReplica hosted, Action action) =>
-        world.Scheduler.After(chance.Exponential(chance.Hit(0.02) ? 10_000 : 50), () =>
+    private double MeanDelayUs(bool mayBeSlow)
+    {
+        if (mayBeSlow && world.Options.Streams && chance.Hit(0.3))
+        {
+            return 100_000;
+        }
+
+        return chance.Hit(0.02) ? 10_000 : 50;
+    }
+
+    private void Later(HostedReplica hosted, Action action, bool mayBeSlow = false) =>
+        world.Scheduler.After(chance.Exponential(MeanDelayUs(mayBeSlow)), () =>
         {
             if (node.Up && node.Boot == _boot && !hosted.IsGone)
             {

@@ -80,7 +80,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
         }
 
         var crc = Crc32C.Compute(0, data);
-        node.Post(hosted, (replica, clock) => replica.SnapshotRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock));
+        node.Post(hosted, (replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock.Now));
     });
 
     /// <summary>Stores a received piece. After the last one, verifies and loads the whole snapshot.</summary>
@@ -92,7 +92,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
             var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, piece.Snapshot);
             _ = receiver.Write(piece.Offset, piece.Data.Span, piece.Crc);
             var next = receiver.NextOffset;
-            node.Post(hosted, (replica, clock) => replica.SnapshotStored(id, next, clock));
+            node.Post(hosted, (replica, _) => replica.Raft.Files.ChunkStored(id, next));
             if (receiver.IsWhole)
             {
                 After(hosted, chance.Between(1_000, 500_000), () => Install(hosted, receiver));
@@ -166,7 +166,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
             {
                 world.Count(info.Index > replica.LastApplied ? "installed snapshot" : "overtaken snapshot");
                 hosted.Installed += info.Index > replica.LastApplied ? 1 : 0;
-                replica.SnapshotInstalled(info.Meta, state!, configuration!, clock);
+                replica.Saves.InstallFile(info.Meta, state!, configuration!, clock);
             }));
         }
         catch (IOException e)
@@ -179,7 +179,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
     {
         world.Say(hosted, $"could not store a snapshot: {e.Message}");
         _underWay.Forget(hosted.Genesis.Group)?.Dispose();
-        After(hosted, 500_000, () => node.Post(hosted, (replica, clock) => replica.SnapshotStored(id, 0, clock)));
+        After(hosted, 500_000, () => node.Post(hosted, (replica, _) => replica.Raft.Files.ChunkStored(id, 0)));
     }
 
     private void After(HostedReplica hosted, long us, Action action) => world.Scheduler.After(us, () =>

@@ -27,6 +27,7 @@ internal sealed class BackupWriter : IDisposable
     private readonly (FileStream File, SectionWriter Section)? _index;
 
     private OpenImage? _image;
+    private ChangedKeys? _changed;
     private int _abandoned;
 
     private BackupWriter(IUpload upload, BackupHead head, bool hasIndex, StoredBackup? earlier)
@@ -52,7 +53,8 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Whether the images may hold half of a transaction.</summary>
     public bool IgnoresTransactions { get; set; }
 
-    private ulong Salt => _base?.Contents!.Salt ?? _id;
+    /// <summary>The salt of the <see cref="Fingerprints"/>.</summary>
+    public ulong Salt => _base?.Contents!.Salt ?? _id;
 
     /// <summary>Begins a backup.</summary>
     /// <param name="upload">The file.</param>
@@ -68,8 +70,14 @@ internal sealed class BackupWriter : IDisposable
         return writer;
     }
 
+    /// <summary>Whether the base has records of a shard, which need not be fetched again.</summary>
+    public bool HasBaseOf(int shard) => _base?.Has(shard) == true;
+
     /// <summary>Begins an image of a shard. An image that has not ended is abandoned.</summary>
-    public async Task BeginImageAsync(int shard, CancellationToken stop)
+    /// <param name="shard">The shard.</param>
+    /// <param name="values">Null if records come with their values. Otherwise they come with fingerprints.</param>
+    /// <param name="stop">Cancels the writing.</param>
+    public async Task BeginImageAsync(int shard, ValueSource? values, CancellationToken stop)
     {
         if (_image?.Offset < Bytes && ++_abandoned > MaxAbandoned)
         {
@@ -81,6 +89,8 @@ internal sealed class BackupWriter : IDisposable
         _section.Reset();
         _index?.Section.Reset();
         _index?.File.SetLength(0);
+        _changed?.Dispose();
+        _changed = values is null ? null : new ChangedKeys(values, _fingerprints);
         _image = new OpenImage(shard, Bytes, (_base?.IndexOf(shard, stop) ?? AsyncEnumerable.Empty<Change>()).GetAsyncEnumerator(stop));
         await _image.NextOldAsync();
     }
@@ -92,7 +102,9 @@ internal sealed class BackupWriter : IDisposable
     public async ValueTask AddAsync(Change record, CancellationToken stop)
     {
         var image = await MoveToAsync(record, stop);
-        var fingerprint = _fingerprints.Of(record);
+        var fingerprint = _changed is null
+            ? _fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs)
+            : ChangedKeys.FingerprintIn(record);
         image.Sum += fingerprint;
         if (image.Old is { } old && old.CompareKeys(record) == 0)
         {
@@ -106,10 +118,15 @@ internal sealed class BackupWriter : IDisposable
         await KeepAsync(record, record.Indexed(fingerprint), stop);
     }
 
-    /// <summary>Ends the image.</summary>
+    /// <summary>Fetches the values that are missing, and ends the image.</summary>
     public async Task EndImageAsync(CancellationToken stop)
     {
         var image = await MoveToAsync(null, stop);
+        await foreach (var change in _changed?.FetchAsync() ?? AsyncEnumerable.Empty<Change>())
+        {
+            await _section.AddAsync(change.Bytes, stop);
+        }
+
         _images.Add(new StoredImage(image.Shard, image.Head!, await EndSectionAsync(stop), await CopyIndexAsync(stop), image.Sum));
         _image = null;
     }
@@ -135,6 +152,7 @@ internal sealed class BackupWriter : IDisposable
     public void Dispose()
     {
         _fingerprints.Dispose();
+        _changed?.Dispose();
         _index?.File.Dispose();
     }
 
@@ -154,7 +172,15 @@ internal sealed class BackupWriter : IDisposable
 
     private async ValueTask KeepAsync(Change change, Change indexed, CancellationToken stop)
     {
-        await _section.AddAsync(change.Bytes, stop);
+        if (_changed is null)
+        {
+            await _section.AddAsync(change.Bytes, stop);
+        }
+        else
+        {
+            _changed.Add(change);
+        }
+
         if (_index is var (_, index))
         {
             await index.AddAsync(indexed.Bytes, stop);

@@ -1,6 +1,5 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
-using System.Security.Cryptography;
 
 namespace Flotilla.Cli.Backup.Format;
 
@@ -15,6 +14,9 @@ internal readonly record struct Change(byte[] Bytes)
 
     /// <summary>The key.</summary>
     public ReadOnlySpan<byte> Key => Bytes.AsSpan(sizeof(ushort)..KeyEnd);
+
+    /// <summary>All before the body.</summary>
+    public ReadOnlySpan<byte> KeyWithLength => Bytes.AsSpan(..KeyEnd);
 
     /// <summary>Whether it has no body.</summary>
     public bool IsDeletion => Bytes.Length == KeyEnd;
@@ -74,27 +76,4 @@ internal readonly record struct Change(byte[] Bytes)
 
     /// <summary>The item of an index for this key.</summary>
     public Change Indexed(ulong fingerprint) => Of(Key, [], (long)fingerprint);
-}
-
-/// <summary>
-/// Tells whether a record has changed: 64 bits of its SHA-256. Clients don't know the salt, so they can't choose two values that look
-/// the same. Versions are not used, since they may repeat after a recovery. Not thread-safe.
-/// </summary>
-internal sealed class Fingerprints(ulong salt) : IDisposable
-{
-    private readonly IncrementalHash _hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
-
-    /// <summary>The fingerprint of key, expiry and value.</summary>
-    public ulong Of(Change record)
-    {
-        Span<byte> buffer = stackalloc byte[SHA256.HashSizeInBytes];
-        BinaryPrimitives.WriteUInt64LittleEndian(buffer, salt);
-        _hash.AppendData(buffer[..sizeof(ulong)]);
-        _hash.AppendData(record.Bytes);
-        _hash.GetHashAndReset(buffer);
-        return BinaryPrimitives.ReadUInt64LittleEndian(buffer);
-    }
-
-    /// <inheritdoc/>
-    public void Dispose() => _hash.Dispose();
 }

@@ -8,7 +8,7 @@ namespace Flotilla.Cli.Backup.Format;
 /// <summary>Reads what <see cref="SectionWriter"/> wrote.</summary>
 internal sealed class SectionReader(BackupFrameReader frames)
 {
-    private const int LongestItemBytes = 16 * ReplicaOptions.LongestValueBytes;
+    public const int LongestItemBytes = 16 * ReplicaOptions.LongestValueBytes;
 
     private readonly byte[] _chunk = new byte[SectionWriter.ChunkBytes];
     private readonly byte[] _length = new byte[sizeof(int)];

@@ -85,7 +85,10 @@ internal sealed class StoredBackup : IDisposable
     public async IAsyncEnumerable<byte[]> ItemsOf(Section section, [EnumeratorCancellation] CancellationToken stop)
     {
         Require(section is { Offset: >= 0, Bytes: >= 0 } && section.Bytes <= Bytes - section.Offset, "bytes are missing", Bytes);
-        var reader = new SectionReader(FramesOf(section.Offset, section.Offset + section.Bytes, (uint)Id));
+
+        // All files of a chain are read at once. To bound the memory, only the full backup is read ahead.
+        await using var bytes = new RangeStream(_file, section.Offset, section.Offset + section.Bytes) { ReadsAhead = Base is null };
+        var reader = new SectionReader(new BackupFrameReader(bytes, (uint)Id, section.Offset));
         while (await NextAsync() is { } item)
         {
             yield return item;
@@ -104,19 +107,25 @@ internal sealed class StoredBackup : IDisposable
         }
     }
 
-    /// <summary>All records of an image, also those that lie in earlier files. At the end it checks that they are the right ones.</summary>
-    public async IAsyncEnumerable<Change> RecordsOf(StoredImage image, [EnumeratorCancellation] CancellationToken stop)
+    /// <summary>All records of an image, also those that lie in earlier files.</summary>
+    public IAsyncEnumerable<Change> RecordsOf(StoredImage image, CancellationToken stop) => Merged(image, static one => one.Records, stop);
+
+    /// <summary>All records of an image. At the end it checks that they are those that were backed up.</summary>
+    public async IAsyncEnumerable<Change> CheckedRecordsOf(StoredImage image, [EnumeratorCancellation] CancellationToken stop)
     {
         using var fingerprints = new Fingerprints(Contents!.Salt);
         var sum = 0UL;
-        await foreach (var record in Merged(image, static image => image.Records, stop))
+        await foreach (var record in RecordsOf(image, stop))
         {
-            sum += fingerprints.Of(record);
+            sum += fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs);
             yield return record;
         }
 
         Require(sum == image.Sum, $"the records of shard {image.Shard} are not those that were backed up", image.Records.Offset);
     }
+
+    /// <summary>Whether it has an image of a shard.</summary>
+    public bool Has(int shard) => LastOf(shard) is not null;
 
     /// <summary>The keys of a shard with their fingerprints.</summary>
     public IAsyncEnumerable<Change> IndexOf(int shard, CancellationToken stop) => Merged(LastOf(shard), static image => image.Index, stop);

@@ -35,6 +35,9 @@ internal interface IStoredFile : IDisposable
     /// <summary>Its length.</summary>
     long Bytes { get; }
 
+    /// <summary>How many reads may be under way at a time.</summary>
+    int MaxReads => 1;
+
     /// <summary>Fills all of <paramref name="into"/>.</summary>
     Task ReadAsync(long offset, Memory<byte> into, CancellationToken stop);
 }

@@ -3,9 +3,15 @@ namespace Flotilla.Cli.Backup.Stores;
 /// <summary>Reads a part of a file in large pieces, since each may be a request to an object store.</summary>
 internal sealed class RangeStream(IStoredFile file, long offset, long end) : Stream
 {
-    private readonly byte[] _buffer = new byte[Math.Min(end - offset, 4 << 20)];
-    private Memory<byte> _unread;
+    private const int PieceBytes = 4 << 20;
+
+    private readonly Queue<(ArraySegment<byte> Piece, Task Reading)> _requested = new();
+    private readonly CancellationTokenSource _closed = new();
+    private ArraySegment<byte> _unread;
     private long _next = offset;
+
+    /// <summary>Whether later pieces are requested while this one is used, as far as the file allows. Disposal cancels them.</summary>
+    public bool ReadsAhead { get; init; }
 
     /// <inheritdoc/>
     public override bool CanRead => true;
@@ -25,15 +31,20 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
     /// <inheritdoc/>
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        if (_unread.IsEmpty && _next < end)
+        if (_unread.Count == 0)
         {
-            _unread = _buffer.AsMemory(0, (int)Math.Min(_buffer.Length, end - _next));
-            await file.ReadAsync(_next, _unread, cancellationToken);
-            _next += _unread.Length;
+            RequestPieces(cancellationToken);
+            if (!_requested.TryDequeue(out var next))
+            {
+                return 0;
+            }
+
+            await next.Reading;
+            _unread = next.Piece;
         }
 
-        var count = Math.Min(buffer.Length, _unread.Length);
-        _unread[..count].CopyTo(buffer);
+        var count = Math.Min(buffer.Length, _unread.Count);
+        _unread.AsSpan(0, count).CopyTo(buffer.Span);
         _unread = _unread[count..];
         return count;
     }
@@ -54,4 +65,35 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
 
     /// <inheritdoc/>
     public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException();
+
+    /// <inheritdoc/>
+    protected override void Dispose(bool disposing)
+    {
+        if (disposing && !_closed.IsCancellationRequested)
+        {
+            _closed.Cancel();
+            _closed.Dispose();
+        }
+
+        base.Dispose(disposing);
+    }
+
+    private void RequestPieces(CancellationToken stop)
+    {
+        var free = _unread.Array;
+        while (_next < end && _requested.Count < (ReadsAhead ? file.MaxReads : 1))
+        {
+            var length = (int)Math.Min(PieceBytes, end - _next);
+            var piece = new ArraySegment<byte>(free ?? new byte[length], 0, length);
+            _requested.Enqueue((piece, ReadPieceAsync(_next, piece, stop)));
+            _next += length;
+            free = null;
+        }
+    }
+
+    private async Task ReadPieceAsync(long at, Memory<byte> piece, CancellationToken stop)
+    {
+        using var cancel = CancellationTokenSource.CreateLinkedTokenSource(stop, _closed.Token);
+        await file.ReadAsync(at, piece, cancel.Token);
+    }
 }

@@ -164,6 +164,8 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
     {
         public long Bytes => bytes;
 
+        public int MaxReads => 4;
+
         public Task ReadAsync(long offset, Memory<byte> into, CancellationToken stop) => store.ReadAsync(name, offset, into, stop);
 
         public void Dispose()

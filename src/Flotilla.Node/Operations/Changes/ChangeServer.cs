@@ -140,7 +140,7 @@ internal sealed class ChangeServer(
             ChangeKind.Transfer => Transfer(replica, change.Node, clock),
             ChangeKind.RenewEpoch => Renew(replica, change.Index),
             ChangeKind.RaiseLevel => Raise(replica, change.Level, clock),
-            ChangeKind.SetRing => RingChange.Ask(replica, key, change, gossip.View),
+            ChangeKind.SetRing => RingChange.Ask(replica, key, change, gossip.View, local.News.Meter.Describe()),
             ChangeKind.RenewVersions => VersionRenewal.Ask(replica, change),
             ChangeKind.SetAccess => AccessChange.Replace(replica, key, change, cluster.Access, gossip),
             _ => Snapshot(replica, change.Index),
@@ -337,9 +337,8 @@ internal sealed class ChangeServer(
         if (isMeant && member is not null)
         {
             var lacks = raft.Log.LastIndex.Value - raft.MatchOf(id).Value;
-            return (
-                new ChangeReply(ChangeCode.UnderWay, known),
-                node is null ? $"{id} is a learner and down" : $"{id} is a learner, {lacks} entries behind{address.Note}");
+            var progress = $"{id} is a learner, {lacks} entries behind{local.News.Meter.Describe()}{address.Note}";
+            return (new ChangeReply(ChangeCode.UnderWay, known), node is null ? $"{id} is a learner and down" : progress);
         }
 
         if (node is null)

@@ -18,8 +18,9 @@ internal static class RingChange
     /// <param name="key">The shard.</param>
     /// <param name="change">The operator's change.</param>
     /// <param name="view">The present and the intended owners of slots.</param>
+    /// <param name="transfers">The progress of the shard's moves, to end a sentence with.</param>
     public static (ChangeReply Reply, string? Detail) Ask(
-        Replica replica, ShardKey key, ShardChange change, OwnershipView view)
+        Replica replica, ShardKey key, ShardChange change, OwnershipView view, string transfers)
     {
         var ownership = replica.Ownership;
         if (change.Ring != 0 && change.Ring < ownership.RingVersion)
@@ -52,7 +53,7 @@ internal static class RingChange
             : view.Ring.Version >= version && leaving + coming == 0 ? (ChangeCode.Done, "it has its slots")
             : (
                 ChangeCode.UnderWay,
-                $"{leaving} slots are still to leave it, and {coming} to come{(isPaused ? "; moves are paused" : "")}");
+                $"{leaving} slots are still to leave it, and {coming} to come{(isPaused ? "; moves are paused" : "")}{transfers}");
         return (new ChangeReply(code, Index: replica.LastApplied), detail);
     }
 }

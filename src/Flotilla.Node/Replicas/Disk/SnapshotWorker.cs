@@ -19,8 +19,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Reads and writes snapshots for the loops: writes images, reads pieces to send, stores received pieces, and imports complete
-/// snapshots. It also writes checkpoints of registers to their own files. It has three threads, so that transfers wait for neither images
+/// Handles the snapshot files of groups that can't stream yet: writes images, reads and stores pieces, and imports complete
+/// files. It also writes checkpoints of registers to their own files. It has three threads, so that transfers wait for neither images
 /// nor imports. Each result goes to the replica's loop as an input. If the disk fails here, only a snapshot is lost.
 /// </summary>
 internal sealed class SnapshotWorker : IAsyncDisposable
@@ -36,7 +36,6 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private readonly SnapshotStore _store;
     private readonly CheckpointStore _checkpoints;
     private readonly Action<HostedReplica, ulong> _checkpointEnded;
-    private readonly Func<long, bool> _hasRoomFor;
     private readonly Action<Exception> _fatal;
     private readonly ILogger _log;
     private readonly WorkLane _images;
@@ -51,15 +50,12 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     /// <param name="checkpoints">The checkpoints' files.</param>
     /// <param name="checkpointEnded">Called after each checkpoint, with the last register record that the durable file includes, or
     /// 0 if it failed.</param>
-    /// <param name="hasRoomFor">Whether the disk has room for this many more bytes besides the log's reserve. May throw
-    /// <see cref="IOException"/>.</param>
     /// <param name="fatal">Called when the node can't continue.</param>
     /// <param name="log">The log.</param>
     public SnapshotWorker(
         SnapshotStore store,
         CheckpointStore checkpoints,
         Action<HostedReplica, ulong> checkpointEnded,
-        Func<long, bool> hasRoomFor,
         Action<Exception> fatal,
         ILogger log)
     {
@@ -67,7 +63,6 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         _underWay = new SnapshotTransfers(store);
         _checkpoints = checkpoints;
         _checkpointEnded = checkpointEnded;
-        _hasRoomFor = hasRoomFor;
         _fatal = fatal;
         _log = log;
         _images = new WorkLane("snapshot-writer", Failed);
@@ -130,7 +125,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
                 NodeClock.Now);
         }
 
-        Tell(hosted, (replica, clock) => replica.Saves.SnapshotTaken(taken, clock));
+        hosted.Tell((replica, clock) => replica.Saves.SnapshotTaken(taken, clock));
     });
 
     /// <summary>
@@ -158,7 +153,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         }
 
         _checkpointEnded(hosted, ended);
-        Tell(hosted, (_, _) => hosted.EndCheckpoint(failed));
+        hosted.Tell((_, _) => hosted.EndCheckpoint(failed));
     });
 
     /// <summary>Reads a piece to send.</summary>
@@ -184,7 +179,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         }
 
         var crc = Crc32C.Compute(0, data);
-        Tell(hosted, (replica, clock) => replica.SnapshotRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock));
+        hosted.Tell((replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock.Now));
         await PaceAsync(_transfers, data.Length / SentBytesPerCost);
     });
 
@@ -196,10 +191,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         _transfers.BeginStep(store.Snapshot.Bytes); // The first piece reserves the whole file, and the last one verifies it.
         try
         {
-            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => RequireRoom(2 * bytes)); // With its import.
+            // The file needs room, and so does its import.
+            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => Records.RequireRoom(2 * bytes));
             _ = receiver.Write(store.Offset, store.Data.Span, store.Crc); // NextOffset contains the result.
             var next = receiver.NextOffset;
-            Tell(hosted, (replica, clock) => replica.SnapshotStored(id, next, clock));
+            hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(id, next));
             if (receiver.IsWhole)
             {
                 Import(hosted, receiver);
@@ -210,7 +206,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             NotStored(hosted, e);
             _underWay.Forget(hosted.Genesis.Group)?.Dispose();
             await _transfers.PauseAsync(PauseAfterFailure);
-            Tell(hosted, (replica, clock) => replica.SnapshotStored(id, 0, clock));
+            hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(id, 0));
         }
     });
 
@@ -237,14 +233,14 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private async Task<SnapshotInfo> WriteImageAsync(HostedReplica hosted, StateImage image)
     {
         // The file's approximate size. A snapshot should free space for the log, so it must not fill the disk.
-        RequireRoom(image.Records.Bytes + (image.Records.Count * ImageWriter.BytesBesideRecord));
+        Records.RequireRoom(ImageWriter.SizeOf(image.Records));
         using var writer = _store.Create(hosted.Genesis.Group, image.LastApplied, image.LastTerm);
         var blocks = new ImageWriter(image);
         var buffer = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
         while (blocks.TryWrite(buffer))
         {
             _images.Stopping.ThrowIfCancellationRequested();
-            RequireRoom(buffer.WrittenCount);
+            Records.RequireRoom(buffer.WrittenCount);
             writer.Append(buffer.WrittenSpan);
             hosted.Progress.SnapshotWrite.Continue();
             await PaceAsync(_images, buffer.WrittenCount);
@@ -258,11 +254,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private async Task<ulong> WriteCheckpointAsync(HostedReplica hosted, RegisterCheckpoint checkpoint, ulong through)
     {
         var start = Machine.Current.GetTimestamp();
-        RequireRoom(checkpoint.Items.Bytes + (checkpoint.Items.Count * ImageWriter.BytesBesideRecord));
+        Records.RequireRoom(checkpoint.Items.Bytes + (checkpoint.Items.Count * ImageWriter.BytesBesideRecord));
         var info = await RegisterDisk.WriteAsync(_checkpoints, hosted.Genesis.Group, through, checkpoint, async (written, block) =>
         {
             _images.Stopping.ThrowIfCancellationRequested();
-            RequireRoom(block);
+            Records.RequireRoom(block);
             await PaceAsync(_images, block);
             _images.BeginStep(written); // The sync of the whole file may follow.
         });
@@ -275,15 +271,6 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     {
         lane.BeginStep();
         return IsLogTooLong() ? Task.CompletedTask : Pace.PayAsync(bytes, lane.PauseAsync);
-    }
-
-    private void RequireRoom(long bytes)
-    {
-        if (!_hasRoomFor(bytes))
-        {
-            throw new IOException(
-                $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoRoom.DiskFull);
-        }
     }
 
     // The replica goes on with its old state meanwhile.
@@ -304,7 +291,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
                 NotStored(hosted, e);
                 _store.Drop(info, isUnused: !_installed.Contains(info.Id));
                 Records.Writer.Tidy();
-                Tell(hosted, (replica, clock) => replica.SnapshotStored(info.Id, 0, clock));
+                hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(info.Id, 0));
             }
             catch (IOException e)
             {
@@ -324,7 +311,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             hosted.Progress.SnapshotImport.Continue();
             _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));
             _imports.Stopping.ThrowIfCancellationRequested();
-            RequireRoom(info.Bytes - import.Bytes);
+            Records.RequireRoom(info.Bytes - import.Bytes);
         }
 
         return import.Finish();
@@ -343,17 +330,14 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         _failure = null;
         hosted.Progress.SnapshotImport.End();
         var unused = loaded.Store;
-        Tell(hosted, (replica, clock) =>
+        hosted.Tell((replica, clock) =>
         {
             var before = replica.Cache!;
-            replica.SnapshotInstalled(loaded.Meta, loaded.Machine, loaded.Configuration, clock);
+            replica.Saves.InstallFile(loaded.Meta, loaded.Machine, loaded.Configuration, clock);
             unused = replica.Cache == before ? unused : before;
         });
         hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused))); // Also if the replica is gone.
     }
-
-    private static void Tell(HostedReplica hosted, Action<Shards.Replica, ClockReading> what) =>
-        hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, what));
 
     private void Failed(Exception e) => _fatal(e as NodeFailedException ?? new NodeFailedException(
         $"A snapshot met a state that must not be ({e.GetType().Name}: {e.Message}). "

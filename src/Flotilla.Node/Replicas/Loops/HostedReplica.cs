@@ -180,6 +180,9 @@ internal sealed partial class HostedReplica : ILocalReplica
         return ulong.MaxValue;
     }
 
+    /// <summary>Gives the replica an input on its loop, unless it is gone by then. Any thread.</summary>
+    public void Tell(Action<Replica, ClockReading> input) => Loop.Inbox.Post(LoopInput.ForAct(this, input));
+
     /// <inheritdoc/>
     public void TellBeyond(DescriptorVersion version, bool isUrgent) =>
         Loop.Inbox.Post(LoopInput.ForAct(this, (_, clock) => News.TellBeyond(version, isUrgent, clock)));

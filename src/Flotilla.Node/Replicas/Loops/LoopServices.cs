@@ -1,6 +1,7 @@
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Records;
+using Flotilla.Node.Replicas.Streams;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -23,12 +24,14 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
 
 /// <summary>The parts of the node that a shard loop uses.</summary>
 /// <param name="Wal">Writes the log.</param>
-/// <param name="Snapshots">Writes, reads and loads snapshots.</param>
+/// <param name="Snapshots">Writes, reads and loads snapshot files.</param>
+/// <param name="Outgoing">Reads the streams of leaders.</param>
+/// <param name="Incoming">Imports the streams of followers.</param>
 /// <param name="Records">Reads records, and writes checkpoints.</param>
 /// <param name="Heard">The heartbeats from other nodes.</param>
 /// <param name="Lateness">How late this process and the others react.</param>
 /// <param name="Pace">Is told how long clients wait.</param>
 /// <param name="Host">All else.</param>
 internal sealed record LoopServices(
-    WalWriter Wal, SnapshotWorker Snapshots, LocalRecords Records, HeardPulses Heard, LatenessWatch Lateness, BulkPace Pace,
-    ILoopHost Host);
+    WalWriter Wal, SnapshotWorker Snapshots, OutgoingStreams Outgoing, IncomingStreams Incoming, LocalRecords Records, HeardPulses Heard,
+    LatenessWatch Lateness, BulkPace Pace, ILoopHost Host);

@@ -34,19 +34,12 @@ internal sealed partial class ShardLoop
             case Effect.DropEntries release:
                 _job.Releases.Add((hosted, release.Through));
                 return false;
-            case Effect.ReadSnapshot read:
-                _services.Snapshots.Read(hosted, read);
-                return false;
-            case Effect.StoreSnapshot store:
-                _services.Snapshots.Store(hosted, store);
-                return false;
-            case Effect.DropSnapshot drop:
-                _services.Snapshots.Drop(hosted, drop.Snapshot);
-                return false;
             case Effect.RoleChanged:
                 return true;
             case Effect.ConfigurationChanged:
                 hosted.News.Reconfigured = true;
+                return false;
+            case var _ when SnapshotEffects.TryCarry(_services, hosted, effect):
                 return false;
             default:
                 throw new InvalidOperationException($"A replica emitted {effect.GetType().Name}, which it should deal with inside.");

@@ -126,8 +126,8 @@ internal sealed partial class ShardLoop
 
         // The log deletes the group after all of its writes.
         _job.Forgets.Add(target.Genesis.Group);
-        _services.Snapshots.Remove(target);
         _services.Records.Writer.Remove(target);
+        SnapshotEffects.Remove(_services, target);
         _unwritten.Note(target);
     }
 

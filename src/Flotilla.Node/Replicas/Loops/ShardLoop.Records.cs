@@ -41,11 +41,7 @@ internal sealed partial class ShardLoop
             _services.Records.Readers.Read(hosted, output.Reads, now);
         }
 
-        if (output.Image is { } image)
-        {
-            _services.Snapshots.Write(hosted, image);
-        }
-
+        SnapshotEffects.Carry(_services, hosted, output);
         if (output.Checkpoint is { } checkpoint)
         {
             _checkpoints.Add((hosted, checkpoint));

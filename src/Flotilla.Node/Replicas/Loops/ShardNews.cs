@@ -33,6 +33,9 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     /// <summary>The moves, for users.</summary>
     public IReadOnlyList<MoveView> Moves => MoveView.Of(_moves.Outgoing(replica), _moves.Incoming(replica));
 
+    /// <summary>The progress of what this replica sends as the leader.</summary>
+    public TransferMeter Meter { get; } = new();
+
     /// <summary>The shard's recent state as applied here. Any thread.</summary>
     public ShardState State => _state;
 
@@ -66,13 +69,14 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
         var leads = raft.Role == Role.Leader && replica.LastTerm == raft.Term;
         _givesSlots = leads && ownership.State != ShardState.Retired && !(ownership.Leaving.IsEmpty && ownership.ToPurge.IsEmpty);
         _moves.Note(replica, leads, now);
+        Meter.Note(replica, now);
         var ledUntil = _ledUntil >= raft.LastLeaderContact ? _ledUntil : raft.LastLeaderContact;
         NoteLeading(leads, now);
         var told = new Told(
             leads, leads ? raft.Term : default, _toldCommitted, ownership.State, ownership.Slots,
             MoveBook.SignOf(ownership), ownership.Mode,
             ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync), replica.Registers.EpochVoters,
-            (ownership.RingVersion, ownership.IsPaused), ownership.AccessVersion);
+            (ownership.RingVersion, ownership.IsPaused), ownership.AccessVersion, Meter.Transfers.Length);
         if (told == _told && !(leads && _tellBeyond is { } index && replica.LastApplied > index))
         {
             return null;
@@ -127,6 +131,7 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             _moves.Incoming(replica))
         {
             Mode = ownership.Mode,
+            Transfers = Meter.Transfers,
             RingVersion = ownership.RingVersion,
             IsPaused = ownership.IsPaused,
             Access = ownership.Access,
@@ -161,12 +166,13 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     private readonly record struct Told(
         bool Leads, Term Term, LogIndex Configuration, ShardState State, SlotEpochs Slots, ulong Moves,
         ShardMode Mode, string OutOfSync, IReadOnlyList<NodeId> EpochVoters, (int Version, bool IsPaused) Ring,
-        ulong Access)
+        ulong Access, int Transfers)
     {
         public bool Equals(Told other) =>
             (Leads, Term, Configuration, State, Moves, Mode, OutOfSync, Ring) == (other.Leads, other.Term,
                     other.Configuration, other.State, other.Moves, other.Mode, other.OutOfSync, other.Ring)
-            && Access == other.Access && ReferenceEquals(Slots, other.Slots) && ReferenceEquals(EpochVoters, other.EpochVoters);
+            && Access == other.Access && Transfers == other.Transfers
+            && ReferenceEquals(Slots, other.Slots) && ReferenceEquals(EpochVoters, other.EpochVoters);
 
         public override int GetHashCode() => Configuration.GetHashCode();
     }

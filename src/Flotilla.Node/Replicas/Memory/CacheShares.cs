@@ -9,6 +9,9 @@ internal sealed class CacheShares
     /// <summary>All replicas evict in the same pass of their loop. So one division takes no more than this from them.</summary>
     private const long MaxEvictedBytes = 16 << 20;
 
+    /// <summary>Even an empty replica gets this part of an equal share, for the records that come before the next division.</summary>
+    private const int LeastPart = 32;
+
     /// <summary>A cache has more than it should, so the next division must follow soon.</summary>
     public bool AreShrinking { get; private set; }
 
@@ -18,7 +21,7 @@ internal sealed class CacheShares
     /// <param name="longBytes">The limit of their long values.</param>
     public void Assign(HostedReplica[] replicas, long bytes, long longBytes)
     {
-        var needs = Array.ConvertAll(replicas, static hosted => NeedOf(hosted.Cache));
+        var needs = Array.ConvertAll(replicas, hosted => Math.Max(NeedOf(hosted.Cache), bytes / replicas.Length / LeastPart));
         var (shares, spare) = Divide(bytes, needs);
         var (longShares, longSpare) = Divide(longBytes, Array.ConvertAll(replicas, static hosted => hosted.Cache.LongBytes / 8 * 9));
         var goals = Array.ConvertAll(shares, share => share + (spare / replicas.Length));

@@ -12,6 +12,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     private readonly Obstacles _obstacles;
     private readonly Action<Exception> _fatal;
     private readonly RecordUpkeep _upkeep;
+    private readonly DiskWatch _disk;
 
     /// <param name="stores">The records.</param>
     /// <param name="disk">The state of their disk.</param>
@@ -20,6 +21,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     public LocalRecords(RecordStores stores, DiskWatch disk, Obstacles obstacles, Action<Exception> fatal)
     {
         (Stores, _obstacles, _fatal) = (stores, obstacles, fatal);
+        _disk = disk;
         Readers = new RecordReaders(stores, obstacles, Fail);
         Writer = new RecordWriter(stores, disk.IsInPlace, obstacles, Fail);
         _upkeep = new RecordUpkeep(stores, Writer, disk, Fail);
@@ -33,6 +35,24 @@ internal sealed class LocalRecords : IAsyncDisposable
 
     /// <summary>Starts the upkeep.</summary>
     public void Start() => _upkeep.Start(_obstacles, _fatal);
+
+    /// <summary>Checks that a snapshot of so many bytes fits. If deleted records are in its way, a compaction follows.</summary>
+    /// <exception cref="IOException">The disk has no room now, or its free space can't be read.</exception>
+    public void RequireRoom(long bytes)
+    {
+        if (_disk.HasRoomFor(bytes))
+        {
+            return;
+        }
+
+        if (_disk.HasRoomFor(bytes - (Stores.Disk.Bytes - Stores.LiveBytes)))
+        {
+            _upkeep.AskForCompaction();
+        }
+
+        throw new IOException(
+            $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoRoom.DiskFull);
+    }
 
     /// <summary>Ends the node, and says what to do.</summary>
     public void Fail(Exception cause) => _fatal(new NodeFailedException(

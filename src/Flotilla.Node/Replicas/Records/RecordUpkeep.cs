@@ -35,6 +35,11 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private long _seenChanges;
     private long _compactedChanges = -1;
     private long _mostLiveBytes; // since the last compaction
+    private long? _dueChanges; // The changes whose garbage the next compaction must free; null if none is due.
+    private volatile bool _isAsked;
+
+    /// <summary>Something waits for the space of deleted records. Any thread.</summary>
+    public void AskForCompaction() => _isAsked = true;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
@@ -48,7 +53,11 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
             Obstacles.End(MergeWait.What);
         }
 
-        var (compacts, checks) = (IsCompactionDue() && !writer.HasViews && disk.IsInPlace(), NodeClock.Now >= _checkAt);
+        _dueChanges = IsCompactionDue() ? _dueChanges ?? _seenChanges : null;
+
+        // Only older views keep that garbage. So streams and backups that follow each other do not put a compaction off for ever.
+        var compacts = _dueChanges is { } due && !writer.Views.HasAnyBefore(due) && disk.IsInPlace();
+        var checks = NodeClock.Now >= _checkAt;
         if (compacts || checks)
         {
             using var thread = Machine.Current.StartThread("record-upkeep");
@@ -65,14 +74,23 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         _idleAt = changes == _seenChanges ? _idleAt : NodeClock.Now.PlusMs(IdleMs);
         var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.MergeBytes;
         (_seenChanges, _mostLiveBytes) = (changes, Math.Max(_mostLiveBytes, live));
-        return (changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack)
+        return _isAsked
+            || (changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack)
             || (disk.IsLow && live < _mostLiveBytes - (_mostLiveBytes / 32));
     }
 
     private void Compact(CancellationToken stop)
     {
-        (_compactedChanges, _mostLiveBytes) = (_seenChanges, 0);
+        // If a view keeps later garbage, another compaction may be due after it.
+        if (!writer.Views.HasAnyBefore(_seenChanges))
+        {
+            _compactedChanges = _seenChanges;
+        }
+
+        _mostLiveBytes = 0;
+        _dueChanges = null;
         stores.Disk.Compact(stop);
+        _isAsked = false;
     }
 
     private void Check()

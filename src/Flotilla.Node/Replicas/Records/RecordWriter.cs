@@ -27,7 +27,6 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     private readonly ArrayBufferWriter<byte> _buffer = new();
     private readonly MergeWait _merges = new();
     private long _changes;
-    private int _views;
 
     /// <summary>Makes releases below a format level refuse the directory, before a head needs it. False if it has failed.</summary>
     public Func<int, bool> KeepLevel { get; set; } = static _ => true;
@@ -35,8 +34,8 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     /// <summary>Rises whenever there may be more garbage on the disk.</summary>
     public long Changes => Volatile.Read(ref _changes);
 
-    /// <summary>A view keeps old records on the disk.</summary>
-    public bool HasViews => Volatile.Read(ref _views) > 0;
+    /// <summary>The views from <see cref="OpenAsync(StoreCheckpoint)"/>.</summary>
+    public OpenViews Views { get; } = new();
 
     /// <summary>Why no checkpoint ends, or null. Those that fail are noted at their replicas.</summary>
     public Stall? Stall => _lane.Hangs ? Stall.Hangs("writing a checkpoint") : _merges.Stall;
@@ -54,10 +53,30 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
         NodeMetrics.CheckpointSeconds.Record(Machine.Current.GetElapsedTime(start).TotalSeconds);
         foreach (var (hosted, taken) in batch)
         {
-            hosted.Loop.Inbox.Post(
-                LoopInput.ForAct(hosted, (replica, clock) => replica.Saves.CheckpointTaken(isWritten ? taken : null, clock)));
+            hosted.Tell((replica, clock) => replica.Saves.CheckpointTaken(isWritten ? taken : null, clock));
         }
     });
+
+    /// <summary>Writes a part of an import, of about so many bytes. Returns why the disk had no room for it, or null.</summary>
+    public Task<IOException?> WriteAsync(ReplicaCheckpoint part, long bytes)
+    {
+        var ended = new TaskCompletionSource<IOException?>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _lane.Add(async () =>
+        {
+            await _merges.WaitAsync(stores.Disk, _lane);
+            _lane.BeginStep(bytes);
+            try
+            {
+                stores.Commit(part);
+                ended.SetResult(null);
+            }
+            catch (IOException e) when (NoRoom.IsCauseOf(e) || !isInPlace())
+            {
+                ended.SetResult(e);
+            }
+        });
+        return ended.Task;
+    }
 
     /// <summary>Saves the next start the work of applying the log. Call it once the loops and this writer have ended.</summary>
     public void WriteLast(IEnumerable<HostedReplica> replicas)
@@ -84,8 +103,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
         {
             var view = stores.Disk.TakeView();
             _ = changes.Records.Over(stores.RecordsOf(changes.Store.Records, view));
-            Interlocked.Increment(ref _views);
-            opened.SetResult(new OpenView(view, this));
+            opened.SetResult(Views.Add(view, Changes));
         });
         return opened.Task;
     }
@@ -107,8 +125,12 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
         Abandon(hosted.Replica.Cache!);
     }
 
-    /// <summary>Ends the thread after the present commit.</summary>
-    public ValueTask DisposeAsync() => _lane.DisposeAsync();
+    /// <summary>Ends the thread after the present commit, and closes all views.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        await _lane.DisposeAsync();
+        Views.CloseAll();
+    }
 
     private bool TryCommit(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
     {
@@ -148,15 +170,6 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
         {
             obstacles.Note(Writing, failure);
             hosted.Progress.Checkpoint.Fail(failure);
-        }
-    }
-
-    private sealed class OpenView(IDiskView view, RecordWriter writer) : IDisposable
-    {
-        public void Dispose()
-        {
-            view.Dispose();
-            Interlocked.Decrement(ref writer._views);
         }
     }
 }

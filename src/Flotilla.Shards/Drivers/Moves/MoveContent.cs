@@ -59,6 +59,9 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
     /// <summary>The records of the move that the last scan has passed.</summary>
     public long Passed { get; private set; }
 
+    /// <summary>The keys and values of the move that the last scan has passed.</summary>
+    public long PassedBytes { get; private set; }
+
     /// <summary>The work of the passes so far, in bytes of small records. Early rounds count as the work of clients.</summary>
     public long Cost { get; private set; }
 
@@ -211,6 +214,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
         _owedBytes = Math.Max(0, _owedBytes - step.ReadBytes);
         Looked += step.Looked;
         Passed += step.Moving;
+        PassedBytes += step.MovingBytes;
         Cost += Math.Min(sentBytes, (step.Moving * CostOfRecord) + (sentBytes / SentBytesPerCost)) + (step.ReadBytes / ReadBytesPerCost);
     }
 
@@ -218,6 +222,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
     {
         ToLook += Records.Store.Count;
         Passed = 0;
+        PassedBytes = 0;
         _passes.Enqueue(new RecordScan(Records));
     }
 

@@ -25,7 +25,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </remarks>
 public sealed class MoveDriver
 {
-    private const int PurgedRecordBytes = 128;
+    private const int PurgedRecordBytes = 32;
     private const int PurgeLookBytes = 2;
 
     private readonly MoveOptions _options;
@@ -134,7 +134,7 @@ public sealed class MoveDriver
         Meet(machine, now);
         _target.Step(machine, now, output);
         var next = Instant.Never;
-        var left = allowance; // A purge does not wait behind a long move, since other moves may wait for it.
+        var left = allowance; // A purge has its own allowance, since other moves may wait for it.
         foreach (var outgoing in machine.Ownership.Outgoing)
         {
             var move = _moves[outgoing.Begin];
@@ -211,8 +211,19 @@ public sealed class MoveDriver
         }
     }
 
-    // Removing a record costs every replica about as much as staging a small one. It uses the same allowance, so that
-    // clients notice neither.
+    // A walk reads the whole shard. So it waits for larger moves under way, unless somebody needs its slots or their room.
+    private bool PurgeWaitsForMoves(StateMachine machine)
+    {
+        var ownership = machine.Ownership;
+        if (ownership.Purge.Walking is not null || !HasMemory || _target.Postponed.Overlaps(ownership.ToPurge))
+        {
+            return false;
+        }
+
+        return machine.Records.Bytes >= ReplicaMoves.CostlyScanBytes && ownership.Leaving.Count > ownership.ToPurge.Count;
+    }
+
+    // A purge is paced as moves are, so that clients notice neither.
     private void Purge(StateMachine machine, Instant now, long allowance, MoveOutput output)
     {
         // The data of a retired shard is deleted as a whole.
@@ -232,7 +243,7 @@ public sealed class MoveDriver
         }
 
         _purge = null; // Without an allowance, nothing is due.
-        if (allowance > 0 && walk.Next(machine.Records, _options.PurgeLooks, out var removes) is { } step)
+        if (allowance > 0 && !PurgeWaitsForMoves(machine) && walk.Next(machine.Store, _options.PurgeLooks, out var removes) is { } step)
         {
             _purge = (step, now);
             output.Steps.Add(step);

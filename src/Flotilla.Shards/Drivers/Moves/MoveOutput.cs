@@ -71,7 +71,8 @@ public enum MoveStage : byte
 /// <param name="FrozenMs">How long the slots have been frozen, as far as this leader knows; 0 if they are not.</param>
 /// <param name="TargetSays">The last state that the target reported.</param>
 /// <param name="RecordsSent">The records of the move that the scan has passed.</param>
+/// <param name="BytesPassed">The keys and values of those records.</param>
 public readonly record struct MoveStatus(
     MoveId Id, ShardId Target, int Slots, MoveStage Stage, MoveAttempt Attempt,
     long Looked, long ToLook, long BytesSent, int Rounds, int Unacknowledged,
-    double FrozenMs, TargetState TargetSays, long RecordsSent);
+    double FrozenMs, TargetState TargetSays, long RecordsSent, long BytesPassed = 0);

@@ -16,8 +16,9 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// <summary>Moves of slots between shards: what the node asks for, receives and sends (docs/internals/sharding.md).</summary>
 public sealed class ReplicaMoves : ReplicaPart
 {
+    internal const long CostlyScanBytes = 16 << 20;
+
     private const int MaxHeldMessages = 16;
-    private const long CostlyScanBytes = 16 << 20;
 
     private readonly MoveHost _host;
     private readonly EpochDriver _epochs;
@@ -107,6 +108,10 @@ public sealed class ReplicaMoves : ReplicaPart
 
     /// <summary>The room that the records of a slot take, in bytes.</summary>
     public long BytesOf(Slot slot) => Machine.Store.Counts.BytesOf(slot);
+
+    /// <summary>The bytes of the keys and values that are moving to a shard.</summary>
+    public long BytesLeavingTo(ShardId target) =>
+        Ownership.Outgoing.Where(move => move.TargetShard == target).Sum(move => Machine.Store.Counts.ContentBytesOf(move.Slots.Slots));
 
     /// <summary>The number of records in some slots.</summary>
     public long RecordsIn(SlotSet slots) => Machine.Store.Counts.Of(slots, ScanRequest.Nothing) ?? 0;

@@ -141,7 +141,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             id, move.TargetShard, move.Slots.Count, _state.Stage, _attempt, copy?.Content.Looked ?? 0, copy?.Content.ToLook ?? 0,
             _bytesSent, _rounds, copy?.Unacknowledged.Count ?? 0,
             move.Phase == OutgoingPhase.Frozen && _slots is Frozen frozen ? now.MsSince(frozen.Since) : 0,
-            _answer?.State ?? TargetState.Unknown, copy?.Content.Passed ?? 0);
+            _answer?.State ?? TargetState.Unknown, copy?.Content.Passed ?? 0, copy?.Content.PassedBytes ?? 0);
     }
 
     /// <summary>False if the step was proposed only a moment ago.</summary>

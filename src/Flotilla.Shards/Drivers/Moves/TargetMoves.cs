@@ -23,6 +23,9 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     /// <summary>See <see cref="MoveDriver.HasMemory"/>.</summary>
     public bool HasMemory { get; set; } = true;
 
+    /// <summary>The slots of the last offer that had to wait for a purge.</summary>
+    public SlotSet Postponed { get; private set; } = SlotSet.Empty;
+
     /// <summary>See <see cref="MoveDriver.HeldByAll"/>.</summary>
     public LogIndex? HeldByAll { get; set; }
 
@@ -104,6 +107,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         switch (message)
         {
             case MoveMessage.Offer m when move is null && isFresh:
+                Postponed = ownership.ToPurge.Overlaps(m.Slots.Slots) ? m.Slots.Slots : Postponed;
                 source.Refusal = m.Slots.Slots.IsSubsetOf(Meant)
                     ? HasMemory && MayReceive(m, ownership) ? null : TargetState.Busy
                     : TargetState.NotMeant;

@@ -1,12 +1,23 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Raft.Membership;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Epochs;
 using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
 /// <summary>Saves the applied state, as checkpoints and snapshots, so that the log can be cut (docs/internals/storage.md).</summary>
+/// <remarks>
+/// A state from a stream becomes durable as a checkpoint, whose commit drops the old store. Therefore:
+/// <list type="number">
+/// <item>That checkpoint follows all checkpoints of the old state, and only if it is newer.</item>
+/// <item>No entry begins while it is being written. Otherwise the old state could overtake it, and go on without a store.</item>
+/// <item>The log is reset, and the leader is told, only after its commit.</item>
+/// </list>
+/// </remarks>
 public sealed class ReplicaSaves : ReplicaPart
 {
     /// <summary>About the size of an idempotency key or a result in a head.</summary>
@@ -22,10 +33,14 @@ public sealed class ReplicaSaves : ReplicaPart
 
     private readonly SnapshotSchedule _snapshots;
     private readonly CheckpointSchedule _checkpoints;
+    private readonly RegisterHost _registers;
+    private ReceivedState? _received; // It waits for a checkpoint of the old state to end.
+    private ReceivedState? _installing; // Its checkpoint is being written.
 
-    internal ReplicaSaves(ReplicaContext context)
+    internal ReplicaSaves(ReplicaContext context, RegisterHost registers)
         : base(context)
     {
+        _registers = registers;
         _snapshots = new SnapshotSchedule(Options);
         _checkpoints = new CheckpointSchedule(Options, Machine.Records.Bytes);
     }
@@ -50,12 +65,17 @@ public sealed class ReplicaSaves : ReplicaPart
     }
 
     /// <summary>No entry is applied before a checkpoint. Only where one can begin, or it would wait for ever.</summary>
-    internal bool AwaitsCheckpoint => Lag == CheckpointLag.HoldsEntries && Machine.MayTakeImage;
+    internal bool AwaitsCheckpoint => _installing is not null || (Lag == CheckpointLag.HoldsEntries && Machine.MayTakeImage);
 
     /// <summary>No write is proposed before a checkpoint.</summary>
     internal bool HoldsWrites => Lag is CheckpointLag.Throttled or >= CheckpointLag.HoldsWrites;
 
-    internal Instant NextDeadline => Machine.MayTakeImage ? Instant.Min(_snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never;
+    internal Instant NextDeadline =>
+        MaySave ? Instant.Min(SendsStreams ? Instant.Never : _snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never;
+
+    private bool SendsStreams => HasCheckpoints && Machine.Level >= FormatLevel.Streams;
+
+    private bool MaySave => Machine.MayTakeImage && LastApplied > LogIndex.Zero && _installing is null;
 
     /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
     public void AskForSnapshot() => _snapshots.Asked = _checkpoints.Asked = true;
@@ -81,7 +101,7 @@ public sealed class ReplicaSaves : ReplicaPart
     public void SnapshotTaken(SnapshotMeta? snapshot, ClockReading clock)
     {
         _snapshots.Ended(snapshot is not null, clock.Now);
-        Raft.SnapshotUnderWay = null;
+        Raft.Files.UnderWay = null;
         if (snapshot is not null)
         {
             Raft.SnapshotTaken(snapshot, clock.Now);
@@ -90,21 +110,49 @@ public sealed class ReplicaSaves : ReplicaPart
 
     /// <summary>The checkpoint for a clean stop; null if the last one is enough, or if there can be none now.</summary>
     public StateCheckpoint? TakeLastCheckpoint() =>
-        HasCheckpoints && Machine.MayTakeImage && LastApplied > Raft.CheckpointIndex ? TakeCheckpoint(withEvents: true) : null;
+        HasCheckpoints && MaySave && LastApplied > Raft.CheckpointIndex ? TakeCheckpoint(withEvents: true) : null;
 
     /// <summary><see cref="ReplicaOutput.Checkpoint"/> is durable. Null if it has failed; the next one has its changes too.</summary>
     public void CheckpointTaken(StateCheckpoint? checkpoint, ClockReading clock)
     {
         _checkpoints.Ended(checkpoint is not null, clock.Now);
         checkpoint?.Changes.Committed();
-        if (checkpoint?.Head is not null)
+        if (_installing is { } received)
+        {
+            EndInstall(received, isDurable: checkpoint is not null, clock);
+        }
+        else if (checkpoint?.Head is not null)
         {
             Raft.CheckpointTaken(checkpoint.Index, clock.Now);
         }
     }
 
-    /// <summary>A snapshot from the leader has replaced the state.</summary>
-    internal void NoteInstalled() => _snapshots.Installed();
+    /// <summary>A stream has arrived whole. Its state replaces this replica's, unless the log has overtaken it.</summary>
+    public void Receive(ReceivedState state) => _received = state;
+
+    /// <summary>A snapshot file from the leader is durable.</summary>
+    /// <param name="snapshot">The file.</param>
+    /// <param name="state">Its state, which this replica takes over. Dropped if the replica is already past it.</param>
+    /// <param name="configuration">The group's configuration in the snapshot.</param>
+    /// <param name="clock">The time.</param>
+    public void InstallFile(SnapshotMeta snapshot, StateMachine state, Configuration configuration, ClockReading clock)
+    {
+        ArgumentNullException.ThrowIfNull(snapshot);
+        ArgumentNullException.ThrowIfNull(state);
+        if (state.LastApplied != snapshot.Index)
+        {
+            throw new ArgumentException($"The snapshot is of {snapshot}, and the state of {state.LastApplied}.", nameof(state));
+        }
+
+        if (state.LastApplied > LastApplied)
+        {
+            Install(snapshot, state, configuration, clock);
+        }
+        else
+        {
+            Raft.SnapshotInstalled(snapshot, configuration, clock.Now);
+        }
+    }
 
     /// <summary>An entry was applied with this much <see cref="Work"/>, and has changed the bytes of the records by so many.</summary>
     internal void NoteApplied(in Entry entry, long work, long grownBytes, ClockReading clock)
@@ -128,26 +176,85 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>Begins the snapshot and the checkpoint that are due.</summary>
     internal void Save()
     {
-        if (!Machine.MayTakeImage)
+        BeginInstall();
+        if (!MaySave)
         {
             return;
         }
 
-        if (_snapshots.IsDue(Raft, LastApplied, HasCheckpoints, Now))
+        if (SendsStreams)
+        {
+            BeginStream();
+        }
+        else if (_snapshots.IsDue(Raft, LastApplied, HasCheckpoints, Now))
         {
             _snapshots.Begun();
             Output.Image = Context.TakeImage();
-            Raft.SnapshotUnderWay = LastApplied;
+            Raft.Files.UnderWay = LastApplied;
         }
 
         // A start would have to import a snapshot that is newer than the checkpoint.
-        var replacesSnapshot = HasCheckpoints && (Raft.SnapshotUnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
+        var replacesSnapshot = HasCheckpoints && (Raft.Files.UnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
         _checkpoints.Asked |= !WritesCheckpoint && (replacesSnapshot || Lag >= CheckpointLag.Due);
-        if (Machine.Store.Cache is not null && LastApplied > LogIndex.Zero && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
+        if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
             Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now));
             _checkpoints.Begun(Machine.Records.Bytes);
         }
+    }
+
+    private void BeginStream()
+    {
+        if (Leads && Raft.StreamSender.TryBegin(LastApplied, Machine.LastTerm, ImageWriter.SizeOf(Machine.Records), Now) is { } stream)
+        {
+            Output.Stream = new ImageStream(stream, Context.TakeImage(), Options.Raft.SnapshotChunkBytes);
+        }
+    }
+
+    private void BeginInstall()
+    {
+        if (_received is not { } received || WritesCheckpoint)
+        {
+            return;
+        }
+
+        _received = null;
+        if (Raft.StreamReceiver.TryBeginInstall(received.Stream))
+        {
+            _installing = received;
+            Output.Checkpoint = received.TakeCheckpoint();
+            _checkpoints.Begun(received.Machine.Records.Bytes);
+        }
+    }
+
+    private void EndInstall(ReceivedState received, bool isDurable, ClockReading clock)
+    {
+        _installing = null;
+        if (!isDurable)
+        {
+            Raft.StreamReceiver.Failed(received.Stream);
+            return;
+        }
+
+        if (LastApplied > received.Snapshot.Index)
+        {
+            throw new InvalidOperationException($"The state after entry {LastApplied} has lost its store to stream {received.Snapshot}.");
+        }
+
+        Output.ReplacedStore = Machine.Store.Cache!.Store;
+        Install(received.Snapshot, received.Machine, received.Configuration, clock);
+    }
+
+    private void Install(SnapshotMeta snapshot, StateMachine state, Configuration configuration, ClockReading clock)
+    {
+        state.Level = Math.Max(Machine.Level, configuration.Level);
+        state.KeepEvents(Options.EventBytes);
+        Machine.Store.Cache?.Store?.EvictAll();
+        Context.Install(state, clock.Now);
+        _snapshots.Installed();
+        Raft.NoteChecksum(state.Checksum);
+        Raft.SnapshotInstalled(snapshot, configuration, clock.Now);
+        _registers.Restore(state, Raft, clock);
     }
 
     private StateCheckpoint TakeCheckpoint(bool withEvents)

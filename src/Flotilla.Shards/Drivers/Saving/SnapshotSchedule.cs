@@ -4,7 +4,7 @@ using Flotilla.Shards.Hosting;
 namespace Flotilla.Shards.Drivers.Saving;
 
 /// <summary>
-/// Decides when a replica takes a snapshot: after enough bytes of log, on request, or when a follower could not verify
+/// Decides when a replica writes a snapshot file: after enough bytes of log, on request, or when a follower could not verify
 /// the last one. One snapshot is under way at a time, and a failed one is repeated after a pause. A replica with checkpoints takes one
 /// only for a follower.
 /// </summary>
@@ -43,27 +43,27 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
         if (hasCheckpoints)
         {
             RetryAt = now < _notBefore ? _notBefore : Instant.Never;
-            return !_isUnderWay && now >= _notBefore && raft.LacksSnapshot;
+            return !_isUnderWay && now >= _notBefore && raft.Files.IsLacking;
         }
 
         // A restart loads the snapshot and applies the log after it. Per byte, applying takes about four times as long as loading.
         // So the log grows to a quarter of the snapshot, and snapshots write at most four times as many bytes as the log.
-        var due = _bytes >= Math.Max(options.SnapshotLogBytes, (raft.Snapshot?.Bytes ?? 0) / 4)
-            || Asked || raft.SnapshotIsSuspect || RetryAt != Instant.Never;
+        var due = _bytes >= Math.Max(options.SnapshotLogBytes, (raft.Files.Newest?.Bytes ?? 0) / 4)
+            || Asked || raft.Files.IsSuspect || RetryAt != Instant.Never;
         if (!due || _isUnderWay || now < _notBefore)
         {
             return false;
         }
 
-        if (OthersWrite && !Asked && !raft.SnapshotIsSuspect)
+        if (OthersWrite && !Asked && !raft.Files.IsSuspect)
         {
             RetryAt = now.PlusMs(TurnMs);
             return false;
         }
 
         // If nothing is new since the last snapshot, that one is enough, unless it is damaged.
-        var newest = raft.Snapshot?.Index ?? LogIndex.Zero;
-        var isNew = applied > newest || (raft.SnapshotIsSuspect && applied == newest);
+        var newest = raft.Files.Newest?.Index ?? LogIndex.Zero;
+        var isNew = applied > newest || (raft.Files.IsSuspect && applied == newest);
         if (!isNew)
         {
             Asked = false;

@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Redis;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
@@ -13,6 +14,8 @@ namespace Flotilla.Shards.State.Moves;
 /// <remarks>No record is added to such a slot meanwhile: the shard does not own it, and no move stages a waiting slot.</remarks>
 internal sealed class PurgeWalk
 {
+    private (SlotSet Slots, RecordCursor Cursor)? _reading; // Not part of the state.
+
     /// <summary>The slots that wait, including those of the current walk.</summary>
     public SlotSet Pending { get; set; } = SlotSet.Empty;
 
@@ -27,7 +30,7 @@ internal sealed class PurgeWalk
 
     /// <summary>Applies a step, if it is the next one. The records go as <paramref name="removal"/> is enumerated.</summary>
     /// <returns>False if it has no effect.</returns>
-    public bool Step(ShardLogEntry.Purge step, IRecordStore store, ExpiryIndex expiry, out IEnumerable<Pause> removal)
+    public bool Step(ShardLogEntry.Purge step, ChecksummedStore store, ExpiryIndex expiry, out IEnumerable<Pause> removal)
     {
         removal = [];
         var begins = Walking is null && step.Walk == Walk + 1 && step.From.IsEmpty && !Pending.IsEmpty;
@@ -55,7 +58,7 @@ internal sealed class PurgeWalk
     /// The next step of a walk, which examines up to this many records, and how many it deletes. Null if no slot waits, or if the next
     /// records must come from the disk.
     /// </summary>
-    public ShardLogEntry.Purge? Next(IRecordView records, int looks, out int removes)
+    public ShardLogEntry.Purge? Next(ChecksummedStore store, int looks, out int removes)
     {
         removes = 0;
         if (Pending.IsEmpty)
@@ -65,7 +68,7 @@ internal sealed class PurgeWalk
 
         var from = Walking is null ? [] : At;
         var keys = new KeyAfter(Walking ?? Pending, looks + 1);
-        var unknown = records.VisitKnown([], from, ref keys);
+        var unknown = CursorOf(Walking ?? Pending, store).VisitKnown(from, ref keys);
         removes = keys.Hits;
         return unknown?.AsSpan().SequenceEqual(from) == true ? null
             : new ShardLogEntry.Purge(
@@ -79,20 +82,32 @@ internal sealed class PurgeWalk
         return end.AsSpan().SequenceEqual(RedisDatabase.SkipOther(prefix, slots)) ? prefix : end;
     }
 
-    private static IEnumerable<Pause> Remove(SlotSet slots, byte[] from, byte[]? end, IRecordStore store, ExpiryIndex expiry)
+    private RecordCursor CursorOf(SlotSet slots, ChecksummedStore store)
+    {
+        if (_reading is not { } reading || !ReferenceEquals(reading.Slots, slots))
+        {
+            _reading = (slots, store.OpenCursor(slots, hasValues: false));
+        }
+
+        store.WriteDeferred();
+        return _reading.Value.Cursor;
+    }
+
+    private IEnumerable<Pause> Remove(SlotSet slots, byte[] from, byte[]? end, ChecksummedStore store, ExpiryIndex expiry)
     {
         while (true)
         {
             var gone = new KeyFinder(slots, end);
-            var unknown = store.VisitKnown([], from, ref gone);
-            foreach (var (key, expiresAtMs) in gone.Found)
+            var unknown = CursorOf(slots, store).VisitKnown(from, ref gone);
+            foreach (var (key, valueBytes, expiresAtMs) in gone.Found)
             {
-                store.Remove(key);
+                store.Purge(key, valueBytes, expiresAtMs);
                 expiry.Change(key, expiresAtMs, 0);
             }
 
             if (unknown is null || (end is not null && unknown.AsSpan().SequenceCompareTo(end) >= 0))
             {
+                _reading = end is null ? null : _reading;
                 yield break;
             }
 
@@ -103,7 +118,7 @@ internal sealed class PurgeWalk
 
     private readonly struct KeyFinder(SlotSet slots, byte[]? end) : IRecordVisitor
     {
-        public List<(byte[] Key, long ExpiresAtMs)> Found { get; } = [];
+        public List<(byte[] Key, int ValueBytes, long ExpiresAtMs)> Found { get; } = [];
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
@@ -114,7 +129,7 @@ internal sealed class PurgeWalk
 
             if (slots.Contains(Slot.Of(key)))
             {
-                Found.Add((key.ToArray(), expiresAtMs));
+                Found.Add((key.ToArray(), RecordSelection.DecodeLength(value), expiresAtMs));
             }
 
             return true;

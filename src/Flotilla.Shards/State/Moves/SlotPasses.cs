@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests.Results;
@@ -24,7 +25,8 @@ internal abstract class SlotPass
 /// <param name="Looked">The records that it examined.</param>
 /// <param name="ReadBytes">Their keys and values.</param>
 /// <param name="Moving">Those of them that belong to the move.</param>
-internal readonly record struct ScanStep(int Looked, long ReadBytes, int Moving);
+/// <param name="MovingBytes">The keys and values of those.</param>
+internal readonly record struct ScanStep(int Looked, long ReadBytes, int Moving, long MovingBytes);
 
 /// <summary>
 /// Scans all records in key order, and sends those that are ahead (<see cref="MovingRecords"/>). The first scan also computes the slots'
@@ -32,6 +34,7 @@ internal readonly record struct ScanStep(int Looked, long ReadBytes, int Moving)
 /// </summary>
 internal sealed class RecordScan(MovingRecords records) : SlotPass
 {
+    private readonly RecordCursor _cursor = records.Store.OpenCursor(records.Slots, hasValues: true);
     private byte[] _from = [];
 
     /// <summary>The work of the last <see cref="Advance"/>.</summary>
@@ -40,13 +43,14 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
     public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
     {
         var visitor = new Visitor(records, chunk, chunkBytes, looks);
-        var unknown = records.Store.VisitKnown([], _from, ref visitor);
+        var unknown = _cursor.VisitKnown(_from, ref visitor);
+        var read = _cursor.TakeSkipped().Plus(looks - visitor.Looks, visitor.ReadBytes);
         var next = RedisDatabase.SkipOther(unknown ?? visitor.Next, records.Slots);
-        Last = new ScanStep(looks - visitor.Looks, visitor.ReadBytes, visitor.Moving);
+        Last = new ScanStep(read.Count, read.Bytes, visitor.Moving, visitor.MovingBytes);
         looks = visitor.Looks;
         _from = next ?? [];
         Waits = unknown is not null;
-        records.Scanned(visitor.ReadBytes, next);
+        records.Scanned(read.Bytes, next);
         return next is null;
     }
 
@@ -57,6 +61,8 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
         public long ReadBytes { get; private set; }
 
         public int Moving { get; private set; }
+
+        public long MovingBytes { get; private set; }
 
         /// <summary>The key to continue at; null at the end.</summary>
         public byte[]? Next { get; private set; }
@@ -76,6 +82,7 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
             if (index >= 0)
             {
                 Moving++;
+                MovingBytes += key.Length + value.Length;
                 if (records.Unscanned is not null)
                 {
                     records.Digests[index] += ItemDigest.OfRecord(key, value, version, expiresAtMs);

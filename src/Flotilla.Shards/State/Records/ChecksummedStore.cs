@@ -203,12 +203,33 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         TellMoves(key, [], version: null, 0);
         Listener?.Note(key);
-        var change = StableHash.Mix(Crc32C.Compute(0, key));
+        var change = DigestOfRemoval(key);
         var (before, existed) = (BeginChange(key, default), DropDeferred(key) | store.Remove(key));
         EndChange(before);
         _changes += existed ? change : 0;
         return existed;
     }
+
+    /// <summary>
+    /// Removes a record of a slot that is not served here, which a cursor has just shown. It has the effect of <see cref="Remove"/>.
+    /// </summary>
+    public void Purge(ReadOnlySpan<byte> key, int valueBytes, long expiresAtMs)
+    {
+        if (Cache is not { } cache)
+        {
+            _ = Remove(key);
+            return;
+        }
+
+        Listener?.Note(key);
+        Counts.Add(Slot.Of(key), key, new RecordCount(-1, expiresAtMs == 0 ? 0 : -1, -(key.Length + valueBytes)));
+        cache.RemoveUnread(key, valueBytes);
+        _changes += DigestOfRemoval(key);
+    }
+
+    /// <summary>A cursor over the records of some slots. It sees deferred records only after <see cref="WriteDeferred"/>.</summary>
+    public RecordCursor OpenCursor(SlotSet slots, bool hasValues) =>
+        new(store, new RecordSelection(key => slots.Contains(Slot.Of(key)), hasValues));
 
     /// <inheritdoc/>
     public IRecordView Snapshot() => Written().Snapshot();
@@ -228,6 +249,8 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <inheritdoc/>
     public byte[]? VisitKnown<TVisitor>(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor => Written().VisitKnown(prefix, from, ref visitor);
+
+    private static ulong DigestOfRemoval(ReadOnlySpan<byte> key) => StableHash.Mix(Crc32C.Compute(0, key));
 
     private bool DropDeferred(ReadOnlySpan<byte> key) => HasDeferred && _deferred.Remove(key);
 

@@ -53,6 +53,9 @@ internal sealed class SlotCounts
     /// <summary>The room that a slot's records take.</summary>
     public long BytesOf(Slot slot) => _counts.TryGetValue(slot.Value, out var count) ? RecordMemory.Of(count.Bytes, count.Records) : 0;
 
+    /// <summary>The bytes of the keys and values in some slots.</summary>
+    public long ContentBytesOf(SlotSet slots) => slots.Slots().Sum(slot => _counts.GetValueOrDefault(slot.Value).Bytes);
+
     /// <summary>Encodes all counts for a <c>Head</c>.</summary>
     public byte[] ToArray()
     {

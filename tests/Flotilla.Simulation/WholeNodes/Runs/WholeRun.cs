@@ -4,6 +4,7 @@ using Flotilla.Linearizability;
 using Flotilla.Machines;
 using Flotilla.Node;
 using Flotilla.Primitives;
+using Flotilla.Raft;
 using Flotilla.Simulation.WholeNodes.Clients;
 using Flotilla.Simulation.WholeNodes.Limits;
 using Flotilla.Simulation.WholeNodes.Transactions;
@@ -27,6 +28,9 @@ public sealed class WholeRun
     /// <summary>From this one on, the nodes have small limits and little memory, and some clusters are restored or recovered.</summary>
     public const ulong FirstLimitSeed = 7_000_001;
 
+    /// <summary>From this one on, the three kinds of runs take turns, and faults strike at streams and moves.</summary>
+    public const ulong FirstTransferSeed = 8_000_001;
+
     private const double FaultSeconds = 15;
 
     private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
@@ -41,12 +45,9 @@ public sealed class WholeRun
         {
             < FirstTransactionSeed => Settings,
             < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
-            _ => Settings with
+            >= FirstTransferSeed => Settings.ForTransfers(kind: seed % 5),
+            _ => Settings.WithSmallLimits() with
             {
-                HasSmallNodes = true,
-                HasSmallEntries = true,
-                RequestTimeout = SmallLimits.RequestTimeout,
-                UsesQuorum = false,
                 UsesAsync = seed % 5 == 0,
                 Disaster = (seed % 8) switch
                 {
@@ -170,7 +171,7 @@ public sealed class WholeRun
     /// <summary>Lets faults and the operator work for some seconds. Then the cluster must heal, and the clients end.</summary>
     internal async Task StrikeAndHealAsync(Task[] clients, Func<Task> strike, double seconds = FaultSeconds)
     {
-        var faults = BeginAsync(strike());
+        var faults = BeginAsync(Settings.StrikesTransfers ? new TransferFaults(this).RunAsync() : strike());
         var changes = BeginAsync(new ClusterOperator(this).RunAsync());
         await Claim.PassAsync(seconds);
         await HealAsync(faults, changes);
@@ -318,6 +319,9 @@ internal sealed record RunSettings(
     /// <summary>The clients send transactions, and faults strike at their steps.</summary>
     public bool Transacts { get; init; }
 
+    /// <summary>Logs are cut early, transfers have many small steps, and faults strike at these.</summary>
+    public bool StrikesTransfers { get; init; }
+
     /// <summary>The nodes have little memory, and take only short keys and values.</summary>
     public bool HasSmallNodes { get; init; }
 
@@ -342,6 +346,20 @@ internal sealed record RunSettings(
         SpreadsLeaders: random.Next(2) == 0, SnapshotLogBytes: random.Next(2) == 0 ? 8 << 10 : 16 << 20, UsesQuorum: random.Next(6) == 0,
         TimeSpan.FromSeconds(random.Next(2) == 0 ? 0.3 : 5));
 
+    public RunSettings WithSmallLimits() =>
+        this with { HasSmallNodes = true, HasSmallEntries = true, RequestTimeout = SmallLimits.RequestTimeout, UsesQuorum = false };
+
+    public RunSettings ForTransfers(ulong kind)
+    {
+        var settings = this with { StrikesTransfers = true, SnapshotLogBytes = 2 << 10, UsesQuorum = kind == 3 };
+        return kind switch
+        {
+            2 => settings with { Transacts = true, Shards = Shards + 1 },
+            4 => settings.WithSmallLimits() with { UsesAsync = true },
+            _ => settings,
+        };
+    }
+
     public NodeOptions Apply(NodeOptions options) => options with
     {
         SpreadsLeaders = SpreadsLeaders,
@@ -350,7 +368,10 @@ internal sealed record RunSettings(
         {
             SnapshotLogBytes = SnapshotLogBytes,
             MaxCacheBytes = CacheBytes,
-            Raft = options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes, ReadsByLease = ReadsByLease },
+            Raft = Apply(options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes, ReadsByLease = ReadsByLease }),
         },
     };
+
+    private RaftOptions Apply(RaftOptions options) =>
+        StrikesTransfers ? options with { LogTailBytes = 0, SnapshotChunkBytes = 500 } : options;
 }

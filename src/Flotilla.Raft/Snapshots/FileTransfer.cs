@@ -1,29 +1,16 @@
-namespace Flotilla.Raft.Progress;
+namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
-/// The progress of sending one snapshot to one follower. The leader sends one chunk at a time, when the follower has requested it
+/// The progress of sending one file to one follower. The leader sends one chunk at a time, when the follower has requested it
 /// and the rate limit allows it. The follower names the next offset, so an interruption costs only the chunk that was being sent.
 /// </summary>
-internal sealed class SnapshotTransfer(SnapshotMeta snapshot, Instant now)
+internal sealed class FileTransfer(SnapshotMeta snapshot, Instant now) : SnapshotTransfer(snapshot, now)
 {
-    public SnapshotMeta Snapshot { get; } = snapshot;
-
-    public Instant Began { get; } = now;
-
-    /// <summary>The offset of the next chunk, as the follower requested it.</summary>
-    public long Offset { get; private set; }
-
-    /// <summary>A chunk is being read from the disk.</summary>
-    public bool Reading { get; set; }
-
     /// <summary>When the unanswered chunk was sent; null if there is none.</summary>
     public Instant? SentAt { get; private set; }
 
     /// <summary>When the rate limit allows the next chunk.</summary>
     public Instant NextAt { get; private set; } = now;
-
-    /// <summary>When the follower last answered, or the transfer began.</summary>
-    public Instant LastAnswer { get; private set; } = now;
 
     /// <summary>All chunks have been sent since the follower last requested the first one.</summary>
     public bool SentAll { get; private set; }

@@ -1,0 +1,98 @@
+namespace Flotilla.Data.Cache;
+
+/// <summary>
+/// Reads selected records of a store in key order, past its cache. So a scan of a whole shard displaces nothing, and the store's thread
+/// sees only the selected records. Each visit shows the present records. It needs no disposal. Only for the store's thread.
+/// </summary>
+/// <param name="store">A cache, or records in memory.</param>
+/// <param name="selection">What is read.</param>
+public sealed class RecordCursor(IRecordView store, RecordSelection selection)
+{
+    private readonly List<RecordWindow> _windows = []; // Each begins where the one before has ended.
+    private ScanTotals _skipped;
+
+    /// <summary>The records that the disk's readers have left out since the last call.</summary>
+    public ScanTotals TakeSkipped()
+    {
+        var skipped = _skipped;
+        _skipped = default;
+        return skipped;
+    }
+
+    /// <summary>
+    /// Visits the selected records from a key on, and perhaps others. Returns the key from which on they must come from the disk; null if
+    /// the visitor or the records have ended.
+    /// </summary>
+    public byte[]? VisitKnown<TVisitor>(byte[] from, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor
+    {
+        if (store is not RecordCache { IsWhole: false } cache)
+        {
+            _windows.Clear();
+            var shown = new Shown<TVisitor>(selection, visitor);
+            store.Visit(from, ref shown);
+            visitor = shown.Inner;
+            return null;
+        }
+
+        _windows.RemoveAll(window => !window.Range.Reaches(from));
+        for (var index = 0; ; index++)
+        {
+            if (WindowAt(index, from, cache) is not { } window)
+            {
+                return from;
+            }
+
+            var (count, bytes) = window.TakeSkipped();
+            _skipped = _skipped.Plus(count, bytes);
+            var goesOn = window.Visit(from, ref visitor);
+            if (window.Range.To is not { } next)
+            {
+                return null;
+            }
+
+            if (!goesOn)
+            {
+                _ = WindowAt(index + 1, next, cache); // The disk reads ahead.
+                return null;
+            }
+
+            from = next;
+        }
+    }
+
+    // The window with the present records from a key on. Null if it was requested, and has not come yet.
+    private RecordWindow? WindowAt(int index, byte[] from, RecordCache cache)
+    {
+        if (index < _windows.Count && _windows[index] is var window && from.AsSpan().SequenceCompareTo(window.Range.From) >= 0)
+        {
+            if (!window.HasArrived)
+            {
+                return null;
+            }
+
+            if (window.TryUpdate(cache.Unwritten) && window.Range.Reaches(from))
+            {
+                return window;
+            }
+        }
+
+        _windows.RemoveRange(index, _windows.Count - index);
+        var requested = new RecordWindow(from, selection, cache.MaxBytes);
+        if (cache.Reads.TryAsk(requested))
+        {
+            _windows.Add(requested);
+        }
+
+        return null;
+    }
+
+    private struct Shown<TVisitor>(RecordSelection selection, TVisitor inner) : IRecordVisitor
+        where TVisitor : struct, IRecordVisitor
+    {
+        public TVisitor Inner = inner;
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
+            Inner.Visit(key, selection.HasValues ? value : RecordSelection.EncodeLength(value.Length), version, expiresAtMs);
+    }
+}

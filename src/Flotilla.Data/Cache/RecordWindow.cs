@@ -1,0 +1,134 @@
+namespace Flotilla.Data.Cache;
+
+/// <summary>The selected records of one range, which a <see cref="RecordCursor"/> keeps outside the cache.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>It has the records of the disk, overlaid by all changes that the disk may have lacked, up to the last update.</item>
+/// <item>It is updated before each use. If a checkpoint has freed changes that it has not seen, it is useless.</item>
+/// <item>Its size is bounded. Where there are too many changes, its range ends earlier.</item>
+/// </list>
+/// </remarks>
+/// <param name="from">Its first key.</param>
+/// <param name="selection">What it holds.</param>
+/// <param name="cacheBytes">The limit of the cache. A small cache stands for little memory, and so gets small windows.</param>
+internal sealed class RecordWindow(byte[] from, RecordSelection selection, long cacheBytes)
+{
+    private const int MaxChanges = 2048;
+
+    private List<Record> _records = [];
+    private ScanTotals _skipped;
+    private (long Log, int Changes)? _seen; // Null if the disk's answer has come too late.
+
+    /// <summary>It has no end before the disk has answered.</summary>
+    public KeyRange Range { get; private set; } = new(from, null);
+
+    public RecordSelection Selection => selection;
+
+    /// <summary>The most memory of the records from the disk.</summary>
+    public long MaxBytes => Math.Clamp(cacheBytes / 8, 1, 512 << 10);
+
+    public bool HasArrived { get; private set; }
+
+    /// <summary>Takes the disk's answer.</summary>
+    public void Fill(RecordRead read)
+    {
+        HasArrived = true;
+        if (read.Unwritten.Value is { } changes)
+        {
+            Range = read.Answer.Range;
+            _records = read.Answer.Records;
+            _skipped = read.Skipped;
+            _seen = (changes.Number, 0);
+            _ = TryUpdate(changes);
+        }
+    }
+
+    /// <summary>Adds the changes since the last update. False if the oldest log in memory lies behind some of them.</summary>
+    public bool TryUpdate(ChangeLog oldest)
+    {
+        if (_seen is not { } seen || oldest.Number > seen.Log)
+        {
+            return false;
+        }
+
+        for (var log = oldest; log is not null; log = log.Next)
+        {
+            _seen = (log.Number, log.Changes.Count);
+            if (_seen.Value.CompareTo(seen) > 0)
+            {
+                Overlay(log.LastChangesIn(Range, MaxChanges + 1));
+            }
+        }
+
+        return true;
+    }
+
+    /// <summary>The records that the disk's reader has left out; none after the first call.</summary>
+    public ScanTotals TakeSkipped()
+    {
+        var skipped = _skipped;
+        _skipped = default;
+        return skipped;
+    }
+
+    /// <summary>Forgets the records before a key, and visits the others. False if the visitor has stopped.</summary>
+    public bool Visit<TVisitor>(byte[] first, ref TVisitor visitor)
+        where TVisitor : struct, IRecordVisitor
+    {
+        Range = Range with { From = first };
+        _records.RemoveRange(0, _records.TakeWhile(record => record.Key.Span.SequenceCompareTo(first) < 0).Count());
+        foreach (var record in _records)
+        {
+            if (!visitor.Visit(record.Key.Span, record.Value.Span, record.Version, record.ExpiresAtMs))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    private void Overlay(List<Change> changes)
+    {
+        if (changes.Count == 0)
+        {
+            return;
+        }
+
+        var merged = new List<Record>(_records.Count);
+        var next = 0;
+        foreach (var change in changes.Where(change => selection.Has(change.Key)))
+        {
+            for (; next < _records.Count && _records[next].Key.Span.SequenceCompareTo(change.Key) is <= 0 and var order; next++)
+            {
+                if (order < 0)
+                {
+                    merged.Add(_records[next]);
+                }
+            }
+
+            if (change is { IsRemoval: false, Record: var record })
+            {
+                merged.Add(selection.HasValues ? record : record with { Value = RecordSelection.EncodeLength(record.Value.Length) });
+            }
+        }
+
+        merged.AddRange(_records.Skip(next));
+        _records = merged;
+        if (changes.Count > MaxChanges)
+        {
+            EndBefore(changes[^1].Key);
+        }
+
+        if (_records.Count > MaxChanges)
+        {
+            EndBefore(_records[MaxChanges].Key.Span);
+        }
+    }
+
+    private void EndBefore(ReadOnlySpan<byte> key)
+    {
+        Range = Range.Before(key.ToArray());
+        _records.RemoveAll(record => !Range.Reaches(record.Key.Span));
+    }
+}

@@ -1,0 +1,66 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+
+namespace Flotilla.Node.Replicas.Loops;
+
+/// <summary>Hands what a replica wants for streams and snapshot files to their threads. On the replica's loop.</summary>
+internal static class SnapshotEffects
+{
+    /// <summary>Carries out an effect. False if it is not about a snapshot.</summary>
+    public static bool TryCarry(LoopServices services, HostedReplica hosted, Effect effect)
+    {
+        switch (effect)
+        {
+            case Effect.ReadStream read:
+                services.Outgoing.Read(hosted, read.Id);
+                return true;
+            case Effect.CloseStream close:
+                services.Outgoing.Close(hosted, close.Id);
+                return true;
+            case Effect.ImportChunk chunk:
+                services.Incoming.Import(hosted, chunk);
+                return true;
+            case Effect.EndImport:
+                services.Incoming.End(hosted);
+                return true;
+            case Effect.ReadSnapshot read:
+                services.Snapshots.Read(hosted, read);
+                return true;
+            case Effect.StoreSnapshot store:
+                services.Snapshots.Store(hosted, store);
+                return true;
+            case Effect.DropSnapshot drop:
+                services.Snapshots.Drop(hosted, drop.Snapshot);
+                return true;
+            default:
+                return false;
+        }
+    }
+
+    /// <summary>Begins the stream or file of a flush. Call it before that flush's checkpoint is written.</summary>
+    public static void Carry(LoopServices services, HostedReplica hosted, ReplicaOutput output)
+    {
+        if (output.ReplacedStore is { } replaced)
+        {
+            services.Records.Writer.Abandon(replaced);
+        }
+
+        if (output.Stream is { } stream)
+        {
+            services.Outgoing.Open(hosted, stream);
+        }
+
+        if (output.Image is { } image)
+        {
+            services.Snapshots.Write(hosted, image);
+        }
+    }
+
+    /// <summary>Ends the streams of a replica that is gone, and deletes its files.</summary>
+    public static void Remove(LoopServices services, HostedReplica hosted)
+    {
+        services.Snapshots.Remove(hosted);
+        services.Outgoing.Remove(hosted);
+        services.Incoming.End(hosted);
+    }
+}

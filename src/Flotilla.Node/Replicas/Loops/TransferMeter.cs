@@ -1,0 +1,72 @@
+using System.Collections.Immutable;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Node.Replicas.Loops;
+
+/// <summary>Measures the snapshots and moves that one leader sends, once a second. On the loop's thread.</summary>
+internal sealed class TransferMeter
+{
+    private const double PeriodMs = 1000;
+    private const int KeptSamples = 10;
+
+    private Dictionary<TransferTarget, List<(Instant At, long Bytes)>> _samples = [];
+    private Instant _sampledAt;
+
+    /// <summary>The transfers that two samples have seen.</summary>
+    public ImmutableArray<TransferProgress> Transfers { get; private set; } = [];
+
+    /// <summary>All transfers in words, to end a sentence with; empty if there are none.</summary>
+    public string Describe() => string.Concat(Transfers.Select(static transfer => $"; {TransferView.Of(transfer)}"));
+
+    /// <summary>Call it after each flush.</summary>
+    public void Note(Replica replica, Instant now)
+    {
+        if (replica.Raft.Role != Role.Leader || replica.Raft.IsQuiet)
+        {
+            _samples.Clear();
+            Transfers = [];
+        }
+        else if (now.MsSince(_sampledAt) >= PeriodMs)
+        {
+            _sampledAt = now;
+            Sample(Read(replica).Take(TransferProgress.MaxCount), now);
+        }
+    }
+
+    private static IEnumerable<TransferProgress> Read(Replica replica)
+    {
+        foreach (var (node, bytes, total) in replica.Raft.SentSnapshots)
+        {
+            yield return new TransferProgress(new TransferTarget(node.Value, Shard: default), bytes, total, BytesPerSecond: 0);
+        }
+
+        foreach (var moves in replica.Moves.MoveStatus().Where(static move => move.Slots > 0).GroupBy(static move => move.Target))
+        {
+            var bytes = moves.Sum(static move => move.BytesPassed);
+            var total = replica.Moves.BytesLeavingTo(moves.Key);
+            yield return new TransferProgress(new TransferTarget(Node: null, moves.Key), bytes, total, BytesPerSecond: 0);
+        }
+    }
+
+    private void Sample(IEnumerable<TransferProgress> present, Instant now)
+    {
+        var earlier = _samples;
+        _samples = [];
+        Transfers = [];
+        foreach (var transfer in present)
+        {
+            // A transfer that has begun again has no rate yet.
+            var samples = earlier.GetValueOrDefault(transfer.To) is { } known && known[^1].Bytes <= transfer.Bytes ? known : [];
+            if (samples is [var oldest, ..])
+            {
+                var rate = (long)((transfer.Bytes - oldest.Bytes) * 1000 / now.MsSince(oldest.At));
+                var total = Math.Max(transfer.Bytes, transfer.BytesTotal);
+                Transfers = Transfers.Add(transfer with { BytesTotal = total, BytesPerSecond = rate });
+            }
+
+            _samples[transfer.To] = [.. samples.TakeLast(KeptSamples - 1), (now, transfer.Bytes)];
+        }
+    }
+}

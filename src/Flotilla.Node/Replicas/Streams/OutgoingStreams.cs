@@ -1,0 +1,91 @@
+using System.Buffers;
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Pacing;
+using Flotilla.Node.Replicas.Progress;
+using Flotilla.Node.Replicas.Records;
+using Flotilla.Shards.Image;
+using Flotilla.Topology;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Replicas.Streams;
+
+/// <summary>Reads the streams that this node's leaders send, each from its view. It writes nothing to the disk. Thread-safe.</summary>
+/// <param name="records">The records.</param>
+/// <param name="pace">The pace of the node's bulk work.</param>
+/// <param name="isLogTooLong">Whether the log has outgrown its limit. Streams then ignore the pace, because the log waits for them.</param>
+/// <param name="log">The log.</param>
+internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, Func<bool> isLogTooLong, ILogger log) : IAsyncDisposable
+{
+    private readonly WorkLane _lane = new("stream-reader", records.Fail);
+    private readonly List<Source> _open = []; // Only for the lane.
+    private readonly ArrayBufferWriter<byte> _buffer = new();
+
+    /// <summary>Why a read does not end, or null. One that fails is noted at its replica.</summary>
+    public Stall? Stall => _lane.Hangs ? Stall.Hangs("reading a snapshot") : null;
+
+    /// <summary>Opens the view of a stream, and reads its first chunk. On the loop that has just begun it.</summary>
+    public void Open(HostedReplica hosted, ImageStream stream)
+    {
+        var opening = records.Writer.OpenAsync(stream.Image);
+        _lane.Add(async () =>
+        {
+            await _lane.WaitAsync(opening);
+            _open.Add(new Source(hosted, stream, await opening));
+            await ReadAsync(_open[^1]);
+        });
+    }
+
+    /// <summary>Reads the next chunk of an open stream.</summary>
+    public void Read(HostedReplica hosted, ulong id) => _lane.Add(() => ReadAsync(_open.Single(source => source.Is(hosted, id))));
+
+    /// <summary>Closes the view of a stream.</summary>
+    public void Close(HostedReplica hosted, ulong id) => _lane.Add(() => Close(source => source.Is(hosted, id)));
+
+    /// <summary>Closes the views of a replica that is gone.</summary>
+    public void Remove(HostedReplica hosted) => _lane.Add(() => Close(source => source.Hosted == hosted));
+
+    /// <summary>Ends the thread.</summary>
+    public ValueTask DisposeAsync() => _lane.DisposeAsync();
+
+    private async Task ReadAsync(Source source)
+    {
+        var hosted = source.Hosted;
+        var id = source.Stream.Snapshot.Id;
+        try
+        {
+            var chunk = source.Stream.Read(_buffer);
+            var crc = Crc32C.Compute(0, chunk);
+            hosted.Tell((replica, _) => replica.Raft.StreamSender.ChunkRead(id, chunk, crc));
+            if (chunk.Length == 0)
+            {
+                hosted.Progress.SnapshotRead.End();
+            }
+            else if (!isLogTooLong())
+            {
+                await pace.PayAsync(chunk.Length, _lane.PauseAsync);
+            }
+        }
+        catch (IOException e) when (e is not DamagedRecordsException)
+        {
+            log.StreamUnreadable(hosted.Genesis.Shard, e.Message);
+            hosted.Progress.SnapshotRead.Fail(e);
+            hosted.Tell((replica, clock) => replica.Raft.StreamSender.ReadFailed(id, clock.Now));
+        }
+    }
+
+    private void Close(Predicate<Source> which)
+    {
+        foreach (var source in _open.FindAll(which))
+        {
+            _open.Remove(source);
+            source.View.Dispose();
+        }
+    }
+
+    private sealed record Source(HostedReplica Hosted, ImageStream Stream, IDisposable View)
+    {
+        public bool Is(HostedReplica hosted, ulong id) => Hosted == hosted && Stream.Snapshot.Id == id;
+    }
+}

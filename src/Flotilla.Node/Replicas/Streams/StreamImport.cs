@@ -1,0 +1,76 @@
+using Flotilla.Data.Cache;
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Records;
+using Flotilla.Raft;
+using Flotilla.Storage.Records;
+
+namespace Flotilla.Node.Replicas.Streams;
+
+/// <summary>Writes one stream into a new store. It gathers a sorted file while the last one is being written. Only for its lane.</summary>
+internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, LocalRecords records, WorkLane lane)
+{
+    /// <summary>Checkpoints wait while a file is written.</summary>
+    private const long MaxFileBytes = 16 << 20;
+
+    private readonly long _fileBytes = Math.Min(MaxFileBytes, MemoryBudget.OfProcess.CheckpointBytes / (2 * IncomingStreams.MaxRunning));
+    private readonly ImageImport _import = new(records.Stores, hosted.Genesis.Group, snapshot, "The leader's snapshot");
+    private PendingFile? _writing;
+
+    public HostedReplica Hosted => hosted;
+
+    public SnapshotMeta Snapshot => snapshot;
+
+    public CachedStore Store => _import.Store;
+
+    /// <summary>About how many bytes have yet to come.</summary>
+    public long MissingBytes { get; private set; } = snapshot.Bytes;
+
+    /// <summary>Adds the next chunk. Returns the state after the last one, and null before.</summary>
+    /// <param name="chunk">The chunk.</param>
+    /// <param name="promisedBytes">The <see cref="MissingBytes"/> of all imports. This one begins only if all can end.</param>
+    /// <exception cref="IOException">The chunk is malformed, or the disk has no room.</exception>
+    public async Task<LoadedState?> AddAsync(Effect.ImportChunk chunk, long promisedBytes)
+    {
+        if (chunk.Offset == 0)
+        {
+            records.RequireRoom(promisedBytes);
+        }
+
+        _import.Add(chunk.Data);
+        MissingBytes = _import.IsComplete ? 0 : Math.Max(0, MissingBytes - chunk.Data.Length);
+        if (_import.IsComplete || Store.UnwrittenBytes - (_writing?.Bytes ?? 0) >= _fileBytes)
+        {
+            await EndFileAsync();
+            records.RequireRoom(Store.FileBytes + MissingBytes);
+            var part = _import.TakePart();
+            _writing = new PendingFile(part.Changes, Store.UnwrittenBytes, records.Writer.WriteAsync(part, _fileBytes));
+        }
+
+        if (!_import.IsComplete)
+        {
+            return null;
+        }
+
+        await EndFileAsync();
+        return _import.Finish();
+    }
+
+    private async Task EndFileAsync()
+    {
+        if (_writing is { } file)
+        {
+            await lane.WaitAsync(file.Failure);
+            if (await file.Failure is { } failure)
+            {
+                throw failure;
+            }
+
+            file.Changes.Committed();
+            _writing = null;
+        }
+    }
+
+    private sealed record PendingFile(StoreCheckpoint Changes, long Bytes, Task<IOException?> Failure);
+}

@@ -1,0 +1,26 @@
+namespace Flotilla.Raft.Snapshots;
+
+/// <summary>The progress of sending one snapshot to one follower.</summary>
+internal abstract class SnapshotTransfer(SnapshotMeta snapshot, Instant now)
+{
+    /// <summary>A transfer that has come far outlasts a longer silence: 8 s more for each GiB.</summary>
+    private const int BytesPerMsOfPatience = 128 << 10;
+
+    public SnapshotMeta Snapshot { get; } = snapshot;
+
+    public Instant Began { get; } = now;
+
+    /// <summary>The bytes that the follower has stored.</summary>
+    public long Offset { get; protected set; }
+
+    /// <summary>A chunk is being read from the disk.</summary>
+    public bool Reading { get; set; }
+
+    /// <summary>When the follower last answered, or the transfer began.</summary>
+    public Instant LastAnswer { get; protected set; } = now;
+
+    /// <summary>How long either side waits for the other, once so many bytes are stored.</summary>
+    public static double PatienceMs(RaftOptions options, long offset) => options.SnapshotTimeoutMs + (offset / BytesPerMsOfPatience);
+
+    public bool IsSilent(RaftOptions options, Instant now) => now.MsSince(LastAnswer) > PatienceMs(options, Offset);
+}

@@ -1,0 +1,127 @@
+namespace Flotilla.Raft.Snapshots;
+
+/// <summary>Receives the stream of a <see cref="StreamSender"/>, and hands its chunks to the host.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>The host gets each chunk of one stream once and in order, and then one <see cref="Effect.EndImport"/>.</item>
+/// <item>A stream that has ended never begins again in this process. So a late report of the host can't count for another import.</item>
+/// <item>A stream ends with its term, in silence, or when the log has overtaken it. After <see cref="TryBeginInstall"/> only the host
+/// ends it, because its state may be durable already.</item>
+/// </list>
+/// </remarks>
+public sealed class StreamReceiver
+{
+    private readonly Raft _raft;
+    private readonly RaftOptions _options;
+    private readonly Dictionary<long, ReadOnlyMemory<byte>> _early = []; // By offset. The sender's window bounds them.
+    private SnapshotMeta? _snapshot;
+    private StreamId _id; // Of the present stream, or else of the last one.
+    private NodeId _sender;
+    private Instant _heardAt;
+    private long _receivedBytes;
+    private long _storedBytes;
+    private bool _isInstalling;
+
+    internal StreamReceiver(Raft raft, RaftOptions options)
+    {
+        _raft = raft;
+        _options = options;
+    }
+
+    /// <summary>When the present stream ends unless its sender is heard.</summary>
+    internal Instant Deadline =>
+        _snapshot is null || _isInstalling ? Instant.Never : _heardAt.PlusMs(SnapshotTransfer.PatienceMs(_options, _storedBytes));
+
+    /// <summary>The host has imported the chunks before an offset. They need not be durable.</summary>
+    public void Stored(StreamId id, long offset)
+    {
+        if (IsPresent(id))
+        {
+            _storedBytes = offset;
+            Reply(_sender, id);
+        }
+    }
+
+    /// <summary>The host can't import or install a stream.</summary>
+    public void Failed(StreamId id)
+    {
+        if (IsPresent(id))
+        {
+            End();
+            Reply(_sender, id);
+        }
+    }
+
+    /// <summary>
+    /// Whether a whole stream is still needed. If so, the host makes it durable, and reports <see cref="Raft.SnapshotInstalled"/> or
+    /// <see cref="Failed"/>.
+    /// </summary>
+    public bool TryBeginInstall(StreamId id)
+    {
+        _isInstalling = IsPresent(id) && _snapshot!.Index > _raft.CommitIndex;
+        return _isInstalling;
+    }
+
+    internal void OnChunk(NodeId from, InstallSnapshot chunk, Instant now)
+    {
+        var id = new StreamId(chunk.Term, chunk.Snapshot.Id);
+        if (chunk.Offset == 0 && id.IsAfter(_id) && !_isInstalling && !_raft.HasNoRoom)
+        {
+            End();
+            _snapshot = chunk.Snapshot;
+            _id = id;
+            _sender = from;
+        }
+
+        if (!IsPresent(id))
+        {
+            Reply(from, id);
+            return;
+        }
+
+        _heardAt = now;
+        if (chunk.Data.IsEmpty || chunk.Offset < _receivedBytes || !_early.TryAdd(chunk.Offset, chunk.Data))
+        {
+            Reply(from, id);
+        }
+
+        while (_early.Remove(_receivedBytes, out var data))
+        {
+            _raft.Emit(new Effect.ImportChunk(id, chunk.Snapshot, _receivedBytes, data));
+            _receivedBytes += data.Length;
+        }
+    }
+
+    internal void EndIfUseless(Instant now)
+    {
+        if (_snapshot is not null && !_isInstalling && (_id.Term < _raft.Term || _snapshot.Index <= _raft.CommitIndex || now >= Deadline))
+        {
+            End();
+        }
+    }
+
+    internal void End()
+    {
+        if (_snapshot is not null)
+        {
+            _raft.Emit(new Effect.EndImport(_id));
+        }
+
+        _snapshot = null;
+        _early.Clear();
+        _receivedBytes = 0;
+        _storedBytes = 0;
+        _isInstalling = false;
+    }
+
+    private bool IsPresent(StreamId id) => _snapshot is not null && id == _id;
+
+    private void Reply(NodeId to, StreamId id)
+    {
+        if (id.Term == _raft.Term)
+        {
+            var reply = new InstallSnapshotReply(id.Term, id.Number, _storedBytes, default) { IsRefused = !IsPresent(id) };
+            _raft.Send(to, reply, _raft.PendingHardState);
+        }
+    }
+}

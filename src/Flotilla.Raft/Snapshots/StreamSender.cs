@@ -1,0 +1,175 @@
+using Flotilla.Raft.Progress;
+
+namespace Flotilla.Raft.Snapshots;
+
+/// <summary>
+/// Sends the leader's state to followers as streams: snapshots without a file, which the host reads from a view (docs/internals/raft.md).
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A stream has one view and one follower. It continues after lost chunks, and never with another view (hazard 25).</item>
+/// <item>Every view is closed: when the follower has the state, refuses it or is silent, and when the leadership ends.</item>
+/// <item>The log behind a stream is bounded. Writers wait for a stream that advances, so one stream is enough (hazard 28). They never
+/// wait for one that stands still, which is given up instead.</item>
+/// </list>
+/// </remarks>
+public sealed class StreamSender
+{
+    /// <summary>The messages of all groups share a connection, so a larger window would delay them.</summary>
+    private const int MaxWindowBytes = 2 << 20;
+
+    /// <summary>Writers wait no longer for the next chunk to be stored. That is well within the time limit of a request.</summary>
+    private const double MaxHoldMs = 1000;
+
+    private readonly Raft _raft;
+    private readonly RaftOptions _options;
+    private readonly List<(Follower Follower, StreamTransfer Stream)> _open = [];
+    private ulong _lastId;
+
+    internal StreamSender(Raft raft, RaftOptions options)
+    {
+        _raft = raft;
+        _options = options;
+    }
+
+    /// <summary>The log has outrun a stream, so the host should propose no writes for the moment.</summary>
+    public bool HoldsWrites { get; private set; }
+
+    /// <summary>Begins a stream if a follower needs one. The host must then open a view. Returns null if none does.</summary>
+    /// <param name="index">The last applied entry.</param>
+    /// <param name="term">Its term.</param>
+    /// <param name="bytes">About the length of the stream.</param>
+    /// <param name="now">The time.</param>
+    public SnapshotMeta? TryBegin(LogIndex index, Term term, long bytes, Instant now)
+    {
+        foreach (var follower in _raft.Followers)
+        {
+            if (_raft.AwaitsSnapshot(follower, _raft.ElectionTimeoutMs) && now >= follower.StreamAgainAt)
+            {
+                var snapshot = new SnapshotMeta(index, term, ++_lastId, bytes) { IsStream = true };
+                var stream = new StreamTransfer(snapshot, _raft.Log.AppendedBytes, now) { Reading = true };
+                follower.BeginSnapshot(stream);
+                _open.Add((follower, stream));
+                return snapshot;
+            }
+        }
+
+        return null;
+    }
+
+    /// <summary>The first chunk of a stream, or the one for an <see cref="Effect.ReadStream"/>. It is empty after the last one.</summary>
+    public void ChunkRead(ulong id, ReadOnlyMemory<byte> data, uint crc)
+    {
+        if (FollowerWith(id) is not { Transfer: StreamTransfer stream } follower)
+        {
+            return;
+        }
+
+        stream.Reading = false;
+        stream.IsRead = data.IsEmpty;
+        if (!data.IsEmpty)
+        {
+            var chunk = NextChunk(follower, stream, data, crc);
+            stream.Sent(chunk);
+            _raft.Send(follower.Id, chunk, default);
+        }
+    }
+
+    /// <summary>The view of a stream could not be read. Another stream follows after a pause.</summary>
+    public void ReadFailed(ulong id, Instant now)
+    {
+        if (FollowerWith(id) is { } follower)
+        {
+            GiveUp(follower, now);
+        }
+    }
+
+    internal void OnReply(Follower follower, StreamTransfer stream, InstallSnapshotReply reply, Instant now)
+    {
+        if (reply.IsRefused)
+        {
+            GiveUp(follower, now);
+        }
+        else
+        {
+            stream.Answered(reply.NextOffset, now);
+        }
+    }
+
+    /// <summary>Continues each stream, or closes it. Heartbeats make this happen often enough.</summary>
+    internal void Advance(Instant now)
+    {
+        HoldsWrites = false;
+        for (var i = _open.Count - 1; i >= 0; i--)
+        {
+            var (follower, stream) = _open[i];
+            if (follower.Transfer == stream && IsHopeless(stream, now))
+            {
+                follower.EndSnapshot();
+            }
+
+            if (follower.Transfer == stream && _raft.Followers.Contains(follower))
+            {
+                Continue(follower, stream, now);
+            }
+            else
+            {
+                _open.RemoveAt(i);
+                _raft.Emit(new Effect.CloseStream(stream.Snapshot.Id));
+            }
+        }
+    }
+
+    private void Continue(Follower follower, StreamTransfer stream, Instant now)
+    {
+        if (stream.Offset > 0 && now.MsSince(stream.AdvancedAt) < MaxHoldMs)
+        {
+            HoldsWrites |= stream.LeadOf(_raft.Log) > Math.Max(_options.StreamLeadBytes, stream.LeadAtStandstill);
+        }
+        else
+        {
+            stream.LeadAtStandstill = stream.LeadOf(_raft.Log);
+        }
+
+        if (stream.WantsChunk(Math.Min(MaxWindowBytes, _options.MaxInflightBytes)))
+        {
+            stream.Reading = true;
+            _raft.Emit(new Effect.ReadStream(stream.Snapshot.Id));
+        }
+
+        if (stream.ReadBytes > 0 && now.MsSince(stream.WaitsSince) >= _raft.ElectionTimeoutMs)
+        {
+            // An empty chunk only asks for the follower's progress.
+            stream.WaitsSince = now;
+            foreach (var chunk in stream.Window.DefaultIfEmpty(NextChunk(follower, stream, default, 0)))
+            {
+                _raft.Send(follower.Id, chunk, default);
+            }
+        }
+    }
+
+    private bool IsHopeless(StreamTransfer stream, Instant now)
+    {
+        if (stream.ReadBytes == 0)
+        {
+            return false; // The host is still opening the view. Another one would wait behind it.
+        }
+
+        // A stream that waits for its turn at the follower is replaced from time to time, so that it keeps no old log.
+        var isCostly = stream.Offset == 0 || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes;
+        var standsStill = now.MsSince(stream.AdvancedAt) > SnapshotTransfer.PatienceMs(_options, stream.Offset);
+        return (isCostly && standsStill) || stream.IsSilent(_options, now);
+    }
+
+    private void GiveUp(Follower follower, Instant now)
+    {
+        follower.EndSnapshot();
+        follower.StreamAgainAt = now.PlusMs(_raft.ElectionTimeoutMs);
+    }
+
+    private Follower? FollowerWith(ulong id) =>
+        _raft.Followers.Find(follower => follower.Transfer is StreamTransfer stream && stream.Snapshot.Id == id);
+
+    private InstallSnapshot NextChunk(Follower follower, StreamTransfer stream, ReadOnlyMemory<byte> data, uint crc) =>
+        new(_raft.Term, stream.Snapshot, stream.ReadBytes, data, crc, _raft.MemberIncarnation(follower.Id));
+}

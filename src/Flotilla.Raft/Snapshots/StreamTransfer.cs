@@ -1,0 +1,57 @@
+namespace Flotilla.Raft.Snapshots;
+
+/// <summary>The leader's side of one stream. A view can be read only once, so chunks stay here until the follower has them.</summary>
+/// <param name="snapshot">The stream.</param>
+/// <param name="appendedBytes"><see cref="RaftLog.AppendedBytes"/> at its beginning.</param>
+/// <param name="now">The time.</param>
+internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, Instant now) : SnapshotTransfer(snapshot, now)
+{
+    private readonly Queue<InstallSnapshot> _window = new();
+
+    /// <summary>The chunks that were sent and are not stored yet, oldest first.</summary>
+    public IReadOnlyCollection<InstallSnapshot> Window => _window;
+
+    /// <summary>The offset of the next chunk to read.</summary>
+    public long ReadBytes { get; private set; }
+
+    /// <summary>The last chunk has been read.</summary>
+    public bool IsRead { get; set; }
+
+    /// <summary>When <see cref="SnapshotTransfer.Offset"/> last rose, or the stream began.</summary>
+    public Instant AdvancedAt { get; private set; } = now;
+
+    /// <summary><see cref="LeadOf"/> when the stream last stood still. Writers do not wait until all that is made up for.</summary>
+    public long LeadAtStandstill { get; set; }
+
+    /// <summary>Since when the leader waits for the follower without having repeated anything.</summary>
+    public Instant WaitsSince { get; set; } = now;
+
+    /// <summary>By how many bytes the log has grown more than the follower has stored.</summary>
+    public long LeadOf(RaftLog log) => log.AppendedBytes - appendedBytes - Offset;
+
+    /// <summary>Whether to read another chunk. The first one travels alone, since the follower may have other streams to finish.</summary>
+    public bool WantsChunk(long windowBytes) =>
+        !Reading && !IsRead && (_window.Count == 0 || (Offset > 0 && ReadBytes - Offset < windowBytes));
+
+    public void Sent(InstallSnapshot chunk)
+    {
+        _window.Enqueue(chunk);
+        ReadBytes += chunk.Data.Length;
+    }
+
+    public void Answered(long storedBytes, Instant now)
+    {
+        if (storedBytes < Offset)
+        {
+            return; // The reply is late, or the follower has begun again. Then the stream must time out.
+        }
+
+        LastAnswer = now;
+        while (_window.TryPeek(out var oldest) && oldest.Offset + oldest.Data.Length <= storedBytes)
+        {
+            Offset += _window.Dequeue().Data.Length;
+            AdvancedAt = now;
+            WaitsSince = now;
+        }
+    }
+}

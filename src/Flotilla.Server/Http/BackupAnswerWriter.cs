@@ -1,0 +1,106 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using System.IO.Pipelines;
+using Flotilla.Node;
+using Flotilla.Shards.Image;
+using Flotilla.Shards.State;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Server.Http;
+
+/// <summary>Writes one answer of <see cref="BackupRoute"/>, at the node's pace. It reads the state on a thread of its own.</summary>
+internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter output, IBackups backups, StateImage image) : IDisposable
+{
+    /// <summary>To find one record takes about as long as to scan so many bytes.</summary>
+    private const int LookupBytes = 2 << 10;
+
+    private readonly Executor _disk = Machine.Current.StartThread("backup");
+    private readonly ArrayBufferWriter<byte> _block = new(ImageWriter.MaxBlockBytes);
+
+    /// <summary>Sends the whole image. With a salt, each record has its fingerprint instead of its value.</summary>
+    public async Task SendImageAsync(BackupShard shard, ulong? salt)
+    {
+        using var fingerprints = salt is null ? null : new Fingerprints(salt.Value);
+        var blocks = new ImageWriter(image) { Fingerprint = fingerprints is null ? null : fingerprints.Of };
+        var frames = new BackupFrameWriter();
+        var count = 0L;
+        frames.Write(output, BackupFrameKind.Shard, shard.Encode());
+        while (await _disk.Run(() => Task.FromResult(blocks.TryWrite(_block))))
+        {
+            if (AbortsWithoutRights())
+            {
+                return;
+            }
+
+            frames.Write(output, BackupFrameKind.Block, _block.WrittenSpan);
+            count++;
+            if (!await TryFlushAsync(Math.Max(_block.WrittenCount, blocks.ScannedBytes)))
+            {
+                return;
+            }
+        }
+
+        frames.Write(output, BackupFrameKind.ShardEnd, new BackupShardEnd(count, image.Records.Count).Encode());
+        await output.FlushAsync();
+    }
+
+    /// <summary>Answers a <see cref="ValueRequest"/>. A key that the state lacks gets an empty value.</summary>
+    public async Task SendValuesAsync(Queue<ReadOnlyMemory<byte>> keys)
+    {
+        while (keys.Count > 0)
+        {
+            var work = await _disk.Run(() => Task.FromResult(ReadValues(keys)));
+            if (AbortsWithoutRights())
+            {
+                return;
+            }
+
+            output.Write(_block.WrittenSpan);
+            if (!await TryFlushAsync(work))
+            {
+                return;
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => _disk.Dispose();
+
+    private int ReadValues(Queue<ReadOnlyMemory<byte>> keys)
+    {
+        var work = 0;
+        while (work < ImageWriter.MaxBlockBytes && keys.TryDequeue(out var key))
+        {
+            var value = image.Records.TryGet(key.Span, out var record) ? record.Value.Span : [];
+            BinaryPrimitives.WriteInt32LittleEndian(_block.GetSpan(sizeof(int)), value.Length);
+            _block.Advance(sizeof(int));
+            _block.Write(value);
+            work += LookupBytes + value.Length;
+        }
+
+        return work;
+    }
+
+    private bool AbortsWithoutRights()
+    {
+        var hasLostRights = exchange.HasLostRights();
+        if (hasLostRights)
+        {
+            exchange.Abort();
+        }
+
+        return hasLostRights;
+    }
+
+    private async Task<bool> TryFlushAsync(int work)
+    {
+        _block.ResetWrittenCount();
+        if ((await output.FlushAsync()).IsCompleted || exchange.ClientIsGone)
+        {
+            return false;
+        }
+
+        await backups.PaceAsync(work);
+        return true;
+    }
+}

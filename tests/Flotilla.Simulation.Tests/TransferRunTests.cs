@@ -1,0 +1,17 @@
+using Flotilla.Simulation.WholeNodes.Runs;
+using Flotilla.Testing;
+
+namespace Flotilla.Simulation.Tests;
+
+/// <summary>Whole nodes with all kinds of clients, while faults strike at streams and moves.</summary>
+public sealed class TransferRunTests
+{
+    [Fact]
+    [Trait("Hazard", "26")]
+    public void Collections_expiry_transactions_and_watches_survive_faults_at_every_step_of_a_transfer()
+    {
+        var totals = SimulationTests.RunFrom(WholeRun.FirstTransferSeed, Soak.IsOn ? 100UL : 4);
+        string[] events = ["strike at a stream", "strike at a move"];
+        Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} never happened"));
+    }
+}

@@ -74,7 +74,7 @@ public abstract record Effect
     public sealed record DropEntries(LogIndex Through) : Effect;
 
     /// <summary>Reads the next chunk of a stream. The host reports to the <see cref="Raft.StreamSender"/>. One at a time.</summary>
-    public sealed record ReadStream(ulong Id) : Effect;
+    public sealed record ReadStream(ulong Id, bool IsUrgent) : Effect;
 
     /// <summary>Closes the view of a stream.</summary>
     public sealed record CloseStream(ulong Id) : Effect;
@@ -83,7 +83,8 @@ public abstract record Effect
     /// Imports a chunk of the leader's stream, after all earlier ones. Offset 0 begins a new store. The host reports to the
     /// <see cref="Raft.StreamReceiver"/>.
     /// </summary>
-    public sealed record ImportChunk(Snapshots.StreamId Stream, SnapshotMeta Snapshot, long Offset, ReadOnlyMemory<byte> Data) : Effect;
+    public sealed record ImportChunk(
+        Snapshots.StreamId Stream, SnapshotMeta Snapshot, long Offset, ReadOnlyMemory<byte> Data, bool IsUrgent) : Effect;
 
     /// <summary>Ends the import of a stream, and deletes its store unless that was installed.</summary>
     public sealed record EndImport(Snapshots.StreamId Stream) : Effect;

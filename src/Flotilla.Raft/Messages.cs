@@ -129,7 +129,11 @@ public sealed record InstallSnapshot(
     long Offset,
     ReadOnlyMemory<byte> Data,
     uint Crc,
-    Incarnation ReceiverIncarnation = default) : Message(Term);
+    Incarnation ReceiverIncarnation = default) : Message(Term)
+{
+    /// <summary>The leader's log waits for this stream, so neither side should pace it.</summary>
+    public bool IsUrgent { get; init; }
+}
 
 /// <summary>Answers <see cref="InstallSnapshot"/>.</summary>
 /// <param name="Term">The follower's term.</param>
@@ -143,6 +147,9 @@ public sealed record InstallSnapshotReply(Term Term, ulong Id, long NextOffset, 
 {
     /// <summary>The follower does not take this stream, or has lost what it had of it.</summary>
     public bool IsRefused { get; init; }
+
+    /// <summary>Chunks of the stream that were sent before the request have not arrived.</summary>
+    public bool LacksChunks { get; init; }
 }
 
 /// <summary>The leader asks its successor to start an election at once (dissertation, section 3.10).</summary>

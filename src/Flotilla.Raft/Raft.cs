@@ -401,7 +401,7 @@ public sealed partial class Raft
             ForwardReads();
         }
 
-        StreamSender.Advance(_now);
+        StreamSender.Advance(_unwanted, _now);
         StreamReceiver.EndIfUseless(_now);
         EmitPersist(_taken);
         _taken.AddRange(_effects);

@@ -24,6 +24,7 @@ public sealed class RecordCursorTests
         for (var step = 1UL; step < 20_000; step++)
         {
             Change(random, records.Cache, model, step);
+            UseDisk(random, records, later);
             var seen = new Lines(hasValues, limit: random.Next(1, 4), end: null);
             var next = cursor.VisitKnown(from, ref seen) ?? seen.Next;
             var expected = new Lines(hasValues: true, int.MaxValue, next);
@@ -31,7 +32,6 @@ public sealed class RecordCursorTests
             Assert.Equal(expected.Found, seen.Found);
             scans += next is null ? 1 : 0;
             from = next ?? [];
-            UseDisk(random, records, later);
         }
 
         Assert.InRange(scans, 50, int.MaxValue);

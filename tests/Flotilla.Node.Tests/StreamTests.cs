@@ -1,3 +1,4 @@
+using Flotilla.Machines.Disk;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Testing;
 
@@ -47,6 +48,37 @@ public sealed class StreamTests
         _cluster.World.Network.MendAll();
         await HasArrivedAsync(4);
         Assert.InRange(SentBytes, ShardBytes, 1.3 * ShardBytes);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task An_import_that_hangs_gets_no_chunk_twice_and_does_not_keep_the_view_for_ever()
+    {
+        await StopHalfwayAsync();
+        await Claim.ThroughoutAsync(60, () => _leader.Replica().RunsTransfer, "the leader is patient");
+        Assert.InRange(SentBytes, 0, ShardBytes);
+        await Claim.WithinAsync(65, () => !_leader.Replica().RunsTransfer, "the stream is given up");
+        Continue();
+        await HasArrivedAsync(3);
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task A_whole_stream_whose_head_finds_no_room_is_installed_later()
+    {
+        await StopHalfwayAsync();
+        Continue();
+        _away.Host.Disk.Observer = (operation, name) =>
+        {
+            var isWhole = _away.Replicas.Single().Saves.WritesCheckpoint;
+            if (isWhole && operation == DiskOperation.Write && name.StartsWith("records", StringComparison.Ordinal))
+            {
+                throw new IOException("No space left on device", NoRoom.DiskFull);
+            }
+        };
+        await Claim.WithinAsync(5, () => _away.Warns("writing a checkpoint"), "it says what fails");
+        Assert.Equal(0, _cluster.Log.Count(Installed));
+        Continue();
+        await HasArrivedAsync(1);
+        Assert.InRange(SentBytes, ShardBytes, 1.1 * ShardBytes);
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -59,13 +59,23 @@ internal static class ShippingScenarios
         });
     }
 
+    /// <summary>Times a step that begins after earlier merges have ended. What the nodes read for merges is counted apart.</summary>
     private static async Task TimeAsync(Trial trial, string step, Func<Task> work)
     {
-        var before = ReadMiB();
-        await trial.TimeAsync(step, work);
-        trial.Report(step, new Figure("read MiB, all nodes", ReadMiB() - before));
+        var merged = -1.0;
+        while (MergedMiB() > merged)
+        {
+            merged = MergedMiB();
+            await Task.Delay(TimeSpan.FromSeconds(2));
+        }
 
-        double ReadMiB() => trial.Nodes.Servers.Sum(static server => server.Process.ReadMiB);
+        var read = ReadMiB();
+        await trial.TimeAsync(step, work);
+        trial.Report(step, new Figure("read MiB", ReadMiB() - read), new Figure("merged MiB", MergedMiB() - merged));
+
+        double MergedMiB() => trial.Nodes.Servers.Sum(static server => server.Process.MergedMiB);
+
+        double ReadMiB() => trial.Nodes.Servers.Sum(static server => server.Process.ReadMiB) - MergedMiB();
     }
 
     private static async Task BackUpAsync(Trial trial)

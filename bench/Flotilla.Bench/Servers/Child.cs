@@ -39,6 +39,11 @@ internal sealed class Child : IDisposable
     /// <summary>What it has read from files so far, also from the kernel's cache.</summary>
     public double ReadMiB => FieldOf(Read("io"), "rchar:") / (1 << 20);
 
+    /// <summary>The part of <see cref="ReadMiB"/> that RocksDB's threads have read for merges.</summary>
+    public double MergedMiB => Threads()
+        .Where(static thread => thread.Name.StartsWith("rocksdb", StringComparison.Ordinal))
+        .Sum(thread => FieldOf(Read($"task/{thread.Id}/io"), "rchar:")) / (1 << 20);
+
     /// <summary>The threads that exist now, with their totals so far.</summary>
     public List<ThreadUse> Threads()
     {

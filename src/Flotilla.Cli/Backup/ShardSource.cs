@@ -20,6 +20,12 @@ namespace Flotilla.Cli.Backup;
 /// <param name="connections">Replaces the sockets of this machine, as in the simulator.</param>
 internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? connections = null) : IDisposable
 {
+    /// <summary>To fetch one value by its key costs a node about as much as to send so many small records in a row.</summary>
+    private const int RecordsPerLookup = 10;
+
+    /// <summary>So many values are fetched by their keys in a moment.</summary>
+    private const int FewValues = 1000;
+
     private readonly HttpClient _http =
         connections ?? DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
@@ -87,16 +93,18 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         HostPort from, string path, BackupShard shard, BackupWriter into, CancellationToken cancel)
     {
         var url = $"http://{from}{path}";
-        var hasValues = !UsesFingerprints || !into.HasBaseOf(shard.Shard);
-        await into.BeginImageAsync(shard.Shard, hasValues ? null : keys => FetchValuesAsync(url, keys, cancel), cancel);
         var before = _records;
         var isWhole = false;
-        Cover.Begin();
         try
         {
-            using var request = new HttpRequestMessage(HttpMethod.Get, hasValues ? url : $"{url}&salt={into.Salt:x16}");
-            await using var body = await SendAsync(request, cancel);
-            var blocks = await ReadImageAsync(new BackupFrameReader(body), shard, into, hasValues, cancel);
+            var blocks = await FetchImageAsync(url, shard, into, hasValues: !UsesFingerprints || !into.HasBaseOf(shard.Shard), cancel);
+            if (into.MissingValues > Math.Max(FewValues, blocks.Records / RecordsPerLookup))
+            {
+                into.DropImage();
+                Volatile.Write(ref _records, before);
+                blocks = await FetchImageAsync(url, shard, into, hasValues: true, cancel);
+            }
+
             await into.EndImageAsync(cancel);
             Cover.End(blocks.Owned, blocks.Frozen);
             Level = Math.Max(Level, blocks.Level);
@@ -125,9 +133,14 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         }
     }
 
-    private async Task<ShardBlocks> ReadImageAsync(
-        BackupFrameReader frames, BackupShard shard, BackupWriter into, bool hasValues, CancellationToken cancel)
+    private async Task<ShardBlocks> FetchImageAsync(
+        string url, BackupShard shard, BackupWriter into, bool hasValues, CancellationToken cancel)
     {
+        await into.BeginImageAsync(shard.Shard, hasValues ? null : keys => FetchValuesAsync(url, keys, cancel), cancel);
+        Cover.Begin();
+        using var request = new HttpRequestMessage(HttpMethod.Get, hasValues ? url : $"{url}&salt={into.Salt:x16}");
+        await using var body = await SendAsync(request, cancel);
+        var frames = new BackupFrameReader(body);
         var first = await OfTheNode(NextAsync(frames, cancel), cancel);
         first.Require(
             first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,

@@ -83,7 +83,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             Pace = Pace,
             IsLogTooLong = () => _wal.IsTooLong,
         };
-        _outgoing = new OutgoingStreams(Records, Pace, () => _wal.IsTooLong, log);
+        _outgoing = new OutgoingStreams(Records, Pace, log);
         _incoming = new IncomingStreams(Records, Pace, log);
         var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _lateness, Pace, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);

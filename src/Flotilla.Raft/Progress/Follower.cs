@@ -27,11 +27,14 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
 {
     private const double MinRelayPauseMs = 1000;
     private const double MaxRelayPauseMs = 64_000;
+    private const double MinStreamPauseMs = 250;
+    private const double MaxStreamPauseMs = 4000;
 
     private readonly Queue<SentAppend> _inflight = new();
     private long _inflightBytes;
     private int _inflightRelayed;
     private double _relayPauseMs = MinRelayPauseMs;
+    private double _streamPauseMs = MinStreamPauseMs;
 
     private readonly record struct SentAppend(LogIndex Last, int Bytes, Instant SentAt, bool IsRelayed);
 
@@ -82,7 +85,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     public SnapshotTransfer? Transfer { get; private set; }
 
     /// <summary>After a stream has failed, the next one begins no earlier than this.</summary>
-    public Instant StreamAgainAt { get; set; } = now;
+    public Instant StreamAgainAt { get; private set; } = now;
 
     /// <summary>
     /// The end of the leader's log when this follower had installed a snapshot. Until the follower has reached it, the leader keeps
@@ -117,6 +120,14 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         Transfer = null;
         Flow = Flow.Probe;
         ProbeSent = false;
+    }
+
+    /// <summary>Gives up a stream that has failed. The pause before the next one doubles with each failure.</summary>
+    public void FailStream(Instant now)
+    {
+        EndSnapshot();
+        StreamAgainAt = now.PlusMs(_streamPauseMs);
+        _streamPauseMs = Math.Min(2 * _streamPauseMs, MaxStreamPauseMs);
     }
 
     /// <summary>The follower sent a reply of any kind in this term.</summary>
@@ -217,6 +228,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         {
             Flow = Flow.Replicate;
             Transfer = null;
+            _streamPauseMs = MinStreamPauseMs;
             Next = Match.Next;
         }
 

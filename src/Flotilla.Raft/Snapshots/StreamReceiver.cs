@@ -42,7 +42,7 @@ public sealed class StreamReceiver
         }
     }
 
-    /// <summary>The host can't import or install a stream.</summary>
+    /// <summary>The host can't import a stream.</summary>
     public void Failed(StreamId id)
     {
         if (IsPresent(id))
@@ -53,8 +53,7 @@ public sealed class StreamReceiver
     }
 
     /// <summary>
-    /// Whether a whole stream is still needed. If so, the host makes it durable, and reports <see cref="Raft.SnapshotInstalled"/> or
-    /// <see cref="Failed"/>.
+    /// Whether a whole stream is still needed. If so, the host makes it durable, and reports <see cref="Raft.SnapshotInstalled"/>.
     /// </summary>
     public bool TryBeginInstall(StreamId id)
     {
@@ -82,12 +81,12 @@ public sealed class StreamReceiver
         _heardAt = now;
         if (chunk.Data.IsEmpty || chunk.Offset < _receivedBytes || !_early.TryAdd(chunk.Offset, chunk.Data))
         {
-            Reply(from, id);
+            Reply(from, id, lacksChunks: chunk.Offset > _receivedBytes);
         }
 
         while (_early.Remove(_receivedBytes, out var data))
         {
-            _raft.Emit(new Effect.ImportChunk(id, chunk.Snapshot, _receivedBytes, data));
+            _raft.Emit(new Effect.ImportChunk(id, chunk.Snapshot, _receivedBytes, data, chunk.IsUrgent));
             _receivedBytes += data.Length;
         }
     }
@@ -116,11 +115,15 @@ public sealed class StreamReceiver
 
     private bool IsPresent(StreamId id) => _snapshot is not null && id == _id;
 
-    private void Reply(NodeId to, StreamId id)
+    private void Reply(NodeId to, StreamId id, bool lacksChunks = false)
     {
         if (id.Term == _raft.Term)
         {
-            var reply = new InstallSnapshotReply(id.Term, id.Number, _storedBytes, default) { IsRefused = !IsPresent(id) };
+            var reply = new InstallSnapshotReply(id.Term, id.Number, _storedBytes, default)
+            {
+                IsRefused = !IsPresent(id),
+                LacksChunks = lacksChunks,
+            };
             _raft.Send(to, reply, _raft.PendingHardState);
         }
     }

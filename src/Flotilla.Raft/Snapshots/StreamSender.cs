@@ -8,9 +8,9 @@ namespace Flotilla.Raft.Snapshots;
 /// <remarks>
 /// <list type="number">
 /// <item>A stream has one view and one follower. It continues after lost chunks, and never with another view (hazard 25).</item>
-/// <item>Every view is closed: when the follower has the state, refuses it or is silent, and when the leadership ends.</item>
-/// <item>The log behind a stream is bounded. Writers wait for a stream that advances, so one stream is enough (hazard 28). They never
-/// wait for one that stands still, which is given up instead.</item>
+/// <item>Every view is closed: when the follower has the state, refuses it, is silent or stands still, or the leadership ends.</item>
+/// <item>Writers can't outrun a stream that advances, so one is enough (hazard 28). First it becomes urgent, and then they wait for it.
+/// They do not wait for one that stands still, which is given up instead.</item>
 /// </list>
 /// </remarks>
 public sealed class StreamSender
@@ -20,6 +20,9 @@ public sealed class StreamSender
 
     /// <summary>Writers wait no longer for the next chunk to be stored. That is well within the time limit of a request.</summary>
     private const double MaxHoldMs = 1000;
+
+    /// <summary>A stream that keeps little log may stand still so many times as long, such as for a large merge.</summary>
+    private const int PatienceWithLittleLog = 12;
 
     private readonly Raft _raft;
     private readonly RaftOptions _options;
@@ -76,34 +79,42 @@ public sealed class StreamSender
     }
 
     /// <summary>The view of a stream could not be read. Another stream follows after a pause.</summary>
-    public void ReadFailed(ulong id, Instant now)
-    {
-        if (FollowerWith(id) is { } follower)
-        {
-            GiveUp(follower, now);
-        }
-    }
+    public void ReadFailed(ulong id, Instant now) => FollowerWith(id)?.FailStream(now);
 
     internal void OnReply(Follower follower, StreamTransfer stream, InstallSnapshotReply reply, Instant now)
     {
         if (reply.IsRefused)
         {
-            GiveUp(follower, now);
+            follower.FailStream(now);
+            return;
         }
-        else
+
+        stream.Answered(reply.NextOffset, now);
+        if (reply.LacksChunks && stream.HasAsked)
         {
-            stream.Answered(reply.NextOffset, now);
+            stream.HasAsked = false;
+            foreach (var chunk in stream.Window)
+            {
+                _raft.Send(follower.Id, chunk, default);
+            }
         }
     }
 
     /// <summary>Continues each stream, or closes it. Heartbeats make this happen often enough.</summary>
-    internal void Advance(Instant now)
+    /// <param name="unwanted">The disk needs the space of the entries up to this one.</param>
+    /// <param name="now">The time.</param>
+    internal void Advance(LogIndex unwanted, Instant now)
     {
         HoldsWrites = false;
         for (var i = _open.Count - 1; i >= 0; i--)
         {
             var (follower, stream) = _open[i];
-            if (follower.Transfer == stream && IsHopeless(stream, now))
+            stream.IsUrgent = unwanted > stream.Snapshot.Index || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes / 2;
+            if (stream.ReadBytes == 0)
+            {
+                stream.AwaitView(now);
+            }
+            else if (follower.Transfer == stream && IsHopeless(stream, now))
             {
                 follower.EndSnapshot();
             }
@@ -134,42 +145,29 @@ public sealed class StreamSender
         if (stream.WantsChunk(Math.Min(MaxWindowBytes, _options.MaxInflightBytes)))
         {
             stream.Reading = true;
-            _raft.Emit(new Effect.ReadStream(stream.Snapshot.Id));
+            _raft.Emit(new Effect.ReadStream(stream.Snapshot.Id, stream.IsUrgent));
         }
 
-        if (stream.ReadBytes > 0 && now.MsSince(stream.WaitsSince) >= _raft.ElectionTimeoutMs)
+        if (now.MsSince(stream.WaitsSince) >= _raft.ElectionTimeoutMs)
         {
-            // An empty chunk only asks for the follower's progress.
+            // The chunks may only be slow, so an empty one asks whether they have arrived. The first one is short enough to ask itself.
             stream.WaitsSince = now;
-            foreach (var chunk in stream.Window.DefaultIfEmpty(NextChunk(follower, stream, default, 0)))
-            {
-                _raft.Send(follower.Id, chunk, default);
-            }
+            stream.HasAsked = true;
+            _raft.Send(follower.Id, stream.Offset == 0 ? stream.Window.First() : NextChunk(follower, stream, default, 0), default);
         }
     }
 
     private bool IsHopeless(StreamTransfer stream, Instant now)
     {
-        if (stream.ReadBytes == 0)
-        {
-            return false; // The host is still opening the view. Another one would wait behind it.
-        }
-
         // A stream that waits for its turn at the follower is replaced from time to time, so that it keeps no old log.
         var isCostly = stream.Offset == 0 || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes;
-        var standsStill = now.MsSince(stream.AdvancedAt) > SnapshotTransfer.PatienceMs(_options, stream.Offset);
-        return (isCostly && standsStill) || stream.IsSilent(_options, now);
-    }
-
-    private void GiveUp(Follower follower, Instant now)
-    {
-        follower.EndSnapshot();
-        follower.StreamAgainAt = now.PlusMs(_raft.ElectionTimeoutMs);
+        var patienceMs = SnapshotTransfer.PatienceMs(_options, stream.Offset) * (isCostly ? 1 : PatienceWithLittleLog);
+        return now.MsSince(stream.AdvancedAt) > patienceMs || stream.IsSilent(_options, now);
     }
 
     private Follower? FollowerWith(ulong id) =>
         _raft.Followers.Find(follower => follower.Transfer is StreamTransfer stream && stream.Snapshot.Id == id);
 
     private InstallSnapshot NextChunk(Follower follower, StreamTransfer stream, ReadOnlyMemory<byte> data, uint crc) =>
-        new(_raft.Term, stream.Snapshot, stream.ReadBytes, data, crc, _raft.MemberIncarnation(follower.Id));
+        new(_raft.Term, stream.Snapshot, stream.ReadBytes, data, crc, _raft.MemberIncarnation(follower.Id)) { IsUrgent = stream.IsUrgent };
 }

@@ -23,8 +23,14 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     /// <summary><see cref="LeadOf"/> when the stream last stood still. Writers do not wait until all that is made up for.</summary>
     public long LeadAtStandstill { get; set; }
 
-    /// <summary>Since when the leader waits for the follower without having repeated anything.</summary>
+    /// <summary>Since when the leader waits for the follower without having asked for its progress.</summary>
     public Instant WaitsSince { get; set; } = now;
+
+    /// <summary>The leader has asked for the follower's progress since it last repeated chunks.</summary>
+    public bool HasAsked { get; set; }
+
+    /// <inheritdoc cref="InstallSnapshot.IsUrgent"/>
+    public bool IsUrgent { get; set; }
 
     /// <summary>By how many bytes the log has grown more than the follower has stored.</summary>
     public long LeadOf(RaftLog log) => log.AppendedBytes - appendedBytes - Offset;
@@ -32,6 +38,14 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     /// <summary>Whether to read another chunk. The first one travels alone, since the follower may have other streams to finish.</summary>
     public bool WantsChunk(long windowBytes) =>
         !Reading && !IsRead && (_window.Count == 0 || (Offset > 0 && ReadBytes - Offset < windowBytes));
+
+    /// <summary>The host is still opening the view. That time is not the follower's.</summary>
+    public void AwaitView(Instant now)
+    {
+        LastAnswer = now;
+        AdvancedAt = now;
+        WaitsSince = now;
+    }
 
     public void Sent(InstallSnapshot chunk)
     {

@@ -61,6 +61,7 @@ internal static class MessageCodec
                     Id = m.Id,
                     NextOffset = (ulong)m.NextOffset,
                     IsRefused = m.IsRefused,
+                    LacksChunks = m.LacksChunks,
                     MatchIndex = m.MatchIndex.Value,
                 };
                 break;
@@ -136,6 +137,7 @@ internal static class MessageCodec
                     new(proto.InstallSnapshotReply.MatchIndex))
                 {
                     IsRefused = proto.InstallSnapshotReply.IsRefused,
+                    LacksChunks = proto.InstallSnapshotReply.LacksChunks,
                 },
             Proto.Envelope.MessageOneofCase.RequestVote => new RequestVote(
                 term,
@@ -247,6 +249,7 @@ internal static class MessageCodec
         LastTerm = message.Snapshot.Term.Value,
         Id = message.Snapshot.Id,
         IsStream = message.Snapshot.IsStream,
+        IsUrgent = message.IsUrgent,
         TotalBytes = (ulong)message.Snapshot.Bytes,
         Offset = (ulong)message.Offset,
         Data = Check.Wrap(message.Data),
@@ -263,7 +266,10 @@ internal static class MessageCodec
             "a piece of a snapshot lies behind its end");
         var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, bytes) { IsStream = proto.IsStream };
         return new InstallSnapshot(
-            term, snapshot, Check.NonNegative(proto.Offset), proto.Data.Memory, proto.Crc, new Incarnation(proto.ReceiverIncarnation));
+            term, snapshot, Check.NonNegative(proto.Offset), proto.Data.Memory, proto.Crc, new Incarnation(proto.ReceiverIncarnation))
+        {
+            IsUrgent = proto.IsUrgent,
+        };
     }
 
     private static Proto.RequestVoteReply ToProto(RequestVoteReply message)

@@ -37,7 +37,7 @@ public sealed class Changed_values : IAsyncLifetime
     }
 
     [Theory]
-    [InlineData(0), InlineData(4), InlineData(Keys + 10)]
+    [InlineData(0), InlineData(4), InlineData(Keys + 10), InlineData(3 * Keys)]
     public async Task It_has_the_same_records_and_digest_as_a_full_backup(int changed)
     {
         await PutAsync(changed, 'b');

@@ -45,7 +45,7 @@ internal sealed class LoneLoop : IDisposable
         {
             Records = _records,
         };
-        _outgoing = new OutgoingStreams(_records, _snapshots.Pace, static () => false, NullLogger.Instance);
+        _outgoing = new OutgoingStreams(_records, _snapshots.Pace, NullLogger.Instance);
         _incoming = new IncomingStreams(_records, _snapshots.Pace, NullLogger.Instance);
         var lateness = new LatenessWatch(voters[0]);
         Loop = new ShardLoop(

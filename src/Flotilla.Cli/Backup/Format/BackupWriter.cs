@@ -53,6 +53,9 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Whether the images may hold half of a transaction.</summary>
     public bool IgnoresTransactions { get; set; }
 
+    /// <summary>How many values the present image has yet to fetch.</summary>
+    public long MissingValues => _changed?.Values ?? 0;
+
     /// <summary>The salt of the <see cref="Fingerprints"/>.</summary>
     public ulong Salt => _base?.Contents!.Salt ?? _id;
 
@@ -130,6 +133,9 @@ internal sealed class BackupWriter : IDisposable
         _images.Add(new StoredImage(image.Shard, image.Head!, await EndSectionAsync(stop), await CopyIndexAsync(stop), image.Sum));
         _image = null;
     }
+
+    /// <summary>Abandons the present image, although nothing has failed.</summary>
+    public void DropImage() => _image = null;
 
     /// <summary>Abandons all images.</summary>
     public void Clear() => _images.Clear();

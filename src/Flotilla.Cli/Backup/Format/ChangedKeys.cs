@@ -16,6 +16,9 @@ internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints)
     private readonly FileStream _file = TemporaryFile.Create();
     private long _count;
 
+    /// <summary>How many values are needed.</summary>
+    public long Values { get; private set; }
+
     /// <summary>The fingerprint that a node has sent as the value of a record.</summary>
     public static ulong FingerprintIn(Change record)
     {
@@ -28,6 +31,7 @@ internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints)
         _file.Write(BitConverter.GetBytes(change.Bytes.Length));
         _file.Write(change.Bytes);
         _count++;
+        Values += change.IsDeletion ? 0 : 1;
     }
 
     /// <summary>The changes in their order, with their values.</summary>

@@ -12,7 +12,7 @@ internal static class SnapshotEffects
         switch (effect)
         {
             case Effect.ReadStream read:
-                services.Outgoing.Read(hosted, read.Id);
+                services.Outgoing.Read(hosted, read);
                 return true;
             case Effect.CloseStream close:
                 services.Outgoing.Close(hosted, close.Id);

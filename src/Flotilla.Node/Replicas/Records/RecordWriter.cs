@@ -34,7 +34,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     /// <summary>Rises whenever there may be more garbage on the disk.</summary>
     public long Changes => Volatile.Read(ref _changes);
 
-    /// <summary>The views from <see cref="OpenAsync(StoreCheckpoint)"/>.</summary>
+    /// <summary>The views from <see cref="Open"/>.</summary>
     public OpenViews Views { get; } = new();
 
     /// <summary>Why no checkpoint ends, or null. Those that fail are noted at their replicas.</summary>
@@ -99,14 +99,17 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     public Task<IDisposable> OpenAsync(StoreCheckpoint changes)
     {
         var opened = new TaskCompletionSource<IDisposable>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _lane.Add(() =>
-        {
-            var view = stores.Disk.TakeView();
-            _ = changes.Records.Over(stores.RecordsOf(changes.Store.Records, view));
-            opened.SetResult(Views.Add(view, Changes));
-        });
+        Open(changes, opened.SetResult);
         return opened.Task;
     }
+
+    /// <summary>Makes the records of a checkpoint that was just taken readable, and hands over their view on the writer's thread.</summary>
+    public void Open(StoreCheckpoint changes, Action<IDisposable> opened) => _lane.Add(() =>
+    {
+        var view = stores.Disk.TakeView();
+        _ = changes.Records.Over(stores.RecordsOf(changes.Store.Records, view));
+        opened(Views.Add(view, Changes));
+    });
 
     /// <summary>No replica uses a store any more.</summary>
     public void Abandon(CachedStore store) => _lane.Add(() =>

@@ -63,10 +63,21 @@ internal sealed class IncomingStreams(LocalRecords records, BulkPace pace, ILogg
     {
         while (_running.Count < MaxRunning && _waiting is [var (hosted, first), ..])
         {
-            var import = new StreamImport(hosted, first.Snapshot, records, _lane);
             _waiting.RemoveAt(0);
-            _running.Add(import);
-            await ImportAsync(import, first);
+            try
+            {
+                // An import begins only if all can end.
+                records.RequireRoom(first.Snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
+            }
+            catch (IOException e)
+            {
+                records.Writer.Tidy(); // The store of an import before the last start may be in the way.
+                Refuse(hosted, first.Stream, e);
+                continue;
+            }
+
+            _running.Add(new StreamImport(hosted, first.Snapshot, records, _lane));
+            await ImportAsync(_running[^1], first);
         }
     }
 
@@ -76,7 +87,7 @@ internal sealed class IncomingStreams(LocalRecords records, BulkPace pace, ILogg
         hosted.Progress.SnapshotImport.Continue();
         try
         {
-            var loaded = await import.AddAsync(chunk, _running.Sum(static running => running.MissingBytes));
+            var loaded = await import.AddAsync(chunk);
             hosted.Tell((replica, _) => replica.Raft.StreamReceiver.Stored(chunk.Stream, chunk.Offset + chunk.Data.Length));
             if (loaded is not null)
             {
@@ -84,7 +95,7 @@ internal sealed class IncomingStreams(LocalRecords records, BulkPace pace, ILogg
                 hosted.Tell((replica, _) => replica.Saves.Receive(state));
             }
 
-            await pace.PayAsync(chunk.Data.Length, _lane.PauseAsync);
+            await pace.PayAsync(chunk.IsUrgent ? 0 : chunk.Data.Length, _lane.PauseAsync);
         }
         catch (IOException e)
         {

@@ -5,6 +5,7 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Node.Replicas.Records;
+using Flotilla.Raft;
 using Flotilla.Shards.Image;
 using Flotilla.Topology;
 using Microsoft.Extensions.Logging;
@@ -12,11 +13,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Streams;
 
 /// <summary>Reads the streams that this node's leaders send, each from its view. It writes nothing to the disk. Thread-safe.</summary>
-/// <param name="records">The records.</param>
-/// <param name="pace">The pace of the node's bulk work.</param>
-/// <param name="isLogTooLong">Whether the log has outgrown its limit. Streams then ignore the pace, because the log waits for them.</param>
-/// <param name="log">The log.</param>
-internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, Func<bool> isLogTooLong, ILogger log) : IAsyncDisposable
+internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, ILogger log) : IAsyncDisposable
 {
     private readonly WorkLane _lane = new("stream-reader", records.Fail);
     private readonly List<Source> _open = []; // Only for the lane.
@@ -28,17 +25,15 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, Func<
     /// <summary>Opens the view of a stream, and reads its first chunk. On the loop that has just begun it.</summary>
     public void Open(HostedReplica hosted, ImageStream stream)
     {
-        var opening = records.Writer.OpenAsync(stream.Image);
-        _lane.Add(async () =>
-        {
-            await _lane.WaitAsync(opening);
-            _open.Add(new Source(hosted, stream, await opening));
-            await ReadAsync(_open[^1]);
-        });
+        // The view waits behind checkpoints. Other streams go on meanwhile.
+        var source = new Source(hosted, stream);
+        _lane.Add(() => _open.Add(source));
+        records.Writer.Open(stream.Image.Changes!, view => _lane.Add(() => BeginAsync(source, view)));
     }
 
     /// <summary>Reads the next chunk of an open stream.</summary>
-    public void Read(HostedReplica hosted, ulong id) => _lane.Add(() => ReadAsync(_open.Single(source => source.Is(hosted, id))));
+    public void Read(HostedReplica hosted, Effect.ReadStream read) =>
+        _lane.Add(() => ReadAsync(_open.Single(source => source.Is(hosted, read.Id)), read.IsUrgent));
 
     /// <summary>Closes the view of a stream.</summary>
     public void Close(HostedReplica hosted, ulong id) => _lane.Add(() => Close(source => source.Is(hosted, id)));
@@ -49,7 +44,19 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, Func<
     /// <summary>Ends the thread.</summary>
     public ValueTask DisposeAsync() => _lane.DisposeAsync();
 
-    private async Task ReadAsync(Source source)
+    private Task BeginAsync(Source source, IDisposable view)
+    {
+        if (!_open.Contains(source))
+        {
+            view.Dispose();
+            return Task.CompletedTask;
+        }
+
+        source.View = view;
+        return ReadAsync(source, isUrgent: false);
+    }
+
+    private async Task ReadAsync(Source source, bool isUrgent)
     {
         var hosted = source.Hosted;
         var id = source.Stream.Snapshot.Id;
@@ -62,7 +69,7 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, Func<
             {
                 hosted.Progress.SnapshotRead.End();
             }
-            else if (!isLogTooLong())
+            else if (!isUrgent)
             {
                 await pace.PayAsync(chunk.Length, _lane.PauseAsync);
             }
@@ -80,12 +87,14 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, Func<
         foreach (var source in _open.FindAll(which))
         {
             _open.Remove(source);
-            source.View.Dispose();
+            source.View?.Dispose();
         }
     }
 
-    private sealed record Source(HostedReplica Hosted, ImageStream Stream, IDisposable View)
+    private sealed record Source(HostedReplica Hosted, ImageStream Stream)
     {
+        public IDisposable? View { get; set; }
+
         public bool Is(HostedReplica hosted, ulong id) => Hosted == hosted && Stream.Snapshot.Id == id;
     }
 }

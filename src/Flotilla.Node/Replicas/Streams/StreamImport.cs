@@ -28,16 +28,9 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
     public long MissingBytes { get; private set; } = snapshot.Bytes;
 
     /// <summary>Adds the next chunk. Returns the state after the last one, and null before.</summary>
-    /// <param name="chunk">The chunk.</param>
-    /// <param name="promisedBytes">The <see cref="MissingBytes"/> of all imports. This one begins only if all can end.</param>
     /// <exception cref="IOException">The chunk is malformed, or the disk has no room.</exception>
-    public async Task<LoadedState?> AddAsync(Effect.ImportChunk chunk, long promisedBytes)
+    public async Task<LoadedState?> AddAsync(Effect.ImportChunk chunk)
     {
-        if (chunk.Offset == 0)
-        {
-            records.RequireRoom(promisedBytes);
-        }
-
         _import.Add(chunk.Data);
         MissingBytes = _import.IsComplete ? 0 : Math.Max(0, MissingBytes - chunk.Data.Length);
         if (_import.IsComplete || Store.UnwrittenBytes - (_writing?.Bytes ?? 0) >= _fileBytes)

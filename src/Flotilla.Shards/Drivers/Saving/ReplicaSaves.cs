@@ -16,6 +16,7 @@ namespace Flotilla.Shards.Drivers.Saving;
 /// <item>That checkpoint follows all checkpoints of the old state, and only if it is newer.</item>
 /// <item>No entry begins while it is being written. Otherwise the old state could overtake it, and go on without a store.</item>
 /// <item>The log is reset, and the leader is told, only after its commit.</item>
+/// <item>It is repeated until it succeeds, since even a commit that has failed ends the reads of the old store.</item>
 /// </list>
 /// </remarks>
 public sealed class ReplicaSaves : ReplicaPart
@@ -70,8 +71,9 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>No write is proposed before a checkpoint.</summary>
     internal bool HoldsWrites => Lag is CheckpointLag.Throttled or >= CheckpointLag.HoldsWrites;
 
-    internal Instant NextDeadline =>
-        MaySave ? Instant.Min(SendsStreams ? Instant.Never : _snapshots.RetryAt, _checkpoints.NextAt) : Instant.Never;
+    internal Instant NextDeadline => Instant.Min(
+        MaySave && !SendsStreams ? _snapshots.RetryAt : Instant.Never,
+        MaySave || _installing is not null ? _checkpoints.NextAt : Instant.Never);
 
     private bool SendsStreams => HasCheckpoints && Machine.Level >= FormatLevel.Streams;
 
@@ -117,9 +119,9 @@ public sealed class ReplicaSaves : ReplicaPart
     {
         _checkpoints.Ended(checkpoint is not null, clock.Now);
         checkpoint?.Changes.Committed();
-        if (_installing is { } received)
+        if (checkpoint is not null && _installing is { } received)
         {
-            EndInstall(received, isDurable: checkpoint is not null, clock);
+            EndInstall(received, clock);
         }
         else if (checkpoint?.Head is not null)
         {
@@ -213,29 +215,30 @@ public sealed class ReplicaSaves : ReplicaPart
 
     private void BeginInstall()
     {
-        if (_received is not { } received || WritesCheckpoint)
+        if (_installing is { } failed && Now >= _checkpoints.NextAt)
         {
-            return;
+            WriteHead(failed);
         }
-
-        _received = null;
-        if (Raft.StreamReceiver.TryBeginInstall(received.Stream))
+        else if (_installing is null && _received is { } received && !WritesCheckpoint)
         {
-            _installing = received;
-            Output.Checkpoint = received.TakeCheckpoint();
-            _checkpoints.Begun(received.Machine.Records.Bytes);
+            _received = null;
+            if (Raft.StreamReceiver.TryBeginInstall(received.Stream))
+            {
+                WriteHead(received);
+            }
         }
     }
 
-    private void EndInstall(ReceivedState received, bool isDurable, ClockReading clock)
+    private void WriteHead(ReceivedState received)
+    {
+        _installing = received;
+        Output.Checkpoint = received.TakeCheckpoint();
+        _checkpoints.Begun(received.Machine.Records.Bytes);
+    }
+
+    private void EndInstall(ReceivedState received, ClockReading clock)
     {
         _installing = null;
-        if (!isDurable)
-        {
-            Raft.StreamReceiver.Failed(received.Stream);
-            return;
-        }
-
         if (LastApplied > received.Snapshot.Index)
         {
             throw new InvalidOperationException($"The state after entry {LastApplied} has lost its store to stream {received.Snapshot}.");

@@ -13,7 +13,7 @@ public sealed record SnapshotMeta(LogIndex Index, Term Term, ulong Id, long Byte
     /// <summary>It stands for a checkpoint, which has no file. Only in <see cref="RaftRecovery"/>.</summary>
     public bool IsCheckpoint { get; init; }
 
-    /// <summary>It is read from a view while it is sent, and has no file.</summary>
+    /// <summary>The snapshot is read from a view while it is sent, and has no file.</summary>
     public bool IsStream { get; init; }
 
     /// <inheritdoc/>

@@ -23,7 +23,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <summary>To fetch one value by its key costs a node about as much as to send so many small records in a row.</summary>
     private const int RecordsPerLookup = 10;
 
-    /// <summary>So many values are fetched by their keys in a moment.</summary>
+    /// <summary>Up to this number, changed values are always fetched by their keys.</summary>
     private const int FewValues = 1000;
 
     private readonly HttpClient _http =

@@ -19,7 +19,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
     private ScanTotals _skipped;
     private (long Log, int Changes)? _seen; // Null if the disk's answer has come too late.
 
-    /// <summary>It has no end before the disk has answered.</summary>
+    /// <summary>The keys that the window covers. The range has no end before the disk has answered.</summary>
     public KeyRange Range { get; private set; } = new(from, null);
 
     public RecordSelection Selection => selection;

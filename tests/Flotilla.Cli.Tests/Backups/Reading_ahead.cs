@@ -34,7 +34,7 @@ public sealed class Reading_ahead
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => reading);
     }
 
-    /// <summary>Its first reads wait for the test.</summary>
+    /// <summary>A file whose first reads wait until the test ends them.</summary>
     private sealed class SlowFile : IStoredFile
     {
         private int _reads;

@@ -57,12 +57,31 @@ public sealed class ReadAheadTests
         Assert.Equal(4000, _fleet.Answers.Values.Count(static result => result.Code == ResultCode.Ok));
     }
 
-    private void Put(int first, int count)
+    [Fact]
+    public void The_records_of_a_long_entry_are_requested_in_several_flushes()
+    {
+        _disk.Store.MaxBytes = 1 << 30;
+        Put(0, 1);
+        AnswerReads();
+        _fleet.Leader.DiskHangs = true;
+        var counts = new List<int>();
+        _fleet.Flushed = (_, output) => counts.Add(output.Reads.Count);
+        Put(1, 1000, valueBytes: 10);
+        for (var flush = 0; flush < 4; flush++)
+        {
+            _fleet.Step(_fleet.Leader);
+        }
+
+        Assert.Equal(256, counts.Max());
+        Assert.True(counts.Sum() > 3 * 256);
+    }
+
+    private void Put(int first, int count, int valueBytes = 900)
     {
         var node = _fleet.Leader;
         foreach (var key in Enumerable.Range(first, count))
         {
-            var put = Command.Put(B($"k{key}"), new byte[900]);
+            var put = Command.Put(B($"k{key}"), new byte[valueBytes]);
             node.Replica!.Admission.Execute(_fleet.NextId(), put, _fleet.Now.PlusMs(60_000), _fleet.Clock(node));
         }
 

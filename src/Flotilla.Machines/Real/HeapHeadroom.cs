@@ -9,7 +9,7 @@ namespace Flotilla.Machines.Real;
 internal static class HeapHeadroom
 {
     private const long MaxBytes = 48 << 20;
-    private const long HarmlessHoleBytes = 128 << 20;
+    private const long LeastHoleBytes = 128 << 20;
     private const int HolesPerUsedByte = 3;
     private const int BusyPauseMs = 10;
     private const int IdlePauseMs = 100;
@@ -48,7 +48,8 @@ internal static class HeapHeadroom
     private static void CompactIfSparse()
     {
         var holeBytes = HoleBytes() - _lastingHoleBytes;
-        if (holeBytes > HarmlessHoleBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
+        var harmlessBytes = Math.Max(LeastHoleBytes, HeapLimit.Plan.UsualHeap / 2); // The cache could not use that memory anyway.
+        if (holeBytes > harmlessBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
         {
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: true, compacting: true);
             _lastingHoleBytes = HoleBytes();

@@ -16,7 +16,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     private const int MaxKeys = 2048;
     private const int MaxLogBytes = 1 << 20;
 
-    /// <summary>After so many keys a flush begins no further entry, so that it stays short.</summary>
+    /// <summary>A flush looks up so many keys at most, so that it stays short.</summary>
     private const int KeysPerFlush = 256;
 
     /// <summary>The requested records take about this part of the cache at most, so that they stay until their turn.</summary>
@@ -27,6 +27,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
 
     private readonly Queue<(LogIndex Index, int Keys)> _unapplied = new();
     private readonly List<ParsedCommand> _commands = [];
+    private readonly Queue<ReadOnlyMemory<byte>> _next = new(); // The keys of entry _through that were not looked up yet.
     private LogIndex _through;
     private int _keys;
     private int _hitsLeft;
@@ -39,6 +40,11 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             _hitsLeft = HitsUntilRest;
         }
 
+        if (_hitsLeft <= 0 || _through <= LastApplied)
+        {
+            _next.Clear();
+        }
+
         if (_hitsLeft <= 0 || Machine.Store.Cache is not { IsWhole: false } cache)
         {
             return;
@@ -49,6 +55,8 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             _keys -= _unapplied.Dequeue().Keys;
         }
 
+        var lookups = LookUp(cache, KeysPerFlush);
+
         // It waits until half are used, so that many reads go together.
         var recordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
         var maxKeys = (int)Math.Clamp(Math.Min(cache.MaxBytes, cache.MaxLongBytes) / PartOfCache / recordBytes, 1, MaxKeys);
@@ -58,10 +66,11 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             return;
         }
 
-        var enoughKeys = Math.Min(maxKeys, _keys + KeysPerFlush);
-        foreach (var entry in entries.After(Raft, _through, MaxLogBytes).TakeWhile(_ => _keys < enoughKeys))
+        foreach (var entry in entries.After(Raft, _through, MaxLogBytes).TakeWhile(_ => _keys < maxKeys && lookups < KeysPerFlush))
         {
-            var keys = Math.Max(1, Request(in entry, cache, maxKeys - _keys));
+            TakeKeys(in entry, maxKeys - _keys);
+            var keys = Math.Max(1, _next.Count);
+            lookups += Math.Max(1, LookUp(cache, KeysPerFlush - lookups));
             _unapplied.Enqueue((entry.Index, keys));
             _keys += keys;
             _through = entry.Index;
@@ -69,7 +78,18 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     }
 
     // Returns how many keys it has looked up.
-    private int Request(in Entry entry, RecordCache cache, int maxKeys)
+    private int LookUp(RecordCache cache, int maxKeys)
+    {
+        var keys = 0;
+        for (; keys < maxKeys && _next.TryDequeue(out var key); keys++)
+        {
+            _hitsLeft = key.IsEmpty || cache.Fetch(key.Span) ? _hitsLeft - 1 : HitsUntilRest;
+        }
+
+        return keys;
+    }
+
+    private void TakeKeys(in Entry entry, int maxKeys)
     {
         try
         {
@@ -83,14 +103,11 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             // That is reported in the entry's turn, if it is committed.
         }
 
-        var keys = 0;
         foreach (var key in _commands.SelectMany(static command => command.Keys()).Take(maxKeys))
         {
-            _hitsLeft = key.IsEmpty || cache.Fetch(key.Span) ? _hitsLeft - 1 : HitsUntilRest;
-            keys++;
+            _next.Enqueue(key);
         }
 
         _commands.Clear();
-        return keys;
     }
 }

@@ -60,7 +60,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         var checks = NodeClock.Now >= _checkAt;
         if (compacts || checks)
         {
-            using var thread = Machine.Current.StartThread("record-upkeep");
+            using var thread = Machine.Current.StartLowPriorityThread("record-upkeep");
             await thread.Run(compacts ? () => Compact(stop) : Check);
         }
 

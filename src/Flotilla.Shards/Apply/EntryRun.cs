@@ -145,7 +145,9 @@ public sealed class EntryRun
         }
 
         _context.WorkDone += Math.Max(0, recordsBefore - Machine.Store.Count) * Work.OfRemoval;
-        return _beginning?.Current ?? Pause.None;
+        var pause = _beginning?.Current ?? Pause.None;
+        _context.WorkDone += pause == Pause.ForOthers ? Work.OfRecoveryPass : 0;
+        return pause;
     }
 
     private Pause RunCommands()

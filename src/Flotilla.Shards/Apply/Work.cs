@@ -14,6 +14,9 @@ internal static class Work
     /// <summary>A record that expires or is purged.</summary>
     public const int OfRemoval = 64;
 
+    /// <summary>One pass of a recovery over the records (<see cref="State.DoubtfulRecords"/>).</summary>
+    public const int OfRecoveryPass = 64 << 10;
+
     /// <summary>A step in a collection (<see cref="DataRun.Spend"/>).</summary>
     public const int OfStep = 4;
 

@@ -341,7 +341,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         {
             yield return new(StatusProblem.Bad, stall);
         }
-        else if (Host.Replicas.Any(static hosted => hosted.Cache.LagsLong) || Records.Writer.WaitedForMergesMs > CacheGauge.LongLagMs)
+        else if (Host.Replicas.Any(static hosted => hosted.Cache.LagsLong) || Records.Writer.LagsLong)
         {
             yield return new(
                 StatusProblem.Warning,

@@ -27,6 +27,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     private readonly ArrayBufferWriter<byte> _buffer = new();
     private readonly MergeWait _merges = new();
     private long _changes;
+    private int _waitingCheckpoints;
 
     /// <summary>Makes releases below a format level refuse the directory, before a head needs it. False if it has failed.</summary>
     public Func<int, bool> KeepLevel { get; set; } = static _ => true;
@@ -40,22 +41,18 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     /// <summary>Why no checkpoint ends, or null. Those that fail are noted at their replicas.</summary>
     public Stall? Stall => _lane.Hangs ? Stall.Hangs("writing a checkpoint") : _merges.Stall;
 
-    /// <summary>How long the next checkpoint has been waiting for merges; 0 if it does not.</summary>
+    /// <summary>How long the next checkpoint or import has been waiting for merges; 0 if it does not.</summary>
     public double WaitedForMergesMs => _merges.WaitedMs;
 
+    /// <summary>The wait for merges has lasted several seconds, and holds up a checkpoint.</summary>
+    public bool LagsLong => WaitedForMergesMs > CacheGauge.LongLagMs && Volatile.Read(ref _waitingCheckpoints) > 0;
+
     /// <summary>Writes checkpoints as one commit, and tells their replicas.</summary>
-    public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch) => _lane.Add(async () =>
+    public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
     {
-        var start = Machine.Current.GetTimestamp();
-        await _merges.WaitAsync(stores.Disk, _lane);
-        _lane.BeginStep(batch.Sum(static one => one.Hosted.Cache.CheckpointBytes));
-        var isWritten = TryCommit(batch);
-        NodeMetrics.CheckpointSeconds.Record(Machine.Current.GetElapsedTime(start).TotalSeconds);
-        foreach (var (hosted, taken) in batch)
-        {
-            hosted.Tell((replica, clock) => replica.Saves.CheckpointTaken(isWritten ? taken : null, clock));
-        }
-    });
+        Interlocked.Increment(ref _waitingCheckpoints);
+        _lane.Add(() => WriteAsync(batch));
+    }
 
     /// <summary>Writes a part of an import, of about so many bytes. Returns why the disk had no room for it, or null.</summary>
     public Task<IOException?> WriteAsync(ReplicaCheckpoint part, long bytes)
@@ -133,6 +130,20 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     {
         await _lane.DisposeAsync();
         Views.CloseAll();
+    }
+
+    private async Task WriteAsync(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
+    {
+        var start = Machine.Current.GetTimestamp();
+        await _merges.WaitAsync(stores.Disk, _lane);
+        Interlocked.Decrement(ref _waitingCheckpoints);
+        _lane.BeginStep(batch.Sum(static one => one.Hosted.Cache.CheckpointBytes));
+        var isWritten = TryCommit(batch);
+        NodeMetrics.CheckpointSeconds.Record(Machine.Current.GetElapsedTime(start).TotalSeconds);
+        foreach (var (hosted, taken) in batch)
+        {
+            hosted.Tell((replica, clock) => replica.Saves.CheckpointTaken(isWritten ? taken : null, clock));
+        }
     }
 
     private bool TryCommit(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)

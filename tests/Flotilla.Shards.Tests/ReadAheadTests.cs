@@ -66,14 +66,14 @@ public sealed class ReadAheadTests
         _fleet.Leader.DiskHangs = true;
         var counts = new List<int>();
         _fleet.Flushed = (_, output) => counts.Add(output.Reads.Count);
-        Put(1, 1000, valueBytes: 10);
+        Put(1, 300, valueBytes: 10);
         for (var flush = 0; flush < 4; flush++)
         {
             _fleet.Step(_fleet.Leader);
         }
 
-        Assert.Equal(256, counts.Max());
-        Assert.True(counts.Sum() > 3 * 256);
+        Assert.Equal(64, counts.Max());
+        Assert.True(counts.Sum() > 3 * 64);
     }
 
     private void Put(int first, int count, int valueBytes = 900)

@@ -1,6 +1,5 @@
 using System.Runtime.InteropServices;
 using Flotilla.Machines.Disk;
-using Flotilla.Machines.Linux;
 
 namespace Flotilla.Machines.RocksDb;
 
@@ -33,7 +32,7 @@ internal sealed unsafe class BackgroundErrors(string folder)
         delegate* unmanaged<void> ignore = &Ignore;
         var state = GCHandle.ToIntPtr(GCHandle.Alloc(this));
         var listener = Rocks.CreateListener(
-            state, &Destroy, ignore, ignore, &CompactionBegins, &CompactionEnded, ignore, ignore, ignore, &Failed, ignore, ignore);
+            state, &Destroy, ignore, ignore, ignore, &CompactionEnded, ignore, ignore, ignore, &Failed, ignore, ignore);
         Rocks.AddListener(options, listener);
     }
 
@@ -46,10 +45,6 @@ internal sealed unsafe class BackgroundErrors(string folder)
 
     [UnmanagedCallersOnly]
     private static void Destroy(nint state) => GCHandle.FromIntPtr(state).Free();
-
-    // RocksDB calls this on the thread that compacts. That work lasts seconds, and should not crowd the loops off the processors.
-    [UnmanagedCallersOnly]
-    private static void CompactionBegins(nint state, nint database, nint compaction) => Niceness.LowerOwnPriority();
 
     [UnmanagedCallersOnly]
     private static void CompactionEnded(nint state, nint database, nint compaction)

@@ -23,10 +23,9 @@ internal static unsafe partial class Rocks
 
     [LibraryImport(Library, EntryPoint = "rocksdb_eventlistener_create")]
     public static partial nint CreateListener(
-        nint state, delegate* unmanaged<nint, void> destroy, void* flushBegins, void* flushEnded,
-        delegate* unmanaged<nint, nint, nint, void> compactionBegins, delegate* unmanaged<nint, nint, nint, void> compactionEnded,
-        void* subcompactionBegins, void* subcompactionEnded, void* fileIngested,
-        delegate* unmanaged<nint, uint, nint, void> backgroundError, void* stallChanged, void* memtableSealed);
+        nint state, delegate* unmanaged<nint, void> destroy, void* flushBegins, void* flushEnded, void* compactionBegins,
+        delegate* unmanaged<nint, nint, nint, void> compactionEnded, void* subcompactionBegins, void* subcompactionEnded,
+        void* fileIngested, delegate* unmanaged<nint, uint, nint, void> backgroundError, void* stallChanged, void* memtableSealed);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_options_add_eventlistener")]
     public static partial void AddListener(RocksHandle options, nint listener);

@@ -17,7 +17,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     private const int MaxLogBytes = 1 << 20;
 
     /// <summary>A flush looks up so many keys at most, so that it stays short.</summary>
-    private const int KeysPerFlush = 256;
+    private const int KeysPerFlush = 64;
 
     /// <summary>The requested records take about this part of the cache at most, so that they stay until their turn.</summary>
     private const int PartOfCache = 8;

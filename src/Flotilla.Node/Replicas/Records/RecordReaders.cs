@@ -19,7 +19,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     private const int MaxThreads = 8;
 
     /// <summary>Waking a thread costs more than a read from the kernel's cache, so reads of keys go together.</summary>
-    private const int ReadsPerJob = 16;
+    private const int ReadsPerJob = 8;
 
     /// <summary>Answers are handed over once they have this size, so that they can be used and evicted.</summary>
     private const int AnswerBytes = 256 << 10;
@@ -27,8 +27,11 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     /// <summary>No read begins while answers of this size wait for their loops.</summary>
     private const int MaxUnusedBytes = 2 << 20;
 
-    /// <summary>A shorter answer counts as this much, since the loop takes all that wait in one pass.</summary>
-    private const int LeastAnswerBytes = 8 << 10;
+    /// <summary>
+    /// A shorter answer counts as this much, so about 64 wait at most. The loop takes them all in one pass, applies the writes that waited
+    /// for them, and may have to share its processor with the next reads.
+    /// </summary>
+    private const int LeastAnswerBytes = 32 << 10;
 
     private const string Reading = "reading records from the disk";
     private const int PauseAfterFailureMs = 200;

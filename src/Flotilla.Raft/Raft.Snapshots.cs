@@ -15,8 +15,8 @@ namespace Flotilla.Raft;
 /// (<see cref="SnapshotInstalled"/>).</item>
 /// <item>If the log has the snapshot's last entry with the same term, later entries stay, because they equal the leader's (figure
 /// 13, step 6; Log Matching). Otherwise the whole log is deleted, including a conflicting suffix (hazard 24).</item>
-/// <item>While a snapshot is being sent, the leader keeps the log after it, until the follower has caught up with what was written
-/// meanwhile. So one snapshot is enough, however long the transfer takes (hazard 28).</item>
+/// <item>While a snapshot is being sent, the leader keeps the log after it, until the follower has caught up
+/// (<see cref="CatchUp"/>). So one snapshot is enough, however long the transfer takes (hazard 28).</item>
 /// </list>
 /// </content>
 public sealed partial class Raft
@@ -210,8 +210,7 @@ public sealed partial class Raft
                 }
                 else if (_now.MsSince(follower.LastHeard) < ElectionTimeoutMs)
                 {
-                    var catchesUp = follower.Match < follower.CatchUpTo
-                        && _now.MsSince(follower.LastProgress) <= _options.SnapshotTimeoutMs;
+                    var catchesUp = follower.CatchUp is not null && _now.MsSince(follower.LastProgress) <= _options.SnapshotTimeoutMs;
                     through = catchesUp ? LogIndex.Min(through, follower.Match)
                         : follower.Match >= tooFar ? LogIndex.Min(through, LogIndex.Max(_unwanted, follower.Match))
                         : through;
@@ -257,7 +256,7 @@ public sealed partial class Raft
         if (reply.MatchIndex > LogIndex.Zero)
         {
             Invariant.Require(reply.MatchIndex <= Log.LastIndex, "a follower acknowledges only what its leader sent");
-            follower.CatchUpTo = follower.Transfer is null ? follower.CatchUpTo : Log.LastIndex;
+            follower.CatchUp = follower.Transfer is null ? follower.CatchUp : new CatchUp(Log, reply.MatchIndex);
             follower.Acknowledged(reply.MatchIndex);
             Files.DropUnused();
             MaybeCommit();

@@ -170,6 +170,20 @@ public sealed class RaftLog
         return before;
     }
 
+    /// <summary>The bytes that this process has appended after an entry. The result may be about 1 MiB too low.</summary>
+    internal long BytesAfter(LogIndex index)
+    {
+        foreach (var mark in _marks)
+        {
+            if (mark.Index >= index)
+            {
+                return AppendedBytes - mark.Bytes;
+            }
+        }
+
+        return 0;
+    }
+
     /// <summary>Removes the entries up to <paramref name="through"/>, which a snapshot holds.</summary>
     internal void CompactThrough(LogIndex through)
     {

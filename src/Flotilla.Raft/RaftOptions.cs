@@ -81,7 +81,10 @@ public sealed record RaftOptions
     /// </summary>
     public long MaxLagBytes { get; init; } = 256L << 20;
 
-    /// <summary>During a stream, writers wait once the log has grown by this much more than the follower has got. Default 1 GiB.</summary>
+    /// <summary>
+    /// During a stream, writers wait once the log has grown by this much more than the follower has got. While the follower then catches
+    /// up, only half of what it gets counts. Default 1 GiB.
+    /// </summary>
     public long StreamLeadBytes { get; init; } = 1L << 30;
 
     /// <summary>Bytes of a snapshot in one InstallSnapshot message. Default 256 KiB.</summary>

@@ -235,6 +235,24 @@ public sealed class RecordsOnDiskTests
         Assert.Equal("+OK", await redis.AskAsync("SET", "k", "v"));
     }
 
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task A_compaction_waits_only_for_views_that_are_older_than_its_garbage()
+    {
+        var cluster = await FilledAsync(1);
+        var node = cluster[0];
+        await node.Gateway.WriteKeysAsync(20, Long, "long");
+        await node.Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        using var http = cluster.HttpTo(0);
+        _ = await http.CreateViewAsync(); // A view that nobody reads ends after 30 s.
+        Command[] deletes = [.. Enumerable.Range(0, 20).Select(static key => Command.Delete(GatewayText.Bytes($"long{key}")))];
+        _ = await node.Gateway.ExecuteManyAsync(deletes, CallOptions.Default);
+        await node.Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        var freed = node.Host.Records!.Bytes - (19L * Long.Length);
+        await Claim.ThroughoutAsync(28, () => node.Host.Records.Bytes > freed, "the older view keeps the records");
+        _ = await http.CreateViewAsync();
+        await Claim.WithinAsync(10, () => node.Host.Records.Bytes < freed, "the space is free, although a newer view is open");
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task A_node_gets_a_replica_only_if_its_disk_has_the_room_and_no_snapshot_stays()
     {

@@ -56,6 +56,7 @@ public sealed class StreamTests
         await StopHalfwayAsync();
         await Claim.ThroughoutAsync(60, () => _leader.Replica().RunsTransfer, "the leader is patient");
         Assert.InRange(SentBytes, 0, ShardBytes);
+        Assert.False(_away.Warns("writes wait"));
         await Claim.WithinAsync(65, () => !_leader.Replica().RunsTransfer, "the stream is given up");
         Continue();
         await HasArrivedAsync(3);
@@ -137,6 +138,27 @@ public sealed class StreamTests
         }
 
         await slowing;
+        Assert.True(written > Keys / 2);
+        await HasArrivedAsync(3);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Writers_that_are_faster_than_the_follower_after_a_stream_wait_until_it_has_caught_up()
+    {
+        await StopHalfwayAsync();
+        await WriteAsync(Keys);
+        _away.Host.DiskTime = TimeSpan.FromMilliseconds(200);
+        Continue();
+        await Claim.WithinAsync(5, () => _cluster.Log.Count(Installed) == 1, "the stream is installed");
+        var written = 0;
+        for (; _leader.Replica().LastLogIndex - _away.Replica().LastLogIndex > 10; written++)
+        {
+            await _leader.Gateway.WriteAsync($"k{written % Keys}", Value);
+            _leader.Replicas.Single().Saves.AskForSnapshot();
+            Assert.InRange(written * Value.Length, 0, 4 * ShardBytes);
+        }
+
+        _away.Host.DiskTime = _leader.Host.DiskTime;
         Assert.True(written > Keys / 2);
         await HasArrivedAsync(3);
     }

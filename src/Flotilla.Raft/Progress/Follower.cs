@@ -87,11 +87,8 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// <summary>After a stream has failed, the next one begins no earlier than this.</summary>
     public Instant StreamAgainAt { get; private set; } = now;
 
-    /// <summary>
-    /// The end of the leader's log when this follower had installed a snapshot. Until the follower has reached it, the leader keeps
-    /// what the follower lacks. Otherwise a log that grows quickly would need one snapshot after the other.
-    /// </summary>
-    public LogIndex CatchUpTo { get; set; }
+    /// <summary>The follower's way from an installed snapshot to the end of the log; null before and after that.</summary>
+    public CatchUp? CatchUp { get; set; }
 
     /// <summary>When <see cref="Match"/> last rose.</summary>
     public Instant LastProgress { get; private set; } = now;
@@ -111,6 +108,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     {
         Flow = Flow.Snapshot;
         Transfer = transfer;
+        CatchUp = null;
         ForgetInflight();
     }
 

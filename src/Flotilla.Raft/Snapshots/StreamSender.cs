@@ -10,7 +10,7 @@ namespace Flotilla.Raft.Snapshots;
 /// <item>A stream has one view and one follower. It continues after lost chunks, and never with another view (hazard 25).</item>
 /// <item>Every view is closed: when the follower has the state, refuses it, is silent or stands still, or the leadership ends.</item>
 /// <item>Writers can't outrun a stream that advances, so one is enough (hazard 28). First it becomes urgent, and then they wait for it.
-/// They do not wait for one that stands still, which is given up instead.</item>
+/// They do not wait for one that stands still, which is given up instead. They also wait for the <see cref="CatchUp"/> after it.</item>
 /// </list>
 /// </remarks>
 public sealed class StreamSender
@@ -35,7 +35,7 @@ public sealed class StreamSender
         _options = options;
     }
 
-    /// <summary>The log has outrun a stream, so the host should propose no writes for the moment.</summary>
+    /// <summary>The log has outrun a stream or a <see cref="CatchUp"/>, so the host should propose no writes for the moment.</summary>
     public bool HoldsWrites { get; private set; }
 
     /// <summary>Begins a stream if a follower needs one. The host must then open a view. Returns null if none does.</summary>
@@ -128,6 +128,30 @@ public sealed class StreamSender
                 _open.RemoveAt(i);
                 _raft.Emit(new Effect.CloseStream(stream.Snapshot.Id));
             }
+        }
+
+        foreach (var follower in _raft.Followers)
+        {
+            if (follower.CatchUp is { } catchUp)
+            {
+                Continue(follower, catchUp, now);
+            }
+        }
+    }
+
+    private void Continue(Follower follower, CatchUp catchUp, Instant now)
+    {
+        if (catchUp.IsDoneAt(follower.Match, _options.LogTailBytes))
+        {
+            follower.CatchUp = null;
+        }
+        else if (now.MsSince(follower.LastProgress) < MaxHoldMs)
+        {
+            HoldsWrites |= catchUp.LeadOver(follower.Match) > Math.Max(_options.StreamLeadBytes, catchUp.LeadAtStandstill);
+        }
+        else
+        {
+            catchUp.LeadAtStandstill = catchUp.LeadOver(follower.Match);
         }
     }
 

@@ -95,7 +95,11 @@ internal sealed class IncomingStreams(LocalRecords records, BulkPace pace, ILogg
                 hosted.Tell((replica, _) => replica.Saves.Receive(state));
             }
 
-            await pace.PayAsync(chunk.IsUrgent ? 0 : chunk.Data.Length, _lane.PauseAsync);
+            // A pause holds up all streams.
+            if (!_running.Exists(static running => running.IsUrgent))
+            {
+                await pace.PayAsync(chunk.Data.Length, _lane.PauseAsync);
+            }
         }
         catch (IOException e)
         {

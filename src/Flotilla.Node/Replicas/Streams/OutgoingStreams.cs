@@ -60,6 +60,7 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, ILogg
     {
         var hosted = source.Hosted;
         var id = source.Stream.Snapshot.Id;
+        source.IsUrgent = isUrgent;
         try
         {
             var chunk = source.Stream.Read(_buffer);
@@ -69,8 +70,9 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, ILogg
             {
                 hosted.Progress.SnapshotRead.End();
             }
-            else if (!isUrgent)
+            else if (!_open.Exists(static open => open.IsUrgent))
             {
+                // A pause holds up all streams.
                 await pace.PayAsync(chunk.Length, _lane.PauseAsync);
             }
         }
@@ -94,6 +96,8 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, ILogg
     private sealed record Source(HostedReplica Hosted, ImageStream Stream)
     {
         public IDisposable? View { get; set; }
+
+        public bool IsUrgent { get; set; }
 
         public bool Is(HostedReplica hosted, ulong id) => Hosted == hosted && Stream.Snapshot.Id == id;
     }

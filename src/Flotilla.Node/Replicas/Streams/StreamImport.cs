@@ -27,11 +27,15 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
     /// <summary>About how many bytes have yet to come.</summary>
     public long MissingBytes { get; private set; } = snapshot.Bytes;
 
+    /// <inheritdoc cref="InstallSnapshot.IsUrgent"/>
+    public bool IsUrgent { get; private set; }
+
     /// <summary>Adds the next chunk. Returns the state after the last one, and null before.</summary>
     /// <exception cref="IOException">The chunk is malformed, or the disk has no room.</exception>
     public async Task<LoadedState?> AddAsync(Effect.ImportChunk chunk)
     {
         _import.Add(chunk.Data);
+        IsUrgent = chunk.IsUrgent;
         MissingBytes = _import.IsComplete ? 0 : Math.Max(0, MissingBytes - chunk.Data.Length);
         if (_import.IsComplete || Store.UnwrittenBytes - (_writing?.Bytes ?? 0) >= _fileBytes)
         {

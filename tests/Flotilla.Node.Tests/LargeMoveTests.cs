@@ -1,4 +1,5 @@
 using Flotilla.Node.Tests.Clusters;
+using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -20,14 +21,7 @@ public sealed class LargeMoveTests
     public async Task One_move_takes_all_slots_and_a_killed_leader_makes_it_send_little_again(ShardMode mode)
     {
         using var measured = new Measured(Ended, Moved);
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with
-        {
-            Replica = options.Replica with
-            {
-                MaxCacheBytes = 1 << 20,
-                Moves = options.Replica.Moves with { ChunkBytes = 8000, Window = 1, EarlyRoundMs = 10 },
-            },
-        });
+        var cluster = await StartAsync(shards: 1, new MoveOptions { ChunkBytes = 8000, Window = 1, EarlyRoundMs = 10 });
         await cluster[0].Gateway.WriteKeysAsync(Keys, Value);
         await cluster[0].SwitchAsync(mode);
         await cluster[0].AddShardAsync(2);
@@ -49,5 +43,68 @@ public sealed class LargeMoveTests
         Assert.InRange(measured.SumOf(Moved), moved, 1.05 * moved);
         Assert.True(await leader.Gateway.HasKeysAsync(Keys, Value));
         Assert.True(await leader.Gateway.HasKeysAsync(20, "new", "a"));
+    }
+
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData(false, 0.9, 1.1), InlineData(true, 0.01, 0.3)]
+    public async Task An_idle_source_follows_the_pace_of_a_target_that_has_clients(bool hasClients, double least, double most)
+    {
+        using var measured = new Measured(Moved);
+        var cluster = await StartWithLargeShardAsync();
+        var target = cluster[cluster.LeaderOf(new ShardId(2))];
+        await target.RemoveShardAsync(1);
+        for (var ms = 0; ms < 1500; ms += 10)
+        {
+            if (hasClients)
+            {
+                _ = await target.Gateway.ReadAsync(TagIn(shard: 2));
+            }
+
+            await Claim.PassAsync(0.01);
+        }
+
+        Assert.InRange(measured.SumOf(Moved) / Keys / Value.Length, least, most);
+        await cluster.HaveSharesAsync(10, 2);
+        Assert.True(await target.Gateway.HasKeysAsync(Keys, Value, TagIn(shard: 1)));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task The_leader_of_a_large_move_is_not_moved_for_balance()
+    {
+        var cluster = await StartWithLargeShardAsync();
+        var source = new ShardId(1);
+        await Claim.PassAsync(30); // No node hands a shard over twice within this time.
+        await cluster[2].Changes.TransferAsync(source, SimulatedCluster.Id(2), MembershipSteps.Patience).IsDoneAsync();
+        foreach (var node in cluster.Nodes())
+        {
+            node.Host.DiskTime = TimeSpan.FromMilliseconds(300);
+        }
+
+        await cluster[2].RemoveShardAsync(1);
+        await Claim.ThroughoutAsync(16, () => cluster.LeaderOf(source) == 2, "the leader stays away from its preferred node");
+        Assert.True(cluster[2].Gateway.View.Local.Single(replica => replica.Shard == source).RunsTransfer);
+        await cluster.HaveSharesAsync(60, 2);
+    }
+
+    private static Task<SimulatedCluster> StartAsync(int shards, MoveOptions moves) =>
+        SimulatedCluster.StartAsync(3, shards, change: options => options with
+        {
+            Replica = options.Replica with { MaxCacheBytes = 1 << 20, Moves = moves },
+        });
+
+    /// <summary>Two shards with their leaders on different nodes. The first shard has all records.</summary>
+    private static async Task<SimulatedCluster> StartWithLargeShardAsync()
+    {
+        var cluster = await StartAsync(shards: 2, new MoveOptions());
+        await cluster[0].Gateway.WriteKeysAsync(Keys, Value, TagIn(shard: 1));
+        await Claim.WithinAsync(15, () => cluster.LeaderOf(new(1)) == 0 && cluster.LeaderOf(new(2)) == 1, "the leaders are spread");
+        return cluster;
+    }
+
+    private static string TagIn(int shard)
+    {
+        var ring = new Ring([new ShardId(1), new ShardId(2)]);
+        var tags = Enumerable.Range(0, 100).Select(static number => $"{{{number}}}");
+        return tags.First(tag => ring.Owner(Slot.Of(GatewayText.Bytes(tag).Span)).Value == shard);
     }
 }

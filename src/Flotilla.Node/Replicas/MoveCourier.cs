@@ -64,6 +64,11 @@ internal sealed class MoveCourier(ClusterState cluster, PeerTransport transport,
             throw new PeerFormatException($"a message about a move can't be read: {e.Message}", e);
         }
 
+        if (message is MoveMessage.Data data)
+        {
+            message = data with { IsFromOtherNode = true };
+        }
+
         if (envelope.PassOn
             && cluster.Table.Shards.FirstOrDefault(route => route.Group == group) is { Leader.Leader: var leader }
             && leader != cluster.Self)

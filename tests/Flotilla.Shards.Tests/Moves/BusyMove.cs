@@ -30,10 +30,11 @@ internal sealed class BusyMove
     private Instant _now = new(1_000_000);
     private int _writes;
 
-    public BusyMove(int level = FormatLevel.Newest)
+    public BusyMove(int level = FormatLevel.Newest, int valueBytes = 20)
     {
         Source.Machine.Level = level;
-        Write(Enumerable.Range(0, Records));
+        _target.Machine.Level = level;
+        Write(Enumerable.Range(0, Records), valueBytes);
         Take(new ShardLogEntry.Begin(Source.Group, _target.Id, _target.Group, Source.Machine.Ownership.Slots));
     }
 
@@ -41,6 +42,19 @@ internal sealed class BusyMove
 
     /// <summary>The source's allowance in each step.</summary>
     public long Allowance { get; set; } = 1 << 20;
+
+    /// <summary>The target's allowance in each step. Its leader is on another node.</summary>
+    public long TargetAllowance { get; set; } = 1 << 20;
+
+    /// <summary>The target's answers are lost.</summary>
+    public bool LosesAnswers { get; set; }
+
+    /// <summary>The target takes chunks; see <see cref="MoveDriver.HasMemory"/>.</summary>
+    public bool TargetHasMemory
+    {
+        get => _target.Driver!.HasMemory;
+        set => _target.Driver!.HasMemory = value;
+    }
 
     /// <summary>The items of all chunks so far.</summary>
     public List<ChunkItem> Sent { get; } = [];
@@ -80,10 +94,19 @@ internal sealed class BusyMove
         for (; times > 0; times--)
         {
             _now = _now.PlusMs(1);
-            _underWay.ForEach(_target.Driver!.Receive);
+            foreach (var message in _underWay)
+            {
+                _target.Driver!.Receive(message is MoveMessage.Data data ? data with { IsFromOtherNode = true } : message);
+            }
+
             _underWay.Clear();
-            Drive(_target).ForEach(Source.Driver!.Receive);
-            _underWay.AddRange(Drive(Source));
+            var answers = Drive(_target, TargetAllowance);
+            if (!LosesAnswers)
+            {
+                answers.ForEach(Source.Driver!.Receive);
+            }
+
+            _underWay.AddRange(Drive(Source, Allowance));
             Sent.AddRange(_underWay.OfType<MoveMessage.Data>().SelectMany(static data => Chunk.Read(data.Items)));
         }
     }
@@ -115,10 +138,10 @@ internal sealed class BusyMove
         shard.Commit();
     }
 
-    private List<MoveMessage> Drive(Shard shard)
+    private List<MoveMessage> Drive(Shard shard, long allowance)
     {
         var output = new MoveOutput();
-        shard.Driver!.Step(shard.Machine, _now, Allowance, output);
+        shard.Driver!.Step(shard.Machine, _now, allowance, output);
         output.Steps.ForEach(step => Commit(shard, ShardLogCodec.Encode(1000, step)));
         return output.Messages.ConvertAll(static sent => sent.Message);
     }

@@ -99,6 +99,47 @@ public sealed class BusyMoveTests
         move.ArrivesWithin(1000);
     }
 
+    [Theory, InlineData(false, 1), InlineData(true, 3000)]
+    public void The_scan_waits_while_the_target_exceeds_its_pace(bool missesTheEnd, int msUntilItGoesOn)
+    {
+        var move = new BusyMove();
+        move.Step(10);
+        move.TargetAllowance = -1 << 20;
+        move.Step(2);
+        var sent = move.Sent.Count;
+        move.Step(10);
+        move.Write([0]);
+        move.Step(100);
+        Assert.Contains(move.Sent[sent..], static item => item.Key.Span.SequenceEqual(BusyMove.Key(0)));
+        Assert.InRange(move.Sent.Count - sent, 1, 50);
+
+        sent = move.Sent.Count;
+        move.TargetAllowance = 1;
+        move.LosesAnswers = missesTheEnd;
+        move.Step();
+        move.LosesAnswers = false;
+        move.Step(msUntilItGoesOn);
+        Assert.True(move.Sent.Count > sent);
+        move.ArrivesWithin(1000);
+    }
+
+    [Fact]
+    public void A_source_of_an_earlier_release_is_not_asked_for_a_pause() =>
+        new BusyMove(FormatLevel.TargetPace - 1) { TargetAllowance = -1 << 20 }.ArrivesWithin(1000);
+
+    [Fact]
+    public void A_new_leader_is_as_patient_with_a_large_move_as_the_last_one()
+    {
+        var move = new BusyMove(valueBytes: 8000);
+        move.Step(900);
+        move.Source.Elect();
+        move.TargetHasMemory = false;
+        move.Step((int)BusyMove.Options.PatienceMs + 400);
+        Assert.Equal(OutgoingPhase.Copying, move.Source.Machine.Ownership.Outgoing.Single().Phase);
+        move.Step(1000);
+        Assert.DoesNotContain(move.Source.Machine.Ownership.Outgoing, static outgoing => outgoing.Phase == OutgoingPhase.Copying);
+    }
+
     [Fact]
     public void A_scan_without_allowance_overtakes_clients_that_add_records_ahead_of_it()
     {

@@ -27,6 +27,7 @@ public sealed class MoveMessageCodecTests
             new MoveMessage.Over(Id, From, new LogIndex(76)),
             new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 3, [1, UInt128.MaxValue]),
             new MoveMessage.Answer(Id, From, TargetState.Busy, default, 0, null),
+            new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 3, null) { AsksForPause = true },
         ];
     }
 

@@ -59,10 +59,10 @@ internal sealed class ShardController(
         return new(_rests ? Resting : Pacing);
     }
 
-    /// <summary>Divides the bytes that this node may send for moves among its shards. Returns true if slots are moving.</summary>
+    /// <summary>Divides the bytes that this node may spend on moves among its shards. Returns true if slots are moving.</summary>
     private bool Pace()
     {
-        var moving = replicas.Host.Replicas.Where(static hosted => hosted.News.GivesSlots).ToArray();
+        var moving = replicas.Host.Replicas.Where(static hosted => hosted.News.NeedsAllowance).ToArray();
         if (moving.Length == 0)
         {
             return false;

@@ -21,7 +21,7 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
 
     private readonly MoveBook _moves = new();
     private volatile ShardState _state = replica.Ownership.State;
-    private volatile bool _givesSlots;
+    private volatile bool _needsAllowance;
     private ulong _home; // The digest of the ring by which all slots are on the right shard; 0 for none. One writer.
     private LogIndex _toldCommitted;
     private Told? _told;
@@ -39,8 +39,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     /// <summary>The shard's recent state as applied here. Any thread.</summary>
     public ShardState State => _state;
 
-    /// <summary>This replica leads, and slots are moving away or their leftovers are being deleted. Any thread.</summary>
-    public bool GivesSlots => _givesSlots;
+    /// <summary>This replica leads, and has work for a move or a purge that follows the node's pace. Any thread.</summary>
+    public bool NeedsAllowance => _needsAllowance;
 
     /// <summary>By this ring no slots have to move, and nothing has changed since that was checked. Any thread.</summary>
     public bool IsAtHome(Ring ring) => Volatile.Read(ref _home) == ring.Digest && ring.Shards.Count > 0;
@@ -67,7 +67,7 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
         var raft = replica.Raft;
         var ownership = replica.Ownership;
         var leads = raft.Role == Role.Leader && replica.LastTerm == raft.Term;
-        _givesSlots = leads && ownership.State != ShardState.Retired && !(ownership.Leaving.IsEmpty && ownership.ToPurge.IsEmpty);
+        _needsAllowance = replica.Moves.NeedsAllowance;
         _moves.Note(replica, leads, now);
         Meter.Note(replica, now);
         var ledUntil = _ledUntil >= raft.LastLeaderContact ? _ledUntil : raft.LastLeaderContact;

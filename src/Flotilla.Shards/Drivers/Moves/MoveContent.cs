@@ -65,6 +65,9 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
     /// <summary>The work of the passes so far, in bytes of small records. Early rounds count as the work of clients.</summary>
     public long Cost { get; private set; }
 
+    /// <summary>The work of sending or staging so many records of so many bytes, in bytes of small records.</summary>
+    public static int CostOf(int records, int bytes) => Math.Min(bytes, (records * CostOfRecord) + (bytes / SentBytesPerCost));
+
     /// <summary>Only computes the digests, to compare them with the staged ones.</summary>
     public void Compare() => Scan();
 
@@ -215,7 +218,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots)
         Looked += step.Looked;
         Passed += step.Moving;
         PassedBytes += step.MovingBytes;
-        Cost += Math.Min(sentBytes, (step.Moving * CostOfRecord) + (sentBytes / SentBytesPerCost)) + (step.ReadBytes / ReadBytesPerCost);
+        Cost += CostOf(step.Moving, sentBytes) + (step.ReadBytes / ReadBytesPerCost);
     }
 
     private void Scan()

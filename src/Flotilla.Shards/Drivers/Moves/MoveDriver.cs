@@ -132,7 +132,7 @@ public sealed class MoveDriver
 
         _hasNews = false;
         Meet(machine, now);
-        _target.Step(machine, now, output);
+        _target.Step(machine, now, allowance, output);
         var next = Instant.Never;
         var left = allowance; // A purge has its own allowance, since other moves may wait for it.
         foreach (var outgoing in machine.Ownership.Outgoing)
@@ -155,6 +155,9 @@ public sealed class MoveDriver
 
     /// <summary>A move can't keep up with the shard's writes, so new ones must wait.</summary>
     public bool HoldsWrites => _moves.Count > 0 && _moves.Values.Any(static move => move.HoldsWrites);
+
+    /// <inheritdoc cref="TargetMoves.StagesForOtherNodes"/>
+    public bool StagesForOtherNodes => _target.StagesForOtherNodes;
 
     /// <summary>Whether a message has arrived since the last step.</summary>
     public bool HasNews => _hasNews;

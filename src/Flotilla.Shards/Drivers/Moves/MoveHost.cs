@@ -27,7 +27,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     /// </summary>
     private const long MostDebt = 256 << 10;
 
-    /// <summary>Bytes of chunks that may be sent. Sent chunks and purges are subtracted.</summary>
+    /// <summary>Bytes of chunks that may be sent. Sent chunks, chunks from other nodes and purges are subtracted.</summary>
     public long Allowance { get; private set; }
 
     /// <summary>When <see cref="Step"/> has work, if nothing is received or applied before.</summary>
@@ -52,6 +52,9 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
 
     /// <summary>See <see cref="MoveDriver.HoldsWrites"/>.</summary>
     public bool HoldsWrites => _driver is { HoldsWrites: true };
+
+    /// <summary>See <see cref="MoveDriver.StagesForOtherNodes"/>.</summary>
+    public bool StagesForOtherNodes => _driver is { StagesForOtherNodes: true };
 
     /// <summary>
     /// Allows more bytes. Unused allowance is kept up to <paramref name="most"/>, or up to <paramref name="bytes"/> if that is more.

@@ -10,6 +10,7 @@ using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Shards.Drivers.Moves;
 
@@ -49,6 +50,11 @@ public sealed class ReplicaMoves : ReplicaPart
 
     /// <summary>Slots are leaving a large shard. Another leader would have to read it again.</summary>
     public bool HasCostlyScan => IsCostlyToScan && !Ownership.Leaving.IsEmpty;
+
+    /// <summary>This replica leads, and sends slots, gets them from another node, or purges. See <see cref="AllowMoveBytes"/>.</summary>
+    public bool NeedsAllowance =>
+        Leads && Machine.LastTerm == Raft.Term && Ownership.State != ShardState.Retired
+        && (!Ownership.Leaving.IsEmpty || !Ownership.ToPurge.IsEmpty || _host.StagesForOtherNodes);
 
     /// <inheritdoc cref="MoveDriver.HoldsWrites"/>
     internal bool HoldsWrites => _host.HoldsWrites;
@@ -116,7 +122,7 @@ public sealed class ReplicaMoves : ReplicaPart
     /// <summary>The number of records in some slots.</summary>
     public long RecordsIn(SlotSet slots) => Machine.Store.Counts.Of(slots, ScanRequest.Nothing) ?? 0;
 
-    /// <summary>Allows this many more bytes to be sent to other shards, or purged. The rate of these calls throttles moves.</summary>
+    /// <summary>Allows this many more bytes to be sent, staged or purged. The rate of these calls throttles moves.</summary>
     /// <returns>The bytes that were spent since the last call.</returns>
     public long AllowMoveBytes(long bytes) => _host.Allow(bytes, Options.MaxMoveAllowance);
 

@@ -37,9 +37,11 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     // The totals of all attempts.
     private long _bytesSent;
     private int _rounds;
+    private long _bytesOfEarlierLeaders; // At most; nobody has counted them.
 
     // What was last heard, said and proposed, in any state. Requests are repeated only after a pause.
     private MoveMessage.Answer? _answer;
+    private Instant _pausedUntil;
     private Instant _lastSaid;
     private double _retryMs = options.RetryMs;
     private (ShardLogEntry Step, Instant At)? _proposed;
@@ -64,6 +66,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     public void Hear(MoveMessage.Answer answer, Instant now)
     {
         _answer = answer;
+        _pausedUntil = answer.AsksForPause ? now.PlusMs(options.SlowRetryMs) : default; // The answer that ends the pause may be lost.
         _retryMs = options.RetryMs;
         _isStale |= answer.Attempt > _attempt;
         if (answer.Attempt != _attempt || answer.State is not (TargetState.Staging or TargetState.Prepared))
@@ -106,7 +109,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             Records!.CapBacklog(MaxBacklogBytes);
         }
 
-        var isThrottled = allowance <= 0 && !MayNotWait(move);
+        var isThrottled = !MayRunPasses(move, allowance, now);
         if (move.Phase is OutgoingPhase.Released or OutgoingPhase.Cancelled)
         {
             End(move, machine, now, output);
@@ -200,7 +203,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         }
 
         // A move that has come far outlasts a longer wait, such as for a merge at the target, unless the changed keys fill the memory.
-        var extraMs = Records?.MemoryBytes < 2L * options.MaxBacklogBytes ? _bytesSent / SentBytesPerMsOfPatience : 0;
+        var sentBytes = _bytesOfEarlierLeaders + _bytesSent;
+        var extraMs = Records?.MemoryBytes < 2L * options.MaxBacklogBytes ? sentBytes / SentBytesPerMsOfPatience : 0;
         return now.MsSince(served.ProgressAt) >= options.PatienceMs + extraMs;
     }
 
@@ -296,6 +300,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             return new Copying(copy);
         }
 
+        _bytesOfEarlierLeaders = machine.Store.Counts.ContentBytesOf(move.Slots.Slots);
+
         // A leader makes a second attempt only if the staged data is wrong, so it trusts no bookmark then.
         if (_attempt.Number == 1 && machine.Store.JournalOf(move) is { From: { } from } journal)
         {
@@ -379,7 +385,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         while (!copy.Content.IsDone && looks > 0 && copy.Unacknowledged.Count < options.Window)
         {
             var costBefore = copy.Content.Cost;
-            var items = copy.Content.Next(options.ChunkBytes, ref looks, runsPasses: allowance > 0 || MayNotWait(move));
+            var items = copy.Content.Next(options.ChunkBytes, ref looks, MayRunPasses(move, allowance, now));
             var cost = copy.Content.Cost - costBefore;
             output.Spent += cost;
             allowance -= cost;
@@ -394,6 +400,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             _bytesSent += items.Length;
         }
     }
+
+    private bool MayRunPasses(OutgoingMove move, long allowance, Instant now) => (allowance > 0 && now >= _pausedUntil) || MayNotWait(move);
 
     // Three cases may exceed the allowance. Nobody serves frozen slots. Changes must be sent faster than clients write, or the rounds
     // would never get small. And a scan must be faster than clients add records ahead of it, or change those behind it.

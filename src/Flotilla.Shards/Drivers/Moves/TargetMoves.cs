@@ -14,6 +14,9 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </summary>
 internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 {
+    /// <summary>Sources pause once the allowance is so far below 0. A smaller debt would stop them between any two allowances.</summary>
+    private const int ToleratedDebtBytes = 128 << 10;
+
     private readonly Queue<MoveMessage> _inbox = [];
     private readonly SortedDictionary<MoveId, MoveSource> _sources = [];
 
@@ -32,11 +35,14 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     /// <summary>The lowest entry that all in-sync members must hold before the next Accept is reported; null if none waits.</summary>
     public LogIndex? Awaited { get; private set; }
 
+    /// <summary>Chunks arrive from another node, so this shard needs an allowance.</summary>
+    public bool StagesForOtherNodes { get; private set; }
+
     /// <summary>Receives a message from a source.</summary>
     public void Hear(MoveMessage message) => _inbox.Enqueue(message);
 
     /// <summary>Handles received messages, and reports changes.</summary>
-    public void Step(StateMachine machine, Instant now, MoveOutput output)
+    public void Step(StateMachine machine, Instant now, long allowance, MoveOutput output)
     {
         while (_inbox.TryDequeue(out var message))
         {
@@ -51,7 +57,9 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
             source.Owes |= !LeadsToEntry(message, source, machine.Ownership, now, output);
         }
 
+        var exceedsPace = allowance - output.Spent < -ToleratedDebtBytes && machine.Level >= FormatLevel.TargetPace;
         Awaited = null;
+        StagesForOtherNodes = false;
         foreach (var (id, source) in _sources.ToArray())
         {
             var (state, attempt, chunks) = StateOf(id, machine.Ownership);
@@ -61,6 +69,10 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
                 continue;
             }
 
+            var isPaced = source.IsOnOtherNode && state == TargetState.Staging;
+            StagesForOtherNodes |= isPaced;
+            source.Owes |= source.IsPaused != (isPaced && exceedsPace);
+            source.IsPaused = isPaced && exceedsPace;
             if (state != source.Told.State || attempt != source.Told.Attempt || chunks != source.Told.Chunks || source.Owes)
             {
                 state = source.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;
@@ -71,7 +83,8 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
                     && machine.Ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided
                     ? [.. move.Digests]
                     : null;
-                output.Messages.Add((source.Shard, id.Source, new MoveMessage.Answer(id, shard, state, attempt, chunks, digests)));
+                var answer = new MoveMessage.Answer(id, shard, state, attempt, chunks, digests) { AsksForPause = source.IsPaused };
+                output.Messages.Add((source.Shard, id.Source, answer));
             }
 
             if (state is TargetState.Over or TargetState.NotMeant or TargetState.Busy
@@ -154,13 +167,15 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
             source.NextChunk = move.Chunks; // Chunks proposed before are applied, or count as lost after so long.
         }
 
-        if (data.Number != source.NextChunk || !IsSound(data.Items))
+        if (data.Number != source.NextChunk || TryRead(data.Items) is not { } items)
         {
             return true; // The chunk is under way, or too early. The source sends it again.
         }
 
         source.StagedAt = now;
         source.NextChunk++;
+        source.IsOnOtherNode = data.IsFromOtherNode;
+        output.Spent += data.IsFromOtherNode ? MoveContent.CostOf(items.Count, data.Items.Length) : 0;
         output.Steps.Add(new ShardLogEntry.Stage(data.Id, data.Attempt, data.Number, data.Items));
         return true;
     }
@@ -181,18 +196,18 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     private bool ResetsLargeSlot(MoveMessage message, StateMachine machine) =>
         message is MoveMessage.Data { Items.Span: [(byte)ChunkItemKind.Reset, ..] } data
         && machine.Ownership.IncomingById.TryGetValue(data.Id, out var move) && data.Attempt == move.Attempt && data.Number >= move.Chunks
-        && IsSound(data.Items)
-        && Chunk.Read(data.Items).Exists(item => item.Kind == ChunkItemKind.Reset && options.IsLarge(item.Slot, machine.Store));
+        && TryRead(data.Items) is { } items
+        && items.Exists(item => item.Kind == ChunkItemKind.Reset && options.IsLarge(item.Slot, machine.Store));
 
-    private static bool IsSound(ReadOnlyMemory<byte> items)
+    private static List<ChunkItem>? TryRead(ReadOnlyMemory<byte> items)
     {
         try
         {
-            return Chunk.Read(items) is not null;
+            return Chunk.Read(items);
         }
         catch (MalformedPayloadException)
         {
-            return false; // In the log, it would stop every replica.
+            return null; // In the log, it would stop every replica.
         }
     }
 
@@ -219,6 +234,11 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         public ShardId Shard { get; set; }
 
         public bool Owes { get; set; }
+
+        public bool IsOnOtherNode { get; set; }
+
+        /// <summary>The last answer has asked the source for a pause.</summary>
+        public bool IsPaused { get; set; }
 
         public TargetState? Refusal { get; set; }
 

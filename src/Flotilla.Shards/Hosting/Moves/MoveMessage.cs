@@ -19,7 +19,11 @@ public abstract record MoveMessage(MoveId Id, ShardId From)
 
     /// <summary>Source: a chunk to stage.</summary>
     public sealed record Data(MoveId Id, ShardId From, MoveAttempt Attempt, uint Number, ReadOnlyMemory<byte> Items)
-        : MoveMessage(Id, From);
+        : MoveMessage(Id, From)
+    {
+        /// <summary>The source's leader is on another node, so this node's pace has not counted the chunk yet. Not on the wire.</summary>
+        public bool IsFromOtherNode { get; init; }
+    }
 
     /// <summary>Source: nearly all data was sent; promise to accept.</summary>
     public sealed record Ready(MoveId Id, ShardId From, MoveAttempt Attempt) : MoveMessage(Id, From);
@@ -47,7 +51,11 @@ public abstract record MoveMessage(MoveId Id, ShardId From)
     /// <param name="Digests">The digests of the staged slots, in order. Only in the answer to an offer, before the first chunk.</param>
     public sealed record Answer(
         MoveId Id, ShardId From, TargetState State, MoveAttempt Attempt, uint Chunks, IReadOnlyList<UInt128>? Digests)
-        : MoveMessage(Id, From);
+        : MoveMessage(Id, From)
+    {
+        /// <summary>Chunks exceed the pace of the target's node. Until the next answer, send only what can't wait.</summary>
+        public bool AsksForPause { get; init; }
+    }
 }
 
 /// <summary>The state of a move at its target. It is on the wire, so it is explicit and append-only.</summary>

@@ -17,6 +17,7 @@ namespace Flotilla.Shards.Hosting.Moves;
 ///    6 Over    floor:varint
 ///    7 Answer  state:u8  attempt  chunks:varint  digests:varint (0 none, else count + 1)  digests × 16 × u8
 ///    8 Decide  as 4, and then  modeEpoch:varint  id:varint (not 0): the source's renewal, which needs format level 6
+///    9 Answer  as 7, and asks for a pause, which needs format level 9
 /// </code>
 /// The rest is as in <see cref="ShardLogCodec"/>.
 /// </remarks>
@@ -61,7 +62,7 @@ public static class MoveMessageCodec
                 writer.Varint(m.Floor.Value);
                 break;
             case MoveMessage.Answer m:
-                Head(writer, 7, m);
+                Head(writer, (byte)(m.AsksForPause ? 9 : 7), m);
                 writer.Byte((byte)m.State);
                 writer.Attempt(m.Attempt);
                 writer.Varint(m.Chunks);
@@ -110,11 +111,14 @@ public static class MoveMessageCodec
             case 6:
                 message = new MoveMessage.Over(id, from, reader.Index());
                 break;
-            case 7:
+            case 7 or 9:
                 var state = reader.Byte();
                 reader.Require(state <= (byte)TargetState.Busy, "there is no such state of a target");
                 message = new MoveMessage.Answer(
-                    id, from, (TargetState)state, reader.Attempt(), (uint)reader.Varint(uint.MaxValue), Digests(ref reader));
+                    id, from, (TargetState)state, reader.Attempt(), (uint)reader.Varint(uint.MaxValue), Digests(ref reader))
+                {
+                    AsksForPause = kind == 9,
+                };
                 break;
             default:
                 throw new MalformedPayloadException($"there is no message about moves of kind {kind}", 0);

@@ -10,6 +10,7 @@ internal static class HeapHeadroom
 {
     private const long MaxBytes = 48 << 20;
     private const long LeastHoleBytes = 128 << 20;
+    private const long MostHoleBytes = 256 << 20;
     private const int HolesPerUsedByte = 3;
     private const int BusyPauseMs = 10;
     private const int IdlePauseMs = 100;
@@ -48,7 +49,9 @@ internal static class HeapHeadroom
     private static void CompactIfSparse()
     {
         var holeBytes = HoleBytes() - _lastingHoleBytes;
-        var harmlessBytes = Math.Max(LeastHoleBytes, HeapLimit.Plan.UsualHeap / 2); // The cache could not use that memory anyway.
+
+        // The cache could not use that memory anyway. But the more holes there are, the longer it takes to close them.
+        var harmlessBytes = Math.Clamp(HeapLimit.Plan.UsualHeap / 2, LeastHoleBytes, MostHoleBytes);
         if (holeBytes > harmlessBytes && holeBytes > HolesPerUsedByte * GC.GetTotalMemory(forceFullCollection: false))
         {
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: true, compacting: true);

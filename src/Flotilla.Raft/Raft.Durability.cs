@@ -9,6 +9,9 @@ public sealed partial class Raft
 {
     private const double CommitHintMs = 1000;
 
+    /// <summary>The newest applied entries stay in memory on every replica, for the followers that lack them after an election.</summary>
+    private const int BytesForNextTerm = 128 << 10;
+
     private readonly List<PersistUnderWay> _underWay = [];
     private readonly SortedDictionary<NodeId, ulong> _metIn = [];
     private List<Entry> _unpersisted = [];
@@ -68,7 +71,16 @@ public sealed partial class Raft
     public void Applied(LogIndex index)
     {
         _applied = LogIndex.Max(_applied, index);
-        Log.Evict(LogIndex.Min(index, _durableIndex), _options.LogCacheBytes);
+        var through = LogIndex.Min(index, _durableIndex);
+        Log.Evict(through, _options.LogCacheBytes);
+
+        // Entries that stay in memory are copied by the garbage collector. So those that no follower lacks leave sooner.
+        foreach (var follower in _followers)
+        {
+            through = LogIndex.Min(through, follower.Match);
+        }
+
+        Log.Evict(through, BytesForNextTerm);
     }
 
     /// <summary>The persist after which the log up to <paramref name="index"/>, the term, the vote and the identity are durable.</summary>

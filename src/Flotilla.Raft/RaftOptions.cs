@@ -66,8 +66,8 @@ public sealed record RaftOptions
     public long FullDiskBytes { get; init; } = 64 << 10;
 
     /// <summary>
-    /// Bytes of applied, durable entries kept in memory for followers. Older ones are read back from disk (hazard 62). Default 4
-    /// MiB.
+    /// Bytes of applied, durable entries kept in memory for a follower that lacks them. Older ones are read back from disk (hazard 62).
+    /// Default 4 MiB.
     /// </summary>
     public int LogCacheBytes { get; init; } = 4 << 20;
 

@@ -210,6 +210,64 @@ public sealed class EventLogTests
     }
 
     [Fact]
+    public void Events_that_nobody_reads_leave_no_garbage()
+    {
+        var log = new EventLog(256 << 10, LogIndex.Zero);
+        AddNumbered(log, first: 1, last: 1000);
+        var before = GC.GetAllocatedBytesForCurrentThread();
+        AddNumbered(log, first: 1001, last: 11_000);
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 64 << 10);
+    }
+
+    [Fact]
+    public void Events_that_were_read_or_saved_stay_as_they_are_when_the_log_drops_them()
+    {
+        var log = new EventLog(256 << 10, LogIndex.Zero);
+        AddNumbered(log, first: 1, last: 1000);
+        var read = new List<ShardEvent>();
+        Assert.True(log.Read(log.Floor, new LogIndex(1000), All, int.MaxValue, int.MaxValue, read, out _));
+        AddNumbered(log, first: 1001, last: 2000);
+        var saved = log.Save();
+        var copies = saved.ConvertAll(static part => part.Segment.ToArray());
+
+        AddNumbered(log, first: 2001, last: 3000);
+        Assert.NotEmpty(read);
+        Assert.All(read, AssertNumbered);
+        Assert.Equal(copies, saved.ConvertAll(static part => part.Segment.ToArray()));
+    }
+
+    [Fact]
+    public async Task A_reader_that_the_writer_overtakes_gets_a_gap_and_no_wrong_event()
+    {
+        const ulong Entries = 200_000;
+        var log = new EventLog(256 << 10, LogIndex.Zero);
+        var applied = 0UL;
+        var reader = Task.Run(() =>
+        {
+            var events = new List<ShardEvent>();
+            for (var through = 0UL; through < Entries; through = Volatile.Read(ref applied))
+            {
+                // The oldest segment is the next one whose array is taken back.
+                var from = log.Floor;
+                events.Clear();
+                if (log.Read(from, new LogIndex(through), All, 80 << 10, int.MaxValue, events, out _) && events.Count > 0)
+                {
+                    Assert.Equal(from.Through.Value + from.Next + 1, events[0].Version.Counter);
+                    Assert.Equal(events.Count - 1, (int)(events[^1].Version.Counter - events[0].Version.Counter));
+                    events.ForEach(AssertNumbered);
+                }
+            }
+        }, TestContext.Current.CancellationToken);
+        for (var entry = 1UL; entry <= Entries; entry++)
+        {
+            AddNumbered(log, entry, entry);
+            Volatile.Write(ref applied, entry);
+        }
+
+        await reader.WaitAsync(TimeSpan.FromSeconds(30), TestContext.Current.CancellationToken);
+    }
+
+    [Fact]
     public void A_machine_made_from_an_image_keeps_the_same_events_at_the_same_positions_from_there_on()
     {
         var log = Recorded();
@@ -260,6 +318,24 @@ public sealed class EventLogTests
         Assert.True(sourceEvents.IsFreezeAhead(EventPosition.After(move.Next), move));
         Assert.False(sourceEvents.IsFreezeAhead(EventPosition.After(source.Machine.LastApplied), move));
         Assert.Null(sourceEvents.IsFreezeAhead(EventPosition.Zero, move));
+    }
+
+    // Each entry has one put of 1,000 bytes, which are all the lowest byte of its index.
+    private static void AddNumbered(EventLog log, ulong first, ulong last)
+    {
+        Span<byte> value = stackalloc byte[1000];
+        for (var entry = first; entry <= last; entry++)
+        {
+            value.Fill((byte)entry);
+            log.Begin(new LogIndex(entry));
+            log.Add(ShardEventKind.Put, "key"u8, value, new Flotilla.Data.Version(1, 0, entry, 0));
+        }
+    }
+
+    private static void AssertNumbered(ShardEvent read)
+    {
+        Assert.Equal(1000, read.Value.Length);
+        Assert.False(read.Value.Span.ContainsAnyExcept((byte)read.Version.Counter));
     }
 
     private static LogOf Recorded()

@@ -16,9 +16,10 @@ namespace Flotilla.Shards.State.Watching;
 /// <para><b>Why events can't be read from the log.</b> An entry says what was requested. Only the state at that time shows the
 /// effect: whether a condition held, a session had already executed the write, a record existed, or which records expired.</para>
 /// <para><b>Threads.</b> The replica writes, and any number of threads read at the same time without a lock. Bytes
-/// below a segment's published length never change, and segments are never reused. A reader must not go beyond the last
-/// entry that the writer is known to have applied. A removed segment stays in memory as long as a reader holds one of
-/// its events, so readers should drop events once they are delivered.</para>
+/// that a reader has seen never change. A reader must not go beyond the last entry that the writer is known to have applied. A removed
+/// segment stays in memory as long as a reader holds one of its events, so readers should drop events once they are delivered.</para>
+/// <para><b>Garbage.</b> Segments live long enough to be copied twice by the collector. So a new segment takes over the array of a removed
+/// one that nobody has read.</para>
 /// </remarks>
 public sealed class EventLog
 {
@@ -68,6 +69,7 @@ public sealed class EventLog
         var saved = new List<SavedEvents>();
         for (var segment = _head; segment is not null; segment = segment.Next)
         {
+            _ = segment.TryLend(); // Only this thread takes arrays back.
             var events = segment.Bytes.AsMemory(0, segment.Length);
             saved.Add(new SavedEvents(segment.Before, events, segment.LongValue) { Token = segment.Token });
         }
@@ -149,6 +151,11 @@ public sealed class EventLog
         var (bytes, scanned) = (0L, 0L);
         for (; segment is not null; segment = segment.Next)
         {
+            if (!segment.TryLend())
+            {
+                return reached > from; // The writer has overtaken this reader. The next read reports the gap.
+            }
+
             var reader = new Cursor(segment);
             while (reader.TryRead(out var read))
             {
@@ -197,6 +204,11 @@ public sealed class EventLog
 
         for (; segment is not null; segment = segment.Next)
         {
+            if (!segment.TryLend())
+            {
+                return null;
+            }
+
             var reader = new Cursor(segment);
             while (reader.TryRead(out var read))
             {
@@ -272,25 +284,40 @@ public sealed class EventLog
 
     private Segment Begin(int room)
     {
-        var segment = new Segment(GC.AllocateUninitializedArray<byte>(room), _last);
         _bytes += room;
+        var unread = DropOldest() is { } dropped && dropped.Bytes.Length == room && dropped.TryTakeBack() ? dropped.Bytes : null;
+        var segment = new Segment(unread ?? GC.AllocateUninitializedArray<byte>(room), _last);
         _tail.Next = segment;
         _tail = segment;
         DropOldest();
         return segment;
     }
 
-    private void DropOldest()
+    /// <summary>Removes segments until the log is within its limit. Returns the last of them.</summary>
+    private Segment? DropOldest()
     {
+        Segment? dropped = null;
         while (_bytes > MaxBytes && _head != _tail)
         {
+            dropped = _head;
             _bytes -= _head.Bytes.Length + _head.LongValue.Length;
             _head = _head.Next!;
         }
+
+        return dropped;
+    }
+
+    private enum ArrayUse
+    {
+        Unread,
+        Lent,
+        TakenBack,
     }
 
     private sealed class Segment(byte[] bytes, EventPosition before)
     {
+        private ArrayUse _use;
+
         // Written last and read first, so that all bytes below it are complete.
         public volatile int Length;
 
@@ -307,6 +334,17 @@ public sealed class EventLog
 
         /// <summary>The position after the last event of the previous segment.</summary>
         public EventPosition Before => before;
+
+        /// <summary>Keeps the bytes as they are for ever. False if another segment has the array already.</summary>
+        public bool TryLend() => Claim(ArrayUse.Lent) != ArrayUse.TakenBack;
+
+        /// <summary>Frees the array for another segment. False if a reader may have seen it.</summary>
+        public bool TryTakeBack() => Claim(ArrayUse.TakenBack) == ArrayUse.Unread;
+
+        // The first claim decides. Returns the use before this one.
+#pragma warning disable RS0030 // Readers are on other threads, and no decision of the replica depends on the result.
+        private ArrayUse Claim(ArrayUse use) => Interlocked.CompareExchange(ref _use, use, ArrayUse.Unread);
+#pragma warning restore RS0030
     }
 
     private struct Cursor(Segment segment)

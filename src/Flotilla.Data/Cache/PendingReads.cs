@@ -7,18 +7,48 @@ namespace Flotilla.Data.Cache;
 /// <param name="unwritten">Its first changes.</param>
 internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
 {
-    private readonly BTree _names = new();
+    private readonly HashSet<RecordRead> _underWay = [];
+
+    // Where the reads for the cache begin. A key does not stand for a range, or its readers could starve a scan.
+    private readonly HashSet<ReadOnlyMemory<byte>> _keys = new(SameBytes.Instance);
+    private readonly HashSet<ReadOnlyMemory<byte>> _rangeStarts = new(SameBytes.Instance);
     private readonly List<RecordRead> _new = [];
     private StrongBox<ChangeLog?> _forReads = new(unwritten); // those that begin now
     private StrongBox<ChangeLog?> _forEarlierReads = new();
-    private long _windows;
 
-    /// <summary>Requests the first records of a range, or with 0 bytes one key, unless that read is under way.</summary>
-    public void Ask(KeyRange range, long maxBytes) => TryAdd(new RecordRead(cache, _forReads, range, maxBytes));
+    private bool HasRoom => _underWay.Count < RecordCache.MaxReads;
+
+    /// <summary>Requests one key, unless that read is under way. Those who wait ask again after each answer, so that must be cheap.</summary>
+    public void Ask(ReadOnlySpan<byte> key)
+    {
+        if (HasRoom && !_keys.GetAlternateLookup<ReadOnlySpan<byte>>().Contains(key))
+        {
+            var range = KeyRange.Of(key);
+            _keys.Add(range.From);
+            Add(new RecordRead(cache, _forReads, range, maxBytes: 0));
+        }
+    }
+
+    /// <summary>Requests the first records of a range, unless a read from its start is under way.</summary>
+    public void Ask(KeyRange range, long maxBytes)
+    {
+        if (HasRoom && _rangeStarts.Add(range.From))
+        {
+            Add(new RecordRead(cache, _forReads, range, maxBytes));
+        }
+    }
 
     /// <summary>Requests a window. False if too many reads are under way.</summary>
-    public bool TryAsk(RecordWindow window) =>
-        TryAdd(new RecordRead(cache, _forReads, window.Range, window.MaxBytes) { Window = window, WindowNumber = ++_windows });
+    public bool TryAsk(RecordWindow window)
+    {
+        if (!HasRoom)
+        {
+            return false;
+        }
+
+        Add(new RecordRead(cache, _forReads, window.Range, window.MaxBytes) { Window = window });
+        return true;
+    }
 
     public void TakeNew(List<RecordRead> into)
     {
@@ -27,10 +57,23 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     }
 
     /// <summary>False if the cache does not wait for this read.</summary>
-    public bool TryRemove(RecordRead read) => read.Cache == cache && _names.Remove(read.Name);
+    public bool TryRemove(RecordRead read)
+    {
+        if (!_underWay.Remove(read))
+        {
+            return false;
+        }
+
+        if (read.Window is null)
+        {
+            (read.IsOfOneKey ? _keys : _rangeStarts).Remove(read.Range.From);
+        }
+
+        return true;
+    }
 
     /// <summary>Frees the written changes if no read needs them.</summary>
-    public void ForgetWritten() => _forEarlierReads.Value = _names.Count > 0 ? _forEarlierReads.Value : null;
+    public void ForgetWritten() => _forEarlierReads.Value = _underWay.Count > 0 ? _forEarlierReads.Value : null;
 
     /// <summary>The disk has all changes before these.</summary>
     public void NoteWrittenBefore(ChangeLog changes)
@@ -44,16 +87,9 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
         }
     }
 
-    private bool TryAdd(RecordRead read)
+    private void Add(RecordRead read)
     {
-        var name = read.Name;
-        if (_names.Count >= RecordCache.MaxReads || _names.Contains(name))
-        {
-            return false;
-        }
-
-        _names.Put(name, [], Version.None, 0);
+        _underWay.Add(read);
         _new.Add(read);
-        return true;
     }
 }

@@ -128,7 +128,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return true;
         }
 
-        Reads.Ask(KeyRange.Of(key), maxBytes: 0);
+        Reads.Ask(key);
         return false;
     }
 

@@ -31,16 +31,10 @@ public sealed class RecordRead
     /// <summary>The window that gets the answer instead of the cache, or null.</summary>
     internal RecordWindow? Window { get; init; }
 
-    /// <summary>Tells the <see cref="Window"/> from all others of the cache.</summary>
-    internal long WindowNumber { get; init; }
-
     /// <summary>The records of the answer's range that the window does not want.</summary>
     internal ScanTotals Skipped { get; private set; }
 
     internal bool IsOfOneKey => _maxBytes == 0;
-
-    /// <summary>Equal for reads that need not run both. A key does not stand for a range, or its readers could starve a scan.</summary>
-    internal byte[] Name => Window is null ? [.. Range.From, IsOfOneKey ? (byte)0 : (byte)1] : [.. BitConverter.GetBytes(WindowNumber), 2];
 
     /// <summary>The beginning of the range, with all its records on the disk.</summary>
     internal (KeyRange Range, List<Record> Records) Answer =>

@@ -223,13 +223,38 @@ public sealed class RedisRead : IDataRecords
         return RangeFetch.Ready;
     }
 
+    // The present command lacks the record after the known ones. Keeps those in memory, and requests the records that are needed next.
     private RangeFetch Request(ChecksummedStore store, int known)
     {
-        const int together = ChecksummedStore.FetchedTogether;
-        _ = store.Fetch(KeysOf(Answered).Take(known + 1));
-        (var from, _prefetched) = (Math.Max(_prefetched, Answered + 1), Math.Min(Count, Answered + together));
-        store.Prefetch(KeysOf(Answered).Skip(known).Concat(Enumerable.Range(from, _prefetched - from).SelectMany(KeysOf)).Take(together));
+        if (known > 0)
+        {
+            _ = store.Fetch(KeysOf(Answered).Take(known + 1));
+        }
+
+        var left = ChecksummedStore.FetchedTogether - 1;
+        left -= Prefetch(store, Answered, firstKey: known + 1, left);
+        var next = Math.Max(_prefetched, Answered + 1);
+        _prefetched = Math.Min(Count, Answered + ChecksummedStore.FetchedTogether);
+        for (; next < _prefetched && left > 0; next++)
+        {
+            left -= Prefetch(store, next, firstKey: 0, left);
+        }
+
         return RangeFetch.WaitsForDisk;
+    }
+
+    // Requests the records of a command, and returns for how many keys.
+    private int Prefetch(ChecksummedStore store, int index, int firstKey, int maxKeys)
+    {
+        var (command, _, first, count) = _commands[index];
+        var keys = command.KeysAmong(new ArraySegment<ReadOnlyMemory<byte>>(_arguments, first, count));
+        var end = Math.Min(keys.Count, firstKey + maxKeys);
+        for (var i = firstKey; i < end; i++)
+        {
+            _ = store.Fetch(KeyOf(_arguments[first + keys[i]].Span));
+        }
+
+        return Math.Max(0, end - firstKey);
     }
 
     private IEnumerable<ReadOnlyMemory<byte>> KeysOf(int index)

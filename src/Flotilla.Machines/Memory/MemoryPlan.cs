@@ -28,13 +28,19 @@ public sealed record MemoryPlan(long Total)
     public long RocksDb => MaxHeap / 16;
 
     /// <summary>What the cache always leaves to the heap.</summary>
-    public long UsualHeap => Math.Min(BaseHeap + (Total / 8), HeapAndCache - SmallCache);
+    public long UsualHeap => Math.Min(BaseHeap + (Total / 10), HeapAndCache - SmallCache);
 
     /// <summary>The limit of the cached values that stay on the heap. Their garbage needs room there too.</summary>
     public long LongValues => UsualHeap / 4;
 
     /// <summary>The most RAM that the process may show: the total, and the part of the program that a small node does not count.</summary>
     public long MaxResident => Total + WholeProgram - Program;
+
+    /// <summary>
+    /// The program's files are read again after this much has gone to and from the disk, so that the kernel keeps them. A larger node has
+    /// more of the kernel's cache beside it. On a small one, more frequent readings would cost too much.
+    /// </summary>
+    internal long DiskBytesPerProgramReading => Math.Max(512L << 20, Total / 16);
 
     // A small node does not count the program's files, which the kernel can drop from RAM.
     private long Program => Math.Min(WholeProgram, Total - MaxHeap - RocksDb);

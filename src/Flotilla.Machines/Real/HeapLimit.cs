@@ -1,4 +1,5 @@
 using System.Runtime;
+using Flotilla.Machines.Linux;
 using Flotilla.Machines.Memory;
 using Microsoft.Extensions.Logging;
 
@@ -36,6 +37,7 @@ public static partial class HeapLimit
         GC.RefreshMemoryLimit();
         HeapHeadroom.LimitBytes = Plan.MaxHeap;
         HeapHeadroom.Keep();
+        new ProgramFiles(Plan.DiskBytesPerProgramReading).Keep();
     }
 
     /// <summary>The plan for a value of <c>--memory</c>. <see cref="MemoryThere"/> explains the other arguments.</summary>

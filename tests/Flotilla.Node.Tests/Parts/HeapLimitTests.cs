@@ -23,10 +23,10 @@ public sealed class HeapLimitTests
 
     [Theory]
     [InlineData(null, 16_384, 14_745, 16_384, 8192)] // a machine
-    [InlineData(20_000, 16_384, 14_745, 16_384, 13_272)]
-    [InlineData(4096, 16_384, 14_745, 4096, 3096)]
+    [InlineData(20_000, 16_384, 14_745, 16_384, 13_681)]
+    [InlineData(4096, 16_384, 14_745, 4096, 3198)]
     [InlineData(null, 3072, 3686.4, 4096, 2730)] // a container
-    [InlineData(null, 1024, 14_745, 1224, 711)] // a configured heap limit
+    [InlineData(null, 1024, 14_745, 1224, 741)] // a configured heap limit
     public void The_cache_takes_most_of_a_limit_but_only_half_of_a_machine(
         int? flagMiB, long availableMiB, double markMiB, long totalMiB, long cacheMiB)
     {

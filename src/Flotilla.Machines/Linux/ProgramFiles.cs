@@ -1,0 +1,91 @@
+using System.Globalization;
+using static Flotilla.Machines.Linux.ProcessorQuota;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>Keeps the files of the program in the kernel's cache, by reading them again whenever much data has gone through it.</summary>
+/// <remarks>
+/// Otherwise the records push out the code that rarely runs. A loop or the garbage collector that then needs it waits for a busy disk,
+/// page by page. Locking the pages would need a privilege, and would count the unused ones as the process's memory.
+/// </remarks>
+/// <param name="bytesPerReading">The files are read again after the process has read and written this much on disks.</param>
+/// <param name="root">The directory that contains <c>proc</c>.</param>
+internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
+{
+    private const int PauseMs = 2000;
+
+    /// <summary>A line of <c>/proc/self/maps</c> has so many fields. The last one is the path.</summary>
+    private const int FieldsOfMapping = 6;
+
+    private readonly byte[] _buffer = new byte[64 << 10];
+    private long _diskBytesAtReading;
+
+    /// <summary>Begins, for the life of the process. It does nothing on other systems.</summary>
+    public void Keep()
+    {
+        if (OperatingSystem.IsLinux())
+        {
+            new Thread(Watch) { Name = "program-files", IsBackground = true }.Start();
+        }
+    }
+
+    /// <summary>Reads the files if that is due. Returns the bytes that it has read.</summary>
+    public long ReadIfDue()
+    {
+        var diskBytes = DiskBytes();
+        if (diskBytes - _diskBytesAtReading < bytesPerReading)
+        {
+            return 0;
+        }
+
+        _diskBytesAtReading = diskBytes;
+        return MappedFiles().Sum(Read);
+    }
+
+    private void Watch()
+    {
+        Niceness.LowerOwnPriority();
+        while (true)
+        {
+            Thread.Sleep(PauseMs);
+            try
+            {
+                _ = ReadIfDue();
+            }
+            catch (OutOfMemoryException)
+            {
+                // Whoever needs the memory reports that.
+            }
+        }
+    }
+
+    private long DiskBytes() => Text(root, "proc/self/io").Split('\n')
+        .Select(static line => line.Split(' '))
+        .Sum(static row => row is ["read_bytes:" or "write_bytes:", var bytes] ? long.Parse(bytes, CultureInfo.InvariantCulture) : 0);
+
+    private IEnumerable<string> MappedFiles() => Text(root, "proc/self/maps").Split('\n')
+        .Select(static line => line.Split(' ', FieldsOfMapping, StringSplitOptions.RemoveEmptyEntries))
+        .Where(static row => row is [_, ['r', '-', ..], _, _, _, ['/', ..]])
+        .Select(static row => row[^1])
+        .Distinct(StringComparer.Ordinal);
+
+    private long Read(string path)
+    {
+        var offset = 0L;
+        try
+        {
+            using var file = File.OpenHandle(path, share: FileShare.ReadWrite | FileShare.Delete);
+            var length = RandomAccess.GetLength(file);
+            while (offset < length && RandomAccess.Read(file, _buffer, offset) is > 0 and var count)
+            {
+                offset += count;
+            }
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException or NotSupportedException)
+        {
+            // An upgrade may have replaced the file. That costs only latency.
+        }
+
+        return offset;
+    }
+}

@@ -1,5 +1,6 @@
 using System.Buffers;
 using Flotilla.Raft;
+using Flotilla.Topology;
 using Flotilla.Wire.Peers.Reports;
 using Google.Protobuf;
 using Proto = Flotilla.Wire.Protos;
@@ -74,6 +75,7 @@ public static class PeerCodec
                 Group = move.Group.Value,
                 Message = UnsafeByteOperations.UnsafeWrap(move.Message),
                 PassOn = move.PassOn,
+                Crc = Crc32C.Compute(0, move.Message.Span),
             });
         }
 
@@ -161,6 +163,7 @@ public static class PeerCodec
         foreach (var move in proto.Handoffs)
         {
             Check.That(move.Group != 0 && move.Message.Length > 0, "a message about a move is for no group, or empty");
+            Check.That(!move.HasCrc || move.Crc == Crc32C.Compute(0, move.Message.Span), "a message about a move is damaged");
             into.Moves.Add(new MoveEnvelope(new GroupId(move.Group), move.Message.Memory, move.PassOn));
         }
 

@@ -90,13 +90,16 @@ internal sealed class SimulatedSocket : TcpSocket
         World.Note(bytes[..count]);
         World.Network.SentBytes[(Host, Peer.Host)] = World.Network.SentBytes.GetValueOrDefault((Host, Peer.Host)) + count;
 
+        var sent = bytes[..count].ToArray();
+        World.Network.Tamper?.Invoke(sent);
+
         // Some writes arrive in two parts, as readers must expect. Not the first: a listener would leave such a stream to Kestrel.
         var first = count > 1 && World.Random.Next(16) == 0 ? World.Random.Next(1, count) : count;
         (first, _hasSent) = (_hasSent ? first : count, true);
-        Enqueue(bytes[..first].ToArray());
+        Enqueue(first < count ? sent[..first] : sent);
         if (first < count)
         {
-            Enqueue(bytes[first..count].ToArray());
+            Enqueue(sent[first..]);
         }
 
         return count;

@@ -26,6 +26,9 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     /// <summary>How many bytes were sent, by the hosts at both ends.</summary>
     public Dictionary<(SimulatedHost From, SimulatedHost To), long> SentBytes { get; } = [];
 
+    /// <summary>May change the bytes of each write on their way.</summary>
+    public Action<byte[]>? Tamper { get; set; }
+
     /// <summary>Drops all packets between two hosts, until <see cref="Mend"/>.</summary>
     public void Cut(SimulatedHost one, SimulatedHost other) => _cut.UnionWith([(one, other), (other, one)]);
 

@@ -120,6 +120,13 @@ public sealed class PeerCodecTests
     }
 
     [Fact]
+    public void A_message_about_a_move_needs_no_checksum_since_earlier_releases_send_none()
+    {
+        var frame = Decode(new Proto.PeerFrame { Handoffs = { new Proto.Handoff { Group = 1, Message = ByteString.CopyFrom(7) } } });
+        Assert.Equal([7], Assert.Single(frame.Moves).Message.ToArray());
+    }
+
+    [Fact]
     public void A_gap_between_entries_is_the_senders_mistake()
     {
         var frame = new PeerFrame();
@@ -390,6 +397,10 @@ public sealed class PeerCodecTests
         ["a publication without bounds"] = new()
         {
             Publications = { new Proto.Publication { Message = ByteString.CopyFrom(new byte[PeerFrame.MaxPublicationBytes + 1]) } },
+        },
+        ["a damaged message about a move"] = new()
+        {
+            Handoffs = { new Proto.Handoff { Group = 1, Message = ByteString.CopyFromUtf8("chunk"), Crc = 1 } },
         },
         ["empty gossip"] = new() { Gossip = { ByteString.Empty } },
         ["gossip without bounds"] = new() { Gossip = { ByteString.CopyFrom(new byte[PeerFrame.MaxGossipBytes + 1]) } },

@@ -7,7 +7,11 @@ internal sealed class TransferFaults(WholeRun run)
 {
     private readonly HostFaults _faults = new(run);
 
-    public Task RunAsync() => Task.WhenAll(LeaveBehindAsync(), StrikeAsync("stream", InStreams), StrikeAsync("move", InMoves));
+    public Task RunAsync()
+    {
+        run.World.Network.Tamper = new ChunkDamage(run).Tamper;
+        return Task.WhenAll(LeaveBehindAsync(), StrikeAsync("stream", InStreams), StrikeAsync("move", InMoves));
+    }
 
     private async Task LeaveBehindAsync()
     {

@@ -2,6 +2,7 @@ using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards.Hosting.Moves;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Tests;
 
@@ -84,6 +85,21 @@ public sealed class LargeMoveTests
         await Claim.ThroughoutAsync(16, () => cluster.LeaderOf(source) == 2, "the leader stays away from its preferred node");
         Assert.True(cluster[2].Gateway.View.Local.Single(replica => replica.Shard == source).RunsTransfer);
         await cluster.HaveSharesAsync(60, 2);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_command_that_waits_for_a_move_says_how_far_it_is()
+    {
+        var cluster = await StartWithLargeShardAsync();
+        foreach (var node in cluster.Nodes())
+        {
+            node.Host.DiskTime = TimeSpan.FromMilliseconds(300);
+        }
+
+        await cluster[0].RemoveShardAsync(1);
+        var waited = await cluster[2].Changes.SetRingAsync(version: null, isPaused: false, TimeSpan.FromSeconds(8));
+        Assert.Equal(ChangeCode.UnderWay, waited.Code);
+        Assert.Matches(@"shard 2 has \d+\.\d of 18\.\d MiB, \d\.\d MiB/s, \d+ s left", waited.Shards[0].Detail);
     }
 
     private static Task<SimulatedCluster> StartAsync(int shards, MoveOptions moves) =>

@@ -20,7 +20,7 @@ public sealed class StreamTests
     private WholeNode _leader = null!;
     private WholeNode _away = null!;
 
-    private long SentBytes => _cluster.World.Network.SentBytes[(_leader.Host, _away.Host)];
+    private long SentBytes => SentToAwayBy(_leader);
 
     [SimulatedFact(Seeds = "1")]
     public async Task The_sender_needs_no_room_and_the_receiver_only_that_of_the_records()
@@ -190,9 +190,29 @@ public sealed class StreamTests
         await Claim.WithinAsync(2, () => other.Gateway.View.Shards[0].Transfers.Count == 0, "it is shown no more");
     }
 
-    private async Task LeaveBehindAsync()
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_third_stream_waits_for_its_turn_with_only_its_first_chunk_sent()
     {
-        _cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with
+        await LeaveBehindAsync(shards: 3);
+        await _away.StartAsync();
+        var slowing = SlowDownAsync();
+        await Claim.WithinAsync(2, () => Sent().Order().ToList() is [0, > 200_000, > 200_000], "two streams advance, and one waits");
+        await slowing;
+        await Claim.WithinAsync(3, () => _cluster.Log.Count(Installed) == 3, "all are installed");
+        Assert.True(await _away.Gateway.HasKeysAsync(Keys, Value, options: Steps.OwnReplica));
+        Assert.InRange(_cluster.Nodes().Sum(SentToAwayBy), ShardBytes, 1.1 * ShardBytes);
+
+        IEnumerable<long> Sent() => _cluster.Nodes()
+            .SelectMany(static node => node.Replicas)
+            .SelectMany(static replica => replica.Raft.SentSnapshots)
+            .Select(static sent => sent.Bytes);
+    }
+
+    private long SentToAwayBy(WholeNode node) => _cluster.World.Network.SentBytes.GetValueOrDefault((node.Host, _away.Host));
+
+    private async Task LeaveBehindAsync(int shards = 1)
+    {
+        _cluster = await SimulatedCluster.StartAsync(3, shards, change: static options => options with
         {
             Replica = options.Replica with
             {

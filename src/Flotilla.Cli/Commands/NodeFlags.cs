@@ -112,7 +112,7 @@ internal static class NodeFlags
         Readers.Size(1 << 10, 4L << 30), "32MiB");
 
     private static Flag<long> LogCache { get; } = new(
-        "--log-cache", "SIZE", "Log that a replica keeps in memory for followers", Readers.Size(0, 4L << 30), "4MiB");
+        "--log-cache", "SIZE", "Log that a leader keeps in memory for a follower that lags", Readers.Size(0, 4L << 30), "4MiB");
 
     /// <summary>Timeouts and limits.</summary>
     public static IReadOnlyList<Flag> Tuning { get; } =

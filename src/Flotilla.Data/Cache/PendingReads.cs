@@ -32,6 +32,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     /// <summary>Requests the first records of a range, unless a read from its start is under way.</summary>
     public void Ask(KeyRange range, long maxBytes)
     {
+        ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxBytes);
         if (HasRoom && _rangeStarts.Add(range.From))
         {
             Add(new RecordRead(cache, _forReads, range, maxBytes));

@@ -38,9 +38,9 @@ public sealed record MemoryPlan(long Total)
 
     /// <summary>
     /// The program's files are read again after this much has gone to and from the disk, so that the kernel keeps them. A larger node has
-    /// more of the kernel's cache beside it. On a small one, more frequent readings would cost too much.
+    /// more of the kernel's cache beside it. A small one has no room for them, and never reads them.
     /// </summary>
-    internal long DiskBytesPerProgramReading => Math.Max(512L << 20, Total / 16);
+    internal long DiskBytesPerProgramReading => Program < WholeProgram ? long.MaxValue : Math.Max(512L << 20, Total / 16);
 
     // A small node does not count the program's files, which the kernel can drop from RAM.
     private long Program => Math.Min(WholeProgram, Total - MaxHeap - RocksDb);

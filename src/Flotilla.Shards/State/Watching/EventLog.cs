@@ -19,7 +19,11 @@ namespace Flotilla.Shards.State.Watching;
 /// that a reader has seen never change. A reader must not go beyond the last entry that the writer is known to have applied. A removed
 /// segment stays in memory as long as a reader holds one of its events, so readers should drop events once they are delivered.</para>
 /// <para><b>Garbage.</b> Segments live long enough to be copied twice by the collector. So a new segment takes over the array of a removed
-/// one that nobody has read.</para>
+/// one that nobody has read:</para>
+/// <list type="number">
+/// <item>A reader borrows a segment before it looks at its bytes, and the writer takes no borrowed array back.</item>
+/// <item>The floor passes a segment before its array is taken back. So a reader that can't borrow it finds a gap.</item>
+/// </list>
 /// </remarks>
 public sealed class EventLog
 {
@@ -285,8 +289,9 @@ public sealed class EventLog
     private Segment Begin(int room)
     {
         _bytes += room;
-        var unread = DropOldest() is { } dropped && dropped.Bytes.Length == room && dropped.TryTakeBack() ? dropped.Bytes : null;
-        var segment = new Segment(unread ?? GC.AllocateUninitializedArray<byte>(room), _last);
+        var dropped = DropOldest();
+        var array = dropped?.Bytes.Length == room && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(room);
+        var segment = new Segment(array, _last);
         _tail.Next = segment;
         _tail = segment;
         DropOldest();

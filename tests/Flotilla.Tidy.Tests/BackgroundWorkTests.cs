@@ -13,6 +13,7 @@ public sealed partial class BackgroundWorkTests
     [
         "src/Flotilla.Cli/Commands/InputWatch.cs",
         "src/Flotilla.Extensions/Locks/HeldLeases.cs",
+        "src/Flotilla.Machines/Linux/ProgramFiles.cs",
         "src/Flotilla.Machines/Real/HeapHeadroom.cs",
         "src/Flotilla.Machines/Real/NativeSlabs.cs", // Its work neither fails nor allocates.
         "src/Flotilla.Machines/Real/PollingLoop.cs", // It continues tasks, which keep their exceptions, and work that catches its own.

@@ -18,7 +18,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
 
     private bool HasRoom => _underWay.Count < RecordCache.MaxReads;
 
-    /// <summary>Requests one key, unless that read is under way. Those who wait ask again after each answer, so that must be cheap.</summary>
+    /// <summary>Requests one key, unless that read is under way. That case must be cheap: callers ask again after each answer.</summary>
     public void Ask(ReadOnlySpan<byte> key)
     {
         if (HasRoom && !_keys.GetAlternateLookup<ReadOnlySpan<byte>>().Contains(key))

@@ -52,9 +52,9 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
             {
                 _ = ReadIfDue();
             }
-            catch (OutOfMemoryException)
+            catch (Exception)
             {
-                // Whoever needs the memory reports that.
+                // A reading that is left out costs only latency, and must not end the node.
             }
         }
     }
@@ -83,7 +83,7 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or NotSupportedException)
         {
-            // An upgrade may have replaced the file. That costs only latency.
+            // An upgrade may have replaced the file. The others are still read.
         }
 
         return offset;

@@ -243,13 +243,21 @@ test("The overview shows how far data on its way is, and when it will have arriv
     // This cluster has too little data for a transfer that lasts. So one is added to what the page hears.
     const opened = await newPage(browser);
     await opened.addInitScript(() => {
-        const transfer = { to: "node n4", bytes: 100 << 20, bytesTotal: 700 << 20, bytesPerSecond: 2 << 20, secondsLeft: 300 };
+        const transfer = {
+            to: "node n4",
+            bytes: 100 << 20,
+            bytesTotal: 700 << 20,
+            bytesPerSecond: 2 << 20,
+            secondsLeft: 300,
+        };
         const parse = JSON.parse;
         JSON.parse = text => parse(text.replace('"transfers":[]', `"transfers":[${JSON.stringify(transfer)}]`));
     });
     await opened.goto(address("n1"));
-    const line = opened.locator("li", { has: opened.getByRole("progressbar", { name: "Transfer from shard 1 to node n4" }) });
-    assert.match(await line.innerText(), /100(\.0)?\sMiB of 700(\.0)?\sMiB, 2(\.0)?\sMiB\/s, 5 min left/);
+    const line = opened.locator("li", {
+        has: opened.getByRole("progressbar", { name: "Transfer from shard 1 to node n4" }),
+    });
+    assert.match(await line.textContent(), /100(\.0)?\sMiB of 700(\.0)?\sMiB, 2(\.0)?\sMiB\/s, 5 min left/);
     await opened.close();
 });
 

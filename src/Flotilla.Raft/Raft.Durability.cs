@@ -9,7 +9,7 @@ public sealed partial class Raft
 {
     private const double CommitHintMs = 1000;
 
-    /// <summary>So many of the newest bytes stay in memory although they are applied. A follower may lack them after an election.</summary>
+    /// <summary>The bytes at the end of the log that every replica keeps in memory, for followers that lag after an election.</summary>
     private const int BytesForNextTerm = 128 << 10;
 
     private readonly List<PersistUnderWay> _underWay = [];

@@ -193,6 +193,20 @@ public sealed class RecordCacheTests
         Assert.Equal((true, 10_099, 0L), (records.All().TryGet("k"u8, out var last), last.Value.Length, records.Cache.UnwrittenBytes));
     }
 
+    [Fact]
+    public void Rewrites_of_a_growing_value_leave_few_changes()
+    {
+        var records = new CachedRecords(0);
+        for (var length = 0; length < 10_000; length++)
+        {
+            records.Cache.Rewrite("k"u8, new byte[length], default, 0);
+        }
+
+        Assert.InRange(records.Cache.UnwrittenBytes, 10_000, 70_000);
+        records.Serve();
+        Assert.Equal((true, 9999), (records.All().TryGet("k"u8, out var last), last.Value.Length));
+    }
+
     // Returns the number of answers.
     private static int Use(Random random, RecordCache cache, BTree model, byte[] key, Version version)
     {
@@ -221,7 +235,14 @@ public sealed class RecordCacheTests
             var value = random.GetItems(Letters, length);
             var record = new Record(key, value, version, random.Next(3));
             model.Put(record);
-            cache.Put(record);
+            if (kind == 2)
+            {
+                cache.Put(record);
+            }
+            else
+            {
+                cache.Rewrite(key, value, version, record.ExpiresAtMs);
+            }
         }
 
         Assert.Equal(Line(model, key), Line(cache, key));

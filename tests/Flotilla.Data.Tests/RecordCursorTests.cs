@@ -65,6 +65,28 @@ public sealed class RecordCursorTests
         Assert.Equal((5000, 1024), (steps.Sum(), steps.Max()));
     }
 
+    [Fact]
+    public void A_rewrite_that_takes_the_place_of_a_seen_change_is_seen()
+    {
+        var records = new CachedRecords(1 << 20);
+        records.Cache.Rewrite(Key(2), new byte[10], new Version(1, 0, 1, 0), 0);
+        records.Store.EvictAll();
+        var cursor = new RecordCursor(records.Cache, Even);
+        var seen = new Lines(hasValues: true, limit: 0, end: null);
+        Assert.NotNull(cursor.VisitKnown([], ref seen));
+        var read = Assert.Single(ReadsOf(records));
+        records.Execute(read);
+        records.Cache.Fill(read);
+        cursor.VisitKnown([], ref seen);
+
+        records.Cache.KnowMissing(Key(2));
+        records.Cache.Rewrite(Key(2), new byte[20], new Version(1, 0, 2, 0), 0);
+        seen = new Lines(hasValues: true, int.MaxValue, end: null);
+        cursor.VisitKnown([], ref seen);
+
+        Assert.Equal([$"0002 20 {new Version(1, 0, 2, 0)}"], seen.Found);
+    }
+
     private static void Change(Random random, RecordCache cache, BTree model, ulong step)
     {
         var key = Key(random.Next(60));

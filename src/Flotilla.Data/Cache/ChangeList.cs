@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using Flotilla.Data.Pages;
 using Flotilla.Data.Tree;
 
@@ -11,12 +10,13 @@ namespace Flotilla.Data.Cache;
 internal sealed class ChangeList
 {
     private const int PageBytes = 64 << 10;
-    private const int SpareBytes = 128;
+    private const int LeastSpareBytes = 128;
 
     private readonly List<byte[]> _pages = [[]];
     private readonly List<Place> _places = [];
     private readonly List<ReadOnlyMemory<byte>> _outside = [default]; // by the page number in a cell, which begins at 1
-    private int _usedBytes; // of the last page
+    private int _open; // the page that takes the next cells
+    private int _usedBytes; // of that page
 
     public int Count => _places.Count;
 
@@ -49,22 +49,6 @@ internal sealed class ChangeList
         return new PageId(_outside.Count - 1);
     }
 
-    /// <summary>Replaces a value that was kept empty, or has been overwritten before, by a copy of another.</summary>
-    public void Overwrite(PageId kept, ReadOnlySpan<byte> value)
-    {
-        var array = MemoryMarshal.TryGetArray(_outside[kept.Number], out var old) ? old.Array! : [];
-
-        // The value never fills its array, or Record.KeepValue would take it for immutable.
-        if (value.Length >= array.Length)
-        {
-            Bytes += value.Length + SpareBytes - array.Length;
-            array = new byte[value.Length + SpareBytes];
-        }
-
-        value.CopyTo(array);
-        _outside[kept.Number] = array.AsMemory(0, value.Length);
-    }
-
     /// <summary>Gives up a kept value. A later change must have replaced it, so that nobody reads it.</summary>
     public void Drop(PageId value)
     {
@@ -75,18 +59,30 @@ internal sealed class ChangeList
     /// <summary>Adds a change, and returns its copy of the key.</summary>
     public ReadOnlyMemory<byte> Add(in Cell.Draft draft, bool isRemoval)
     {
-        if (draft.Length > _pages[^1].Length - _usedBytes)
+        if (draft.Length > _pages[_open].Length - _usedBytes)
         {
-            _pages.Add(GC.AllocateUninitializedArray<byte>(Math.Max(draft.Length, Math.Min(2 * _pages[^1].Length, PageBytes))));
+            _pages.Add(GC.AllocateUninitializedArray<byte>(Math.Max(draft.Length, Math.Min(2 * _pages[_open].Length, PageBytes))));
+            _open = _pages.Count - 1;
             _usedBytes = 0;
         }
 
-        var key = _pages[^1].AsMemory(_usedBytes, draft.Key.Length);
-        draft.WriteTo(_pages[^1].AsSpan(_usedBytes));
-        _places.Add(new Place(_pages.Count - 1, (ushort)_usedBytes, (ushort)draft.Key.Length, isRemoval));
+        var key = _pages[_open].AsMemory(_usedBytes, draft.Key.Length);
+        draft.WriteTo(_pages[_open].AsSpan(_usedBytes));
+        _places.Add(new Place(_open, (ushort)_usedBytes, (ushort)draft.Key.Length, isRemoval));
         _usedBytes += draft.Length;
         Bytes += draft.Length;
         return key;
+    }
+
+    /// <summary>Adds a put in a page of its own, with room to grow. Returns the page, where a later put of the key may replace it.</summary>
+    public byte[] AddReplaceable(in Cell.Draft draft)
+    {
+        var page = GC.AllocateUninitializedArray<byte>(draft.Length + Math.Max(LeastSpareBytes, draft.Length / 4));
+        draft.WriteTo(page);
+        _places.Add(new Place(_pages.Count, Offset: 0, (ushort)draft.Key.Length, IsRemoval: false));
+        _pages.Add(page);
+        Bytes += page.Length;
+        return page;
     }
 
     private readonly record struct Place(int Page, ushort Offset, ushort KeyBytes, bool IsRemoval);

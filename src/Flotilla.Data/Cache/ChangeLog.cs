@@ -14,8 +14,10 @@ internal sealed class ChangeLog
 
     private readonly BTree _index = new(); // The counter of a key's version is the number of its last change.
     private readonly Dictionary<ReadOnlyMemory<byte>, PageId> _lastKept = new(SameBytes.Instance);
-    private readonly Dictionary<ReadOnlyMemory<byte>, PageId>.AlternateLookup<ReadOnlySpan<byte>> _rewritten =
-        new Dictionary<ReadOnlyMemory<byte>, PageId>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
+
+    // The keys whose last change is a rewrite, with its page.
+    private readonly Dictionary<ReadOnlyMemory<byte>, byte[]>.AlternateLookup<ReadOnlySpan<byte>> _replaceable =
+        new Dictionary<ReadOnlyMemory<byte>, byte[]>(SameBytes.Instance).GetAlternateLookup<ReadOnlySpan<byte>>();
 
     private int _indexed;
 
@@ -23,6 +25,9 @@ internal sealed class ChangeLog
     public long Number { get; init; }
 
     public ChangeList Changes { get; } = new();
+
+    /// <summary>How often it has changed. A rewrite counts also if it adds nothing to <see cref="Changes"/>.</summary>
+    public long Writes { get; private set; }
 
     /// <summary>Its approximate memory.</summary>
     public long Bytes => Changes.Bytes + ((long)Changes.Count * BytesBesideCell);
@@ -42,6 +47,7 @@ internal sealed class ChangeLog
         }
         else
         {
+            BeginAppend(key);
             Changes.Add(new Cell.Draft(key, value, version, expiresAtMs), isRemoval: false);
         }
     }
@@ -49,6 +55,7 @@ internal sealed class ChangeLog
     /// <summary>Adds a put of an immutable value, without a copy.</summary>
     public void PutKept(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
     {
+        BeginAppend(key);
         var kept = Changes.Keep(value);
         var keptKey = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
 
@@ -62,21 +69,25 @@ internal sealed class ChangeLog
         last = kept;
     }
 
-    /// <summary>Adds a put, and copies its value over that of the key's last rewrite, which nobody reads any more.</summary>
+    /// <summary>Adds a put. If the key's last change is a rewrite too and has room, it takes the place of that one.</summary>
     public void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        var isNew = !_rewritten.TryGetValue(key, out var kept);
-        kept = isNew ? Changes.Keep(default) : kept;
-        Changes.Overwrite(kept, value);
-        var keptKey = Changes.Add(new Cell.Draft(key, [], version, expiresAtMs, kept), isRemoval: false);
-        if (isNew)
+        var draft = new Cell.Draft(key, value, version, expiresAtMs);
+        if (_replaceable.TryGetValue(key, out var page) && draft.Length <= page.Length)
         {
-            _rewritten.Dictionary.Add(keptKey, kept);
+            Writes++;
+            draft.WriteTo(page);
+            return;
         }
+
+        BeginAppend(key);
+        page = Changes.AddReplaceable(draft);
+        _replaceable.Dictionary.Add(page.AsMemory(0, key.Length), page);
     }
 
     public void Remove(ReadOnlySpan<byte> key)
     {
+        BeginAppend(key);
         Changes.Add(new Cell.Draft(key, [], Version.None, 0), isRemoval: true);
         RemovalBytes += key.Length + BytesBesideCell;
     }
@@ -108,6 +119,16 @@ internal sealed class ChangeLog
         var collector = new Collector(Changes, maxKeys);
         range.Visit(_index, ref collector);
         return collector.Found;
+    }
+
+    // A later rewrite must come after this change.
+    private void BeginAppend(ReadOnlySpan<byte> key)
+    {
+        Writes++;
+        if (_replaceable.Dictionary.Count > 0)
+        {
+            _replaceable.Remove(key);
+        }
     }
 
     private readonly struct Collector(ChangeList changes, int maxKeys) : IRecordVisitor

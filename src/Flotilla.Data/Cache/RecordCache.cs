@@ -365,7 +365,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     }
 
     /// <summary>
-    /// Puts a record that is written again and again. Its unwritten changes share one copy of the value. A value of
+    /// Puts a record that is written again and again. Only its last change waits for the checkpoint. A value of
     /// <see cref="Record.LongBytes"/> or more is kept as it is, and must never change.
     /// </summary>
     public void Rewrite(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version, long expiresAtMs)
@@ -378,7 +378,9 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
         RequireWritable(key);
         _newest.Rewrite(key, value.Span, version, expiresAtMs);
-        ApplyLastChange();
+        var before = TreeTotals;
+        _tree.Put(key, value.Span, version, expiresAtMs);
+        EndChange(before);
     }
 
     /// <inheritdoc/>

@@ -17,7 +17,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
 
     private List<Record> _records = [];
     private ScanTotals _skipped;
-    private (long Log, int Changes)? _seen; // Null if the disk's answer has come too late.
+    private (long Log, long Writes)? _seen; // Null if the disk's answer has come too late.
 
     /// <summary>The keys that the window covers. The range has no end before the disk has answered.</summary>
     public KeyRange Range { get; private set; } = new(from, null);
@@ -53,7 +53,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
 
         for (var log = oldest; log is not null; log = log.Next)
         {
-            _seen = (log.Number, log.Changes.Count);
+            _seen = (log.Number, log.Writes);
             if (_seen.Value.CompareTo(seen) > 0)
             {
                 Overlay(log.LastChangesIn(Range, MaxChanges + 1));

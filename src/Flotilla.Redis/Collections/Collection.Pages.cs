@@ -10,7 +10,7 @@ internal sealed partial class Collection
     private Dictionary<long, Page>? _pages;
 
     /// <summary>Those that this command has read or made, without the top.</summary>
-    private Dictionary<long, Page> Pages => _pages ??= new(2 * stored.Height);
+    private Dictionary<long, Page> Pages => _pages ??= new(3 * stored.Height);
 
     /// <summary>
     /// Names keys that the command will look for. Without this it runs again for each page that is on disk. It changes no result.

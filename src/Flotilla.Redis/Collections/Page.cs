@@ -204,14 +204,11 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     private static int Compare(ReadOnlySpan<byte> a, ReadOnlySpan<byte> b)
     {
-        for (var i = 0; i < sizeof(long) && i < a.Length && i < b.Length; i++)
+        if (BinaryPrimitives.TryReadUInt64BigEndian(a, out var headOfA) && BinaryPrimitives.TryReadUInt64BigEndian(b, out var headOfB))
         {
-            if (a[i] != b[i])
-            {
-                return a[i] - b[i];
-            }
+            return headOfA == headOfB ? a.SequenceCompareTo(b) : headOfA < headOfB ? -1 : 1;
         }
 
-        return a.SequenceCompareTo(b);
+        return a.IsEmpty || b.IsEmpty || a[0] == b[0] ? a.SequenceCompareTo(b) : a[0] - b[0];
     }
 }

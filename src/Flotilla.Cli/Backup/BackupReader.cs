@@ -1,8 +1,8 @@
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Load;
+using Flotilla.Contracts;
 using Flotilla.Data;
 using Flotilla.Primitives;
-using Flotilla.Redis;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.Requests.Results;
 using Flotilla.Topology;
@@ -20,6 +20,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
 {
     private readonly ContentDigest _digest = new();
     private readonly HashSet<int> _shards = [];
+    private readonly long _nowMs = time.UtcMs();
     private long _records;
 
     /// <summary>Selected records seen so far. Thread-safe.</summary>
@@ -28,8 +29,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.State.Renewal"/>).</summary>
     public uint ModeEpoch { get; private set; } = backup.Contents?.ModeEpoch ?? 0;
 
-    /// <summary>Whether a selected record that is no string was seen so far.</summary>
-    public bool HasRedisTypes { get; private set; }
+    /// <summary>Those of the selected records that the first reading has seen so far.</summary>
+    public RecordExtremes Extremes { get; private set; }
 
     /// <summary>Which image counts for each slot. Complete once the whole backup is read.</summary>
     public SlotCover Cover { get; } = new();
@@ -40,6 +41,9 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>The <see cref="Cover"/> of an earlier reading. Null to check only.</summary>
     public SlotCover? Counting { get; init; }
 
+    /// <summary>Whether the second reading hands out the records of many images together, in key order. Only from format 4 on.</summary>
+    public bool MergesImages { get; init; }
+
     /// <summary>Called for every selected record that counts, and for the hidden records of their slots. Versions are not kept.</summary>
     public ImageRecordHandler? OnRecord { get; init; }
 
@@ -49,7 +53,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>Called whenever some records or keys have been handed out.</summary>
     public Func<ValueTask> AfterBlock { get; init; } = static () => default;
 
-    /// <summary>Called when all records of a shard's image have been handed out.</summary>
+    /// <summary>Called when all records of a shard's image, or of the merged images, have been handed out.</summary>
     public Func<Task> AfterImage { get; init; } = static () => Task.CompletedTask;
 
     /// <summary>Reads the whole backup.</summary>
@@ -58,7 +62,12 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     {
         try
         {
-            await (backup.Contents is { } contents ? ReadSectionsAsync(contents, stop) : ReadFramesAsync(backup.Frames(), stop));
+            await (backup.Contents switch
+            {
+                null => ReadFramesAsync(backup.Frames(), stop),
+                var contents when Counting is null => CheckSectionsAsync(contents, stop),
+                var contents => HandOutSectionsAsync(contents, stop),
+            });
         }
         catch (BackupDamagedException damage)
         {
@@ -86,22 +95,34 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <inheritdoc/>
     public void Dispose() => _digest.Dispose();
 
-    private async Task ReadSectionsAsync(Contents contents, CancellationToken stop)
+    private async Task CheckSectionsAsync(Contents contents, CancellationToken stop)
     {
         foreach (var image in contents.Images)
         {
-            var blocks = BeginImage(image.Shard);
-            await foreach (var block in backup.ItemsOf(image.Head, stop))
+            var blocks = await ReadHeadAsync(image, stop);
+            await foreach (var record in backup.CheckedRecordsOf(image, stop))
             {
-                blocks.Take(new BackupFrame(BackupFrameKind.Block, image.Head.Offset, block));
-                await AfterBlock();
+                Count(record.Key, record.Value, record.ExpiresAtMs);
             }
 
-            blocks.EndHead(image.Head.Offset);
-            var bytes = 0;
-            await foreach (var record in Counting is null ? backup.CheckedRecordsOf(image, stop) : backup.RecordsOf(image, stop))
+            EndImage(blocks);
+        }
+    }
+
+    private async Task HandOutSectionsAsync(Contents contents, CancellationToken stop)
+    {
+        foreach (var images in contents.Images.Chunk(MergesImages ? backup.MaxMergedImages : 1))
+        {
+            var first = Cover.Images + 1;
+            foreach (var image in images)
             {
-                Take(record.Key, record.Value, default, record.ExpiresAtMs);
+                EndImage(await ReadHeadAsync(image, stop));
+            }
+
+            var bytes = 0;
+            await foreach (var (index, record) in backup.RecordsOf(images, stop))
+            {
+                HandOut(first + index, record.Key, record.Value, record.ExpiresAtMs);
                 if ((bytes += record.Bytes.Length) >= ImageWriter.MaxBlockBytes)
                 {
                     bytes = 0;
@@ -110,8 +131,21 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             }
 
             await AfterBlock();
-            await EndImageAsync(blocks);
+            await AfterImage();
         }
+    }
+
+    private async Task<ShardBlocks> ReadHeadAsync(StoredImage image, CancellationToken stop)
+    {
+        var blocks = BeginImage(image.Shard);
+        await foreach (var block in backup.ItemsOf(image.Head, together: 1, stop))
+        {
+            blocks.Take(new BackupFrame(BackupFrameKind.Block, image.Head.Offset, block));
+            await AfterBlock();
+        }
+
+        blocks.EndHead(image.Head.Offset);
+        return blocks;
     }
 
     // The formats 1 to 3 have each shard as its node sent it.
@@ -132,7 +166,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
             }
 
             (blockCount, recordCount) = (blockCount + blocks.Blocks, recordCount + blocks.Records);
-            await EndImageAsync(blocks);
+            EndImage(blocks);
+            await AfterImage();
         }
 
         frame.Require(head.Format > 1 || _shards.Count == head.Shards, $"it should have {head.Shards} shards, but has {_shards.Count}");
@@ -152,7 +187,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         return new ShardBlocks(time, Take, key =>
         {
             // A key does not say which records its write has changed, and must not vouch for one that is left out.
-            if (selection.IsAll && Counts(key.Slot))
+            if (selection.IsAll && Counting?.ImageOf(key.Slot) == Cover.Images + 1)
             {
                 OnKey?.Invoke(key);
             }
@@ -162,7 +197,28 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private void Take(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
-        var slot = Slot.Of(key);
+        if (Counting is null)
+        {
+            Count(key, value, expiresAtMs);
+        }
+        else
+        {
+            HandOut(Cover.Images + 1, key, value, expiresAtMs);
+        }
+    }
+
+    private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
+        if (!HiddenRange.Contains(key) && selection.Has(key))
+        {
+            Extremes = Extremes.With(key, value, expiresAtMs);
+            Cover.Add(Slot.Of(key), _digest.Of(key, value), RestoreRoom.Lasts(expiresAtMs, _nowMs) ? value.Length : 0);
+            Volatile.Write(ref _records, _records + 1);
+        }
+    }
+
+    private void HandOut(int image, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
         if (!HiddenRange.Contains(key))
         {
             if (!selection.Has(key))
@@ -170,23 +226,19 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
                 return;
             }
 
-            HasRedisTypes |= RecordTypes.Of(value) != RecordType.String;
-            Cover.Add(slot, Counting is null ? _digest.Of(key, value) : 0);
             Volatile.Write(ref _records, _records + 1);
         }
 
-        if (Counts(slot) && Counting!.HasRecords(slot))
+        var slot = Slot.Of(key);
+        if (Counting!.ImageOf(slot) == image && Counting.HasRecords(slot))
         {
             OnRecord?.Invoke(key, value, default, expiresAtMs);
         }
     }
 
-    private bool Counts(Slot slot) => Counting?.ImageOf(slot) == Cover.Images + 1;
-
-    private Task EndImageAsync(ShardBlocks blocks)
+    private void EndImage(ShardBlocks blocks)
     {
         Cover.End(blocks.Owned, blocks.Frozen);
         Users = Users.With(blocks.Users.Present);
-        return AfterImage();
     }
 }

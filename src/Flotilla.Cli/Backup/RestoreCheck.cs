@@ -5,6 +5,7 @@ using Flotilla.Contracts;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests;
+using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Cli.Backup;
@@ -21,8 +22,26 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
     /// <summary>The number of refused records.</summary>
     public long Refused { get; private set; }
 
-    /// <summary>Whether the restore would write idempotency keys.</summary>
+    /// <summary>Whether the reading has found idempotency keys that the restore would write.</summary>
     public bool HasIdempotencyKeys { get; private set; }
+
+    /// <summary>Checks by what the first reading has found. False if a record may be refused, so that each must be read.</summary>
+    public bool TryWithoutReading(RecordExtremes extremes, SlotCover cover)
+    {
+        var takesAll = !extremes.HasRedisTypes && target.MayWrite([]) && !BulkPuts.IsFar(extremes.ExpiresAtMs, _nowMs)
+            && extremes.KeyBytes <= target.MaxKeyBytes && extremes.ValueBytes <= target.MaxValueBytes;
+        if (!takesAll)
+        {
+            return false;
+        }
+
+        foreach (var slot in SlotSet.All.Slots())
+        {
+            target.Room.Add(slot, cover.BytesOf(slot));
+        }
+
+        return true;
+    }
 
     /// <summary>A reader whose reading is this check. <paramref name="counting"/> is the cover of an earlier reading.</summary>
     public BackupReader ReaderOf(StoredBackup backup, Selection selection, SlotCover counting, CancellationToken stop) =>
@@ -56,12 +75,11 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
         }
     }
 
-    // Keys do not count, since a node stores their common prefixes once. Nor do records that may expire while the restore runs.
     private void NeedRoom(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
     {
-        if (expiresAtMs == 0 || expiresAtMs > _nowMs + TimeSpan.MillisecondsPerHour)
+        if (RestoreRoom.Lasts(expiresAtMs, _nowMs))
         {
-            target.Room.AddRecord(key, bytes);
+            target.Room.Add(Slot.Of(key), bytes);
         }
     }
 

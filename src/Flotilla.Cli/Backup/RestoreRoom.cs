@@ -1,5 +1,5 @@
-using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Topology;
 
 namespace Flotilla.Cli.Backup;
 
@@ -7,7 +7,7 @@ namespace Flotilla.Cli.Backup;
 /// <param name="shards">The shards of the cluster.</param>
 internal sealed class RestoreRoom(IReadOnlyList<ShardDocument> shards)
 {
-    private readonly long[] _bytesBySlot = new long[Topology.Slot.Count];
+    private readonly long[] _bytesBySlot = new long[Slot.Count];
     private readonly SortedDictionary<string, StorageDocument> _disks = new(StringComparer.Ordinal);
 
     /// <summary>Whether a shard has no majority with enough room. While slots move, their nodes are not certain, and it is false.</summary>
@@ -17,11 +17,14 @@ internal sealed class RestoreRoom(IReadOnlyList<ShardDocument> shards)
     public IEnumerable<string> Shortages => _disks.Keys.Where(IsShort).Select(node =>
         $"{node} needs at least {NeededAt(node):N0} bytes for its records, and its disk has room for {_disks[node].Room:N0}");
 
+    /// <summary>False for a record that may expire while the restore runs.</summary>
+    public static bool Lasts(long expiresAtMs, long nowMs) => expiresAtMs == 0 || expiresAtMs > nowMs + TimeSpan.MillisecondsPerHour;
+
     /// <summary>Notes what a node says of its disk. All other nodes count as large enough.</summary>
     public void AddDisk(string node, StorageDocument disk) => _disks[node] = disk;
 
-    /// <summary>Counts a record of the backup.</summary>
-    public void AddRecord(ReadOnlySpan<byte> key, long bytes) => _bytesBySlot[KeySlot.Of(key)] += bytes;
+    /// <summary>Counts values of the backup that last. Keys do not count, since a node stores their common prefixes once.</summary>
+    public void Add(Slot slot, long bytes) => _bytesBySlot[slot.Value] += bytes;
 
     private bool LacksMajority(ShardDocument shard) =>
         BytesOf(shard) > 0 && shard.Voters.Any(IsShort) && 2 * shard.Voters.Count(IsShort) >= shard.Voters.Count;

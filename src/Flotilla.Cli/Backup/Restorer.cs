@@ -41,6 +41,12 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     /// <summary>The keys of the records to leave out, in base64.</summary>
     public IReadOnlySet<string> Skipped { get; init; } = FrozenSet<string>.Empty;
 
+    /// <summary>
+    /// Whether no selected record is a collection. Then the records of all shards are put together in key order, so that no shard of an
+    /// empty cluster reads its disk. Collections are restored shard by shard, since they wait in temporary files.
+    /// </summary>
+    public bool HasOnlyStrings { get; init; }
+
     /// <summary>Records stored.</summary>
     public long Restored => (_puts?.Stored + _collections?.Stored) ?? 0;
 
@@ -79,6 +85,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
         using var reader = new BackupReader(backup, selection, client.Options.TimeProvider)
         {
             Counting = counting,
+            MergesImages = HasOnlyStrings,
 
             // An idempotency key must not vouch for a record that is left out.
             OnKey = Skipped.Count == 0 && Target.MayWrite([]) ? keys.Add : SkipKey,
@@ -89,13 +96,13 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
                     return;
                 }
 
-                if (CollectionRestorer.Takes(key, value))
-                {
-                    collections.Add(key, value, expiresAtMs);
-                }
-                else
+                if (!CollectionRestorer.Takes(key, value))
                 {
                     block.Add(new OutgoingRecord(key.ToArray(), value.ToArray(), expiresAtMs));
+                }
+                else if (!HasOnlyStrings)
+                {
+                    collections.Add(key, value, expiresAtMs);
                 }
             },
             AfterBlock = async () =>

@@ -15,8 +15,8 @@ internal sealed class SlotCover
 {
     private readonly uint[] _epochs = new uint[Slot.Count];
     private readonly int[] _images = new int[Slot.Count];
-    private readonly (long Records, UInt128 Content)[] _counted = new (long, UInt128)[Slot.Count];
-    private readonly (long Records, UInt128 Content)[] _current = new (long, UInt128)[Slot.Count];
+    private readonly Totals[] _counted = new Totals[Slot.Count];
+    private readonly Totals[] _current = new Totals[Slot.Count];
 
     /// <summary>Number of images.</summary>
     public int Images { get; private set; }
@@ -36,14 +36,17 @@ internal sealed class SlotCover
     /// <summary>Whether a record of a slot counts.</summary>
     public bool HasRecords(Slot slot) => _counted[slot.Value].Records > 0;
 
+    /// <summary>The bytes that were added with the records of a slot that count.</summary>
+    public long BytesOf(Slot slot) => _counted[slot.Value].Bytes;
+
     /// <summary>Begins an image.</summary>
     public void Begin() => Array.Clear(_current);
 
     /// <summary>Adds a record of the image.</summary>
-    public void Add(Slot slot, UInt128 digest)
+    public void Add(Slot slot, UInt128 digest, int bytes = 0)
     {
         ref var current = ref _current[slot.Value];
-        current = (current.Records + 1, current.Content + digest);
+        current = new Totals(current.Records + 1, current.Bytes + bytes, current.Content + digest);
     }
 
     /// <summary>Ends the image.</summary>
@@ -60,4 +63,6 @@ internal sealed class SlotCover
             }
         }
     }
+
+    private readonly record struct Totals(long Records, long Bytes, UInt128 Content);
 }

@@ -129,7 +129,7 @@ internal sealed class BackupCommand : CliCommand
         using var backup = await place.OpenAsync(shell);
         using var reader = new BackupReader(backup, default, shell.Time);
         var summary = await reader.CheckAsync(shell);
-        if (reader.HasRedisTypes)
+        if (reader.Extremes.HasRedisTypes)
         {
             using var check = new RestoreCheck(
                 new RestoreTarget(), shell.Time, (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));

@@ -108,7 +108,7 @@ internal sealed class RestoreCommand : CliCommand
             return await RestoreUsersAsync(invocation, client, users);
         }
 
-        if (await KeysToSkipAsync(invocation, target, backup, check.Cover) is not { } skipped)
+        if (await KeysToSkipAsync(invocation, target, backup, check) is not { } skipped)
         {
             return ExitCode.Failed;
         }
@@ -128,6 +128,7 @@ internal sealed class RestoreCommand : CliCommand
         {
             Target = target,
             Skipped = skipped,
+            HasOnlyStrings = !check.Extremes.HasRedisTypes,
         };
         var exit = await WriteAsync(invocation, restorer, backup, check.Cover, found);
         if (exit is not (ExitCode.Done or ExitCode.NotAllCopied))
@@ -166,9 +167,10 @@ internal sealed class RestoreCommand : CliCommand
 
     /// <summary>Names all that the cluster would refuse. Returns the keys to leave out, or null if nothing may be written.</summary>
     private static async Task<HashSet<string>?> KeysToSkipAsync(
-        Invocation invocation, RestoreTarget target, StoredBackup backup, SlotCover cover)
+        Invocation invocation, RestoreTarget target, StoredBackup backup, BackupReader first)
     {
         var shell = invocation.Shell;
+        var cover = first.Cover;
         var skips = invocation.Get(SkipRefused);
         var skipped = new HashSet<string>(StringComparer.Ordinal);
         using var check = new RestoreCheck(target, shell.Time, (key, reason) =>
@@ -179,8 +181,12 @@ internal sealed class RestoreCommand : CliCommand
                 skipped.Add(Convert.ToBase64String(key));
             }
         });
-        using var reader = check.ReaderOf(backup, SelectionOf(invocation), cover, shell.Stop);
-        await reader.CheckAsync(shell);
+        if (!check.TryWithoutReading(first.Extremes, cover))
+        {
+            using var reader = check.ReaderOf(backup, SelectionOf(invocation), cover, shell.Stop);
+            await reader.CheckAsync(shell);
+        }
+
         var refusesKeys = check.HasIdempotencyKeys && !target.MayWrite([]);
         if (refusesKeys)
         {

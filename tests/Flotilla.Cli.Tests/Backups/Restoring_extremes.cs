@@ -127,6 +127,32 @@ public sealed class Restoring_extremes : IAsyncDisposable
         Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
     }
 
+    [Theory]
+    [InlineData(49, 10_000, 10_000, "--max-key of the nodes is 49")]
+    [InlineData(50, 9999, 10_000, "--max-value of the nodes is 9999")]
+    [InlineData(50, 10_000, 9999, "n1 needs at least 10,000 bytes")]
+    public async Task A_backup_of_strings_is_refused_for_each_limit_alone(int maxKeyBytes, int maxValueBytes, int room, string said)
+    {
+        await StartAsync();
+        await DoAsync($"SET {Text(50)} {Text(10_000)}", "SET passing 1 EX 600");
+        await RunAsync(0, "backup", _file);
+        using var client = new FlotillaClient(_cluster!.Options);
+        var config = (await client.ConfigAsync(TestContext.Current.CancellationToken)).Document!;
+        var status = (await client.RaftStatusOfAsync("n1", TestContext.Current.CancellationToken)).Document!;
+
+        await using var server = await ScriptedServer.StartAsync();
+        server.Raft = status with
+        {
+            MaxKeyBytes = maxKeyBytes,
+            MaxValueBytes = maxValueBytes,
+            Memory = new(0, 0) { Storage = new(0, room, 0, 0, 0, 0) },
+        };
+        server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [config.Shards[0] with { Voters = ["n1"] }]);
+        var refused = await Terminal.RunAsync(["restore", _file], server.Env);
+        Assert.Matches($"(?s){said}.*Nothing was written", refused.Err);
+        Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
+    }
+
     [Fact]
     public async Task A_restore_that_skips_only_the_idempotency_keys_is_not_called_complete()
     {

@@ -106,10 +106,17 @@ internal static class Samples
         using var backup = await StoredBackup.OpenAsync("b", new LocalFile(stream), folder, stop);
         using var check = new BackupReader(backup, default, TimeProvider.System);
         var summary = await check.ReadAsync(stop);
+        byte[] last = [];
         using var reader = new BackupReader(backup, default, TimeProvider.System)
         {
             Counting = check.Cover,
-            OnRecord = (key, value, _, expiry) => records.Add(Encoding.UTF8.GetString(key), (Encoding.UTF8.GetString(value), expiry)),
+            MergesImages = true,
+            OnRecord = (key, value, _, expiry) =>
+            {
+                Assert.True(backup.Contents is null || key.SequenceCompareTo(last) > 0, "the keys of all shards rise together");
+                last = key.ToArray();
+                records.Add(Encoding.UTF8.GetString(key), (Encoding.UTF8.GetString(value), expiry));
+            },
         };
         await reader.ReadAsync(stop);
         return (summary, records);

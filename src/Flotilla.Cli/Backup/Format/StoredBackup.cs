@@ -10,6 +10,9 @@ namespace Flotilla.Cli.Backup.Format;
 /// <summary>An open backup of any format, with the backups that it builds on. Owns their files.</summary>
 internal sealed class StoredBackup : IDisposable
 {
+    /// <summary>Each section that is being read takes a few MiB.</summary>
+    private const int MaxOpenSections = 64;
+
     private readonly IStoredFile _file;
 
     private StoredBackup(string path, IStoredFile file) => (Path, _file) = (path, file);
@@ -34,6 +37,11 @@ internal sealed class StoredBackup : IDisposable
 
     /// <summary>The backup whose records it changes; null for a full backup.</summary>
     public StoredBackup? Base { get; private set; }
+
+    /// <summary>The most images whose records may be read together.</summary>
+    public int MaxMergedImages => MaxOpenSections / Files;
+
+    private int Files => 1 + (Base?.Files ?? 0);
 
     /// <summary>Opens a file of a folder.</summary>
     public static async Task<StoredBackup> OpenAsync(IStore folder, string name, CancellationToken stop) =>
@@ -81,13 +89,17 @@ internal sealed class StoredBackup : IDisposable
     /// <summary>All frames behind the head, for the formats without <see cref="Contents"/>.</summary>
     public BackupFrameReader Frames() => FramesOf(Head.EncodeStart().Length, Bytes, Head.ChecksumBehind());
 
-    /// <summary>The items of a section.</summary>
-    public async IAsyncEnumerable<byte[]> ItemsOf(Section section, [EnumeratorCancellation] CancellationToken stop)
+    /// <summary>The items of a section, which is one of so many that are read <paramref name="together"/> from this file.</summary>
+    public async IAsyncEnumerable<byte[]> ItemsOf(Section section, int together, [EnumeratorCancellation] CancellationToken stop)
     {
         Require(section is { Offset: >= 0, Bytes: >= 0 } && section.Bytes <= Bytes - section.Offset, "bytes are missing", Bytes);
 
         // All files of a chain are read at once. To bound the memory, only the full backup is read ahead.
-        await using var bytes = new RangeStream(_file, section.Offset, section.Offset + section.Bytes) { ReadsAhead = Base is null };
+        await using var bytes = new RangeStream(_file, section.Offset, section.Offset + section.Bytes)
+        {
+            ReadsAhead = Base is null,
+            Together = together,
+        };
         var reader = new SectionReader(new BackupFrameReader(bytes, (uint)Id, section.Offset));
         while (await NextAsync() is { } item)
         {
@@ -107,15 +119,16 @@ internal sealed class StoredBackup : IDisposable
         }
     }
 
-    /// <summary>All records of an image, also those that lie in earlier files.</summary>
-    public IAsyncEnumerable<Change> RecordsOf(StoredImage image, CancellationToken stop) => Merged(image, static one => one.Records, stop);
+    /// <summary>All records of some images in key order, also those in earlier files. Each comes with the index of its image.</summary>
+    public IAsyncEnumerable<(int Image, Change Record)> RecordsOf(IReadOnlyList<StoredImage> images, CancellationToken stop) =>
+        KeyMerge.OfAsync(images.Select(image => Merged(image, static one => one.Records, stop, images.Count)), stop);
 
     /// <summary>All records of an image. At the end it checks that they are those that were backed up.</summary>
     public async IAsyncEnumerable<Change> CheckedRecordsOf(StoredImage image, [EnumeratorCancellation] CancellationToken stop)
     {
         using var fingerprints = new Fingerprints(Contents!.Salt);
         var sum = 0UL;
-        await foreach (var record in RecordsOf(image, stop))
+        await foreach (var record in Merged(image, static one => one.Records, stop))
         {
             sum += fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs);
             yield return record;
@@ -164,7 +177,7 @@ internal sealed class StoredBackup : IDisposable
 
     private StoredImage? LastOf(int shard) => Contents?.Images.LastOrDefault(image => image.Shard == shard);
 
-    private IAsyncEnumerable<Change> Merged(StoredImage? image, Func<StoredImage, Section?> part, CancellationToken stop)
+    private IAsyncEnumerable<Change> Merged(StoredImage? image, Func<StoredImage, Section?> part, CancellationToken stop, int together = 1)
     {
         if (image is null)
         {
@@ -173,12 +186,13 @@ internal sealed class StoredBackup : IDisposable
 
         var section = part(image);
         Require(section is not null, "it has no index", 0);
-        var changes = ItemsOf(section, stop).Select(item =>
+        var changes = ItemsOf(section, together, stop).Select(item =>
         {
             Require(new Change(item).IsWellFormed, "a record is malformed", section.Offset);
             return new Change(item);
         });
-        return Change.ApplyAsync(Base?.Merged(Base.LastOf(image.Shard), part, stop) ?? AsyncEnumerable.Empty<Change>(), changes, stop);
+        return Change.ApplyAsync(
+            Base?.Merged(Base.LastOf(image.Shard), part, stop, together) ?? AsyncEnumerable.Empty<Change>(), changes, stop);
     }
 
     private BackupFrameReader FramesOf(long offset, long end, uint checksum) => new(new RangeStream(_file, offset, end), checksum, offset);
@@ -224,7 +238,7 @@ internal sealed class StoredBackup : IDisposable
             throw new BackupDamagedException("it is cut here, or its end is damaged", offset);
         }
 
-        var items = await ItemsOf(new Section(contents, offset - contents), stop).Take(2).ToListAsync(stop);
+        var items = await ItemsOf(new Section(contents, offset - contents), together: 1, stop).Take(2).ToListAsync(stop);
         try
         {
             Contents = items is [var json] ? JsonSerializer.Deserialize(json, ContentsJson.Default.Contents) : null;

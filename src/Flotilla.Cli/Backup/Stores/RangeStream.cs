@@ -3,7 +3,8 @@ namespace Flotilla.Cli.Backup.Stores;
 /// <summary>Reads a part of a file in large pieces, since each may be a request to an object store.</summary>
 internal sealed class RangeStream(IStoredFile file, long offset, long end) : Stream
 {
-    private const int PieceBytes = 4 << 20;
+    private const int MaxPieceBytes = 4 << 20;
+    private const int LeastPieceBytes = 512 << 10;
 
     private readonly Queue<(ArraySegment<byte> Piece, Task Reading)> _requested = new();
     private readonly CancellationTokenSource _closed = new();
@@ -12,6 +13,9 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
 
     /// <summary>Whether later pieces are requested while this one is used, as far as the file allows. Disposal cancels them.</summary>
     public bool ReadsAhead { get; init; }
+
+    /// <summary>How many such streams are read at a time. They share the memory for pieces.</summary>
+    public int Together { get; init; } = 1;
 
     /// <inheritdoc/>
     public override bool CanRead => true;
@@ -83,7 +87,7 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
         var free = _unread.Array;
         while (_next < end && _requested.Count < (ReadsAhead ? file.MaxReads : 1))
         {
-            var length = (int)Math.Min(PieceBytes, end - _next);
+            var length = (int)Math.Min(Math.Max(LeastPieceBytes, MaxPieceBytes / Together), end - _next);
             var piece = new ArraySegment<byte>(free ?? new byte[length], 0, length);
             _requested.Enqueue((piece, ReadPieceAsync(_next, piece, stop)));
             _next += length;

@@ -57,6 +57,9 @@ internal static unsafe partial class Rocks
     [LibraryImport(Library, EntryPoint = "rocksdb_readoptions_set_fill_cache")]
     public static partial void SetFillsCache(RocksHandle options, byte fills);
 
+    [LibraryImport(Library, EntryPoint = "rocksdb_get_latest_sequence_number")]
+    public static partial ulong LastSequence(RocksHandle db);
+
     [LibraryImport(Library, EntryPoint = "rocksdb_create_snapshot")]
     public static partial nint CreateSnapshot(RocksHandle db);
 
@@ -89,16 +92,19 @@ internal static unsafe partial class Rocks
     public static partial void Seek(RocksHandle iterator, ReadOnlySpan<byte> key, nint keyBytes);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_iter_next")]
-    public static partial void Next(RocksHandle iterator);
+    public static partial void Next(nint iterator);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_iter_valid")]
-    public static partial byte IsValid(RocksHandle iterator);
+    [SuppressGCTransition] // This and the next two only read a field.
+    public static partial byte IsValid(nint iterator);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_iter_key")]
-    public static partial byte* Key(RocksHandle iterator, out nint bytes);
+    [SuppressGCTransition]
+    public static partial byte* Key(nint iterator, out nint bytes);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_iter_value")]
-    public static partial byte* Value(RocksHandle iterator, out nint bytes);
+    [SuppressGCTransition]
+    public static partial byte* Value(nint iterator, out nint bytes);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_iter_get_error")]
     public static partial void GetError(RocksHandle iterator, ref nint error);

@@ -12,7 +12,8 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>Ingestion ignores RocksDB's write stop. The caller must heed <see cref="IsBehind"/>.</item>
 /// <item>If the <c>MANIFEST</c> fails, RocksDB deletes the ingested file, although the entry for it may be on disk. So the file stays
 /// under its first name, no commit follows, and the next start puts it back if RocksDB misses it.</item>
-/// <item>A merge deletes what only a snapshot at sequence number 0 sees. So each ingestion is made to raise that number.</item>
+/// <item>A merge deletes what only a snapshot at sequence number 0 sees. So the first ingestion is made to raise that number.
+/// Later ones are not, since RocksDB rewrites each file of the last level that has a number. So a new replica is written once.</item>
 /// </list>
 /// </remarks>
 public sealed partial class RocksDisk : IRecordDisk
@@ -185,7 +186,7 @@ public sealed partial class RocksDisk : IRecordDisk
         }
 
         nint error = 0;
-        using var view = TakeView(); // While there is one, the file gets a new sequence number.
+        using var view = Rocks.LastSequence(_db) == 0 ? TakeView() : null; // While there is one, the file gets a new sequence number.
         using var options = new RocksHandle(Rocks.CreateIngestOptions, Rocks.FreeIngestOptions);
         Rocks.SetMovesFiles(options, 1);
         Rocks.Ingest(_db, [path], 1, options, ref error);

@@ -45,10 +45,11 @@ internal sealed unsafe class RocksView : IDiskView
             Rocks.SetUpperBound(options, bound, end.Length);
             Rocks.SetFillsCache(options, 0);
             using var iterator = new RocksHandle(() => Rocks.CreateIterator(_db, options), Rocks.FreeIterator, options);
-            for (Rocks.Seek(iterator, from, from.Length); Rocks.IsValid(iterator) != 0; Rocks.Next(iterator))
+            var at = iterator.DangerousGetHandle(); // Only this method disposes it, so the calls for each record need not count its users.
+            for (Rocks.Seek(iterator, from, from.Length); Rocks.IsValid(at) != 0; Rocks.Next(at))
             {
-                var key = new ReadOnlySpan<byte>(Rocks.Key(iterator, out var keyBytes), (int)keyBytes);
-                if (!visit(key, new ReadOnlySpan<byte>(Rocks.Value(iterator, out var valueBytes), (int)valueBytes)))
+                var key = new ReadOnlySpan<byte>(Rocks.Key(at, out var keyBytes), (int)keyBytes);
+                if (!visit(key, new ReadOnlySpan<byte>(Rocks.Value(at, out var valueBytes), (int)valueBytes)))
                 {
                     return;
                 }

@@ -41,6 +41,19 @@ public abstract class RecordDiskContract
     }
 
     [Fact]
+    public void A_view_stays_the_same_among_commits_that_overlap_nothing()
+    {
+        using var disk = Open();
+        Put(disk, "a=1");
+        Put(disk, "b=2");
+        using var view = disk.TakeView();
+        Put(disk, "c=3");
+        Put(disk, "b=4");
+        disk.Compact(CancellationToken.None);
+        Assert.Equal(("a=1 b=2", "a=1 b=4 c=3"), (Text(view), Text(disk)));
+    }
+
+    [Fact]
     public void A_deleted_range_spares_the_writes_of_its_own_commit()
     {
         using var disk = Open();

@@ -12,6 +12,7 @@ namespace Flotilla.Bench.Scenarios;
 internal static class ShippingScenarios
 {
     private const string InDatabase = "{redis:1}key:";
+    private const int FullLoadClients = 50;
 
     public static IEnumerable<Scenario> All =>
     [
@@ -100,8 +101,9 @@ internal static class ShippingScenarios
     {
         var nodes = trial.Nodes;
         await trial.FillAsync();
-        using var clients = await RespLoad.OpenAsync(nodes, new Commands($"SET key:<10000> {trial.Value}", trial.Clients));
-        await trial.MeasureAsync(clients);
+        var writes = $"SET key:<10000> {trial.Value}";
+        trial.Report($"{FullLoadClients} clients", await trial.MeasureAsync(new Commands(writes, FullLoadClients)));
+        using var clients = await RespLoad.OpenAsync(nodes, new Commands(writes, trial.Clients));
         trial.Report("before", await trial.MeasureAsync(clients));
         var moved = 0.0;
         var during = await trial.MeasureAsync(clients, async () =>

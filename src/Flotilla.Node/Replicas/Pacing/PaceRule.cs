@@ -32,7 +32,9 @@ internal sealed class PaceRule
 
     private const double ToleratedFactor = 1.3;
     private const double ToleratedMs = 0.1;
-    private const double Growth = 1.25;
+
+    /// <summary>Each rise ends in a window that is too fast. They must be few, or they would decide the clients' p99.</summary>
+    private const double Growth = 1.1;
 
     private readonly Queue<double> _probesMs = [];
     private double _rate = LeastRate;

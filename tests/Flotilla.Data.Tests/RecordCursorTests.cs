@@ -66,6 +66,28 @@ public sealed class RecordCursorTests
     }
 
     [Fact]
+    public void Inserts_that_bypass_a_full_cache_displace_nothing_and_are_all_stored()
+    {
+        var records = new CachedRecords(100_000);
+        for (var number = 0; number < 1000; number++)
+        {
+            records.Cache.Put(Key(number), new byte[100], default, 0);
+            records.Cache.Evict();
+        }
+
+        var cachedBytes = records.Cache.CachedBytes;
+        for (var number = 1000; number < 3000; number++)
+        {
+            records.Cache.Bypass(Key(number));
+            records.Cache.Insert(Key(number), new byte[100], default, 0);
+        }
+
+        Assert.InRange(records.Cache.CachedBytes, 0, cachedBytes + 1000);
+        Assert.False(records.Cache.Knows(Key(2999)));
+        Assert.All(Enumerable.Range(0, 3000), number => Assert.True(records.All().TryGet(Key(number), out _)));
+    }
+
+    [Fact]
     public void A_rewrite_that_takes_the_place_of_a_seen_change_is_seen()
     {
         var records = new CachedRecords(1 << 20);

@@ -74,7 +74,7 @@ internal sealed class ChangeList
         return key;
     }
 
-    /// <summary>Adds a put in a page of its own, with room to grow. Returns the page, where a later put of the key may replace it.</summary>
+    /// <summary>Adds a put in a page of its own, with room to grow. A later put of its key may overwrite that page.</summary>
     public byte[] AddReplaceable(in Cell.Draft draft)
     {
         var page = GC.AllocateUninitializedArray<byte>(draft.Length + Math.Max(LeastSpareBytes, draft.Length / 4));

@@ -12,7 +12,8 @@ internal sealed class ChangeLog
 {
     private const int BytesBesideCell = 80; // in the list, the index and the sort of a checkpoint
 
-    private readonly BTree _index = new(); // The counter of a key's version is the number of its last change.
+    // The counter of a key's version is the number of its last change. Pages grow in large steps, since each leaves garbage.
+    private readonly BTree _index = new(new HeapPages(), TreeLimits.Default with { GrowthSteps = 4 });
     private readonly Dictionary<ReadOnlyMemory<byte>, PageId> _lastKept = new(SameBytes.Instance);
 
     // The keys whose last change is a rewrite, with its page.

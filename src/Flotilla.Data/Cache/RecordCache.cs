@@ -192,6 +192,18 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
     }
 
+    /// <summary>
+    /// Lets an <see cref="Insert"/> of this key and of the next ones pass the cache, so that they displace nothing. It does nothing if the
+    /// cache has all records, or keeps some for callers that wait.
+    /// </summary>
+    public void Bypass(ReadOnlySpan<byte> key)
+    {
+        if (!IsWhole && !KeepsAny && _known.Around(key) is { } known)
+        {
+            _known.Remove(known with { From = key.ToArray() });
+        }
+    }
+
     /// <summary>Requests the next unknown records, if all of them fit. So data that fits is in memory soon after a start.</summary>
     public void WarmUp()
     {

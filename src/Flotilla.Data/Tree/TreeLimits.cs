@@ -8,12 +8,15 @@ internal readonly record struct TreeLimits(int NodeBytes, int InlineValueBytes)
     /// <summary>The production values.</summary>
     public static TreeLimits Default { get; } = new(4096, 1024);
 
+    /// <summary>An empty page is full after it has grown so many times.</summary>
+    public int GrowthSteps { get; init; } = 16;
+
     /// <summary>A node with fewer bytes is merged with a neighbour.</summary>
     public int MinNodeBytes => NodeBytes / 4;
 
     /// <summary>The free space of a page that has just grown, so that not every insert copies it.</summary>
-    public int GrowthBytes => NodeBytes / 16;
+    public int GrowthBytes => NodeBytes / GrowthSteps;
 
     /// <summary>A node moves to a smaller page if it leaves more than this unused.</summary>
-    public int MaxSpareBytes => NodeBytes / 8;
+    public int MaxSpareBytes => 2 * GrowthBytes;
 }

@@ -95,6 +95,7 @@ internal sealed class Staging(
         move.HighestKey = key.ToArray();
         staged.Add(move, item.Slot, key);
         expiry.Change(key, 0, item.ExpiresAtMs);
+        store.Cache?.Bypass(key);
         store.Insert(key, item.Value.Span, item.Version, item.ExpiresAtMs);
         move.Digests[IndexOf(item.Slot)] += ItemDigest.OfRecord(key, item.Value.Span, item.Version, item.ExpiresAtMs);
     }

@@ -36,13 +36,11 @@ internal sealed class Child : IDisposable
 
     public double PeakMiB => FieldOf(Read("status"), "VmHWM:") / 1024;
 
-    /// <summary>What it has read from files so far, also from the kernel's cache.</summary>
-    public double ReadMiB => FieldOf(Read("io"), "rchar:") / (1 << 20);
+    /// <summary>What it has read from files so far, also from the kernel's cache. The program's own files do not count.</summary>
+    public double ReadMiB => (FieldOf(Read("io"), "rchar:") / (1 << 20)) - ReadMiBOf("program-files");
 
     /// <summary>The part of <see cref="ReadMiB"/> that RocksDB's threads have read for merges.</summary>
-    public double MergedMiB => Threads()
-        .Where(static thread => thread.Name.StartsWith("rocksdb", StringComparison.Ordinal))
-        .Sum(thread => FieldOf(Read($"task/{thread.Id}/io"), "rchar:")) / (1 << 20);
+    public double MergedMiB => ReadMiBOf("rocksdb");
 
     /// <summary>The threads that exist now, with their totals so far.</summary>
     public List<ThreadUse> Threads()
@@ -103,6 +101,10 @@ internal sealed class Child : IDisposable
 
     private static double FieldOf(string status, string name) =>
         long.Parse(status.Split([' ', '\t', '\n'], StringSplitOptions.RemoveEmptyEntries).SkipWhile(word => word != name).ElementAt(1));
+
+    private double ReadMiBOf(string threadPrefix) => Threads()
+        .Where(thread => thread.Name.StartsWith(threadPrefix, StringComparison.Ordinal))
+        .Sum(thread => FieldOf(Read($"task/{thread.Id}/io"), "rchar:")) / (1 << 20);
 
     private string Read(string file)
     {

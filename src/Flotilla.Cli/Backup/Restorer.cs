@@ -42,8 +42,8 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     public IReadOnlySet<string> Skipped { get; init; } = FrozenSet<string>.Empty;
 
     /// <summary>
-    /// Whether no selected record is a collection. Then the records of all shards are put together in key order, so that no shard of an
-    /// empty cluster reads its disk. Collections are restored shard by shard, since they wait in temporary files.
+    /// Whether all selected records are strings. Then those of all shards are put together in key order, so that an empty cluster seldom
+    /// reads its disk. Other backups are restored shard by shard, since collections wait in temporary files.
     /// </summary>
     public bool HasOnlyStrings { get; init; }
 

@@ -282,6 +282,23 @@ public sealed class Chains : IAsyncLifetime
         Assert.Contains("backups of 2 clusters", (await RunAsync(2, "restore", _folder)).Err, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task More_shards_than_are_merged_at_a_time_come_back_whole()
+    {
+        const int shards = 40;
+        _server.Status = _server.Status! with
+        {
+            Shards = [.. Enumerable.Range(1, shards).Select(id => _server.Status.Shards[0] with { Id = id })],
+        };
+        _send = shard => Send(shard, SlotSet.Where(slot => (slot.Value * shards / Slot.Count) + 1 == shard));
+        Fill(300);
+        await BackUpAsync();
+        _records["k1"] = ("changed", 0);
+
+        Assert.Equal(_records.ToArray(), (await Samples.ReadAsync(await BackUpAsync())).Records.ToArray());
+        Assert.Equal("1.00 1.01", Steps);
+    }
+
     [Theory]
     [InlineData("--prefix a", "a ab")]
     [InlineData("--database 1", "{redis:1}a {redis:1}b")]
@@ -299,9 +316,10 @@ public sealed class Chains : IAsyncLifetime
 
     private void Fill(int count) => Enumerable.Range(0, count).ToList().ForEach(i => _records[$"k{i}"] = (Noise(1024), 0));
 
-    private byte[] Send(int shard)
+    private byte[] Send(int shard) => Send(shard, SlotSet.Where(slot => slot.Value < _border == (shard == 1)));
+
+    private byte[] Send(int shard, SlotSet slots)
     {
-        var slots = SlotSet.Where(slot => slot.Value < _border == (shard == 1));
         var puts = _records.Where(record => slots.Contains(Slot.Of(Samples.Bytes(record.Key))))
             .Select(static record => Samples.Put(record.Key, record.Value.Value, Math.Max(0, record.Value.ExpiresAtMs - 1000)));
         return Samples.Sent(shard, Samples.ImageOf(1000, slots, [.. puts]));

@@ -107,18 +107,26 @@ internal static class Samples
         using var check = new BackupReader(backup, default, TimeProvider.System);
         var summary = await check.ReadAsync(stop);
         byte[] last = [];
+        var merges = 0;
         using var reader = new BackupReader(backup, default, TimeProvider.System)
         {
             Counting = check.Cover,
             MergesImages = true,
             OnRecord = (key, value, _, expiry) =>
             {
-                Assert.True(backup.Contents is null || key.SequenceCompareTo(last) > 0, "the keys of all shards rise together");
+                Assert.True(key.SequenceCompareTo(last) > 0, "the keys of merged images rise together");
                 last = key.ToArray();
                 records.Add(Encoding.UTF8.GetString(key), (Encoding.UTF8.GetString(value), expiry));
             },
+            AfterImage = () =>
+            {
+                merges++;
+                last = [];
+                return Task.CompletedTask;
+            },
         };
         await reader.ReadAsync(stop);
+        Assert.Equal(backup.Contents?.Images.Chunk(backup.MaxMergedImages).Count() ?? check.Cover.Images, merges);
         return (summary, records);
     }
 

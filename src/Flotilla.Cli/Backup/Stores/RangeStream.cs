@@ -14,7 +14,7 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
     /// <summary>Whether later pieces are requested while this one is used, as far as the file allows. Disposal cancels them.</summary>
     public bool ReadsAhead { get; init; }
 
-    /// <summary>How many such streams are read at a time. They share the memory for pieces.</summary>
+    /// <summary>How many such streams are read at a time. The more they are, the shorter their pieces.</summary>
     public int Together { get; init; } = 1;
 
     /// <inheritdoc/>

@@ -38,6 +38,7 @@ internal sealed class Restore(WholeRun run)
         using var reader = new BackupReader(backup, default, time)
         {
             Counting = check.Cover,
+            MergesImages = !check.Extremes.HasRedisTypes,
             OnRecord = (key, value, _, expiresAtMs) =>
             {
                 if (CollectionRestorer.Takes(key, value))

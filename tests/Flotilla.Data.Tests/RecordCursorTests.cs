@@ -55,11 +55,7 @@ public sealed class RecordCursorTests
             var seen = new Lines(hasValues: true, int.MaxValue, end: null);
             from = cursor.VisitKnown(from, ref seen);
             steps.Add(seen.Found.Count);
-            foreach (var read in ReadsOf(records))
-            {
-                records.Execute(read);
-                records.Cache.Fill(read);
-            }
+            AnswerReads(records);
         }
 
         Assert.Equal((5000, 1024), (steps.Sum(), steps.Max()));
@@ -87,6 +83,22 @@ public sealed class RecordCursorTests
         Assert.All(Enumerable.Range(0, 3000), number => Assert.True(records.All().TryGet(Key(number), out _)));
     }
 
+    [Theory]
+    [InlineData(1 << 20, false), InlineData(1000, true)]
+    public void Nothing_bypasses_a_cache_in_which_all_fits_or_for_which_a_caller_waits(long cacheBytes, bool waits)
+    {
+        var records = new CachedRecords(cacheBytes);
+        records.Cache.MaxBytes = cacheBytes;
+        records.Cache.Put(Key(1), new byte[2000], default, 0);
+        records.Store.EvictAll();
+        records.Cache.KnowMissing(Key(2));
+        records.Cache.Keep(waits ? [Key(2)] : []);
+
+        records.Cache.Bypass(Key(2));
+
+        Assert.True(records.Cache.Knows(Key(2)));
+    }
+
     [Fact]
     public void A_rewrite_that_takes_the_place_of_a_seen_change_is_seen()
     {
@@ -96,12 +108,11 @@ public sealed class RecordCursorTests
         var cursor = new RecordCursor(records.Cache, Even);
         var seen = new Lines(hasValues: true, limit: 0, end: null);
         Assert.NotNull(cursor.VisitKnown([], ref seen));
-        var read = Assert.Single(ReadsOf(records));
-        records.Execute(read);
-        records.Cache.Fill(read);
+        AnswerReads(records);
         cursor.VisitKnown([], ref seen);
 
-        records.Cache.KnowMissing(Key(2));
+        Assert.False(records.Cache.Fetch(Key(2)));
+        AnswerReads(records);
         records.Cache.Rewrite(Key(2), new byte[20], new Version(1, 0, 2, 0), 0);
         seen = new Lines(hasValues: true, int.MaxValue, end: null);
         cursor.VisitKnown([], ref seen);
@@ -149,6 +160,15 @@ public sealed class RecordCursorTests
             var action = later[random.Next(later.Count)];
             later.Remove(action);
             action();
+        }
+    }
+
+    private static void AnswerReads(CachedRecords records)
+    {
+        foreach (var read in ReadsOf(records))
+        {
+            records.Execute(read);
+            records.Cache.Fill(read);
         }
     }
 

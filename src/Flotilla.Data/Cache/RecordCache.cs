@@ -193,12 +193,12 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     }
 
     /// <summary>
-    /// Lets an <see cref="Insert"/> of this key and of the next ones pass the cache, so that they displace nothing. It does nothing if the
-    /// cache has all records, or keeps some for callers that wait.
+    /// Lets an <see cref="Insert"/> of this key and of the next ones pass the cache, so that they displace nothing. It does nothing if all
+    /// records fit, or some are kept for callers that wait.
     /// </summary>
     public void Bypass(ReadOnlySpan<byte> key)
     {
-        if (!IsWhole && !KeepsAny && _known.Around(key) is { } known)
+        if (!IsWhole && Room < 1 && !KeepsAny && _known.Around(key) is { } known)
         {
             _known.Remove(known with { From = key.ToArray() });
         }

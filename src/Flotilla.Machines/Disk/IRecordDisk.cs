@@ -28,6 +28,7 @@ public interface IRecordDisk : IDiskView
     void Commit(Action<IDiskBatch> write);
 
     /// <summary>The present values, which later commits do not change. Their space stays in use until the view is disposed.</summary>
+    /// <remarks>A commit that another thread has under way may show up in it later.</remarks>
     IDiskView TakeView();
 
     /// <summary>Frees the space of deleted and replaced values. It may rewrite all files. If it fails, it has freed less.</summary>

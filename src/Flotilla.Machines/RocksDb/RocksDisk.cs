@@ -13,7 +13,7 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>If the <c>MANIFEST</c> fails, RocksDB deletes the ingested file, although the entry for it may be on disk. So the file stays
 /// under its first name, no commit follows, and the next start puts it back if RocksDB misses it.</item>
 /// <item>A merge deletes what only a snapshot at sequence number 0 sees. So the first ingestion is made to raise that number.
-/// Later ones are not, since RocksDB rewrites each file of the last level that has a number. So a new replica is written once.</item>
+/// Later ones are not, since RocksDB would rewrite even a file that overlaps no other, only to clear its number.</item>
 /// </list>
 /// </remarks>
 public sealed partial class RocksDisk : IRecordDisk

@@ -228,6 +228,20 @@ public sealed class ImageFormatTests
     }
 
     [Fact]
+    [Trait("Hazard", "25")]
+    public void An_image_with_other_records_than_announced_is_refused()
+    {
+        var log = new LogOf();
+        log.Apply(0, Command.Put(B("a"), B("1")));
+        var ofOne = Images.Blocks(log.Machine.TakeImage(default));
+        log.Apply(0, Command.Put(B("b"), B("2")));
+        var ofTwo = Images.Blocks(log.Machine.TakeImage(default));
+
+        Assert.True(Refuses([ofTwo[0], .. ofOne.Skip(1)]));
+        Assert.True(Refuses([ofOne[0], .. ofTwo.Skip(1)]));
+    }
+
+    [Fact]
     public void A_block_cut_anywhere_is_refused_or_leaves_something_missing()
     {
         var blocks = Sample();

@@ -23,7 +23,7 @@ public sealed class LatePurgeTests
     public LatePurgeTests()
     {
         var value = new byte[1 << 20];
-        for (var i = 0; i < ReplicaMoves.CostlyScanBytes / value.Length; i++)
+        for (var i = 0; i < new MoveOptions().LargeShardBytes / value.Length; i++)
         {
             Commit(CommandCodec.Encode(1000, [Command.Put(B($"{{b}}{i}"), value)]));
         }

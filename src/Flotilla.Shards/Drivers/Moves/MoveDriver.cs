@@ -223,7 +223,7 @@ public sealed class MoveDriver
             return false;
         }
 
-        return machine.Records.Bytes >= ReplicaMoves.CostlyScanBytes && ownership.Leaving.Count > ownership.ToPurge.Count;
+        return machine.Records.Bytes >= _options.LargeShardBytes && ownership.Leaving.Count > ownership.ToPurge.Count;
     }
 
     // A purge is paced as moves are, so that clients notice neither.

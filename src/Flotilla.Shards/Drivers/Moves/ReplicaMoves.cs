@@ -17,8 +17,6 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// <summary>Moves of slots between shards: what the node asks for, receives and sends (docs/internals/sharding.md).</summary>
 public sealed class ReplicaMoves : ReplicaPart
 {
-    internal const long CostlyScanBytes = 16 << 20;
-
     private const int MaxHeldMessages = 16;
 
     private readonly MoveHost _host;
@@ -46,7 +44,7 @@ public sealed class ReplicaMoves : ReplicaPart
     }
 
     /// <summary>The shard is so large that a move should read it only once.</summary>
-    public bool IsCostlyToScan => Machine.Records.Bytes >= CostlyScanBytes;
+    public bool IsCostlyToScan => Machine.Records.Bytes >= Options.Moves.LargeShardBytes;
 
     /// <summary>Slots are leaving a large shard. Another leader would have to read it again.</summary>
     public bool HasCostlyScan => IsCostlyToScan && !Ownership.Leaving.IsEmpty;

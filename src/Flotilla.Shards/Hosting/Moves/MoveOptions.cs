@@ -22,6 +22,9 @@ public sealed record MoveOptions
     /// <summary>The most records that one Purge step examines. Default 4096.</summary>
     public int PurgeLooks { get; init; } = 4096;
 
+    /// <summary>From this size on, a shard is read only once for each target, and once for their purges. Default 16 MiB.</summary>
+    public long LargeShardBytes { get; init; } = 16 << 20;
+
     /// <summary>From this size on, a staged slot is never dropped in one entry. Default 16 MiB.</summary>
     public long LargeSlotBytes { get; init; } = 16 << 20;
 

@@ -45,7 +45,7 @@ public sealed class WholeRun
         {
             < FirstTransactionSeed => Settings,
             < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
-            >= FirstTransferSeed => Settings.ForTransfers(kind: seed % 5),
+            >= FirstTransferSeed => Settings.ForTransfers(kind: seed % 5) with { HasLargeShards = seed % 3 != 0 },
             _ => Settings.WithSmallLimits() with
             {
                 UsesAsync = seed % 5 == 0,
@@ -322,6 +322,9 @@ internal sealed record RunSettings(
     /// <summary>Logs are cut early, transfers have many small steps, and faults strike at these.</summary>
     public bool StrikesTransfers { get; init; }
 
+    /// <summary>Each shard counts as large, and so does a slot with a few records.</summary>
+    public bool HasLargeShards { get; init; }
+
     /// <summary>The nodes have little memory, and take only short keys and values.</summary>
     public bool HasSmallNodes { get; init; }
 
@@ -368,6 +371,7 @@ internal sealed record RunSettings(
         {
             SnapshotLogBytes = SnapshotLogBytes,
             MaxCacheBytes = CacheBytes,
+            Moves = HasLargeShards ? options.Replica.Moves with { LargeShardBytes = 0, LargeSlotBytes = 300 } : options.Replica.Moves,
             Raft = Apply(options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes, ReadsByLease = ReadsByLease }),
         },
     };

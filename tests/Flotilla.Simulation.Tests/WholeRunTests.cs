@@ -16,7 +16,7 @@ public sealed class WholeRunTests
     [Trait("Hazard", "52")]
     public void Whole_nodes_under_faults_keep_what_they_promise_their_clients_and_heal()
     {
-        var totals = SimulationTests.RunFrom(WholeRun.FirstSeed, 10);
+        var totals = SimulationTests.RunFrom(WholeRun.FirstSeed, 16);
         string[] events =
         [
             "add node", "remove node", "add shard", "remove shard", "kill", "power loss", "clean stop", "freeze", "cut off", "full disk",

@@ -29,7 +29,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.State.Renewal"/>).</summary>
     public uint ModeEpoch { get; private set; } = backup.Contents?.ModeEpoch ?? 0;
 
-    /// <summary>Those of the selected records that the first reading has seen so far.</summary>
+    /// <summary>The extremes of the selected records so far. Only the first reading notes them.</summary>
     public RecordExtremes Extremes { get; private set; }
 
     /// <summary>Which image counts for each slot. Complete once the whole backup is read.</summary>

@@ -2,7 +2,7 @@ using Flotilla.Redis;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>The most that any of some records asks of a cluster.</summary>
+/// <summary>What a cluster must accept to take all records of a backup.</summary>
 /// <param name="KeyBytes">The longest key.</param>
 /// <param name="ValueBytes">The longest value.</param>
 /// <param name="ExpiresAtMs">The latest expiry; 0 for none.</param>

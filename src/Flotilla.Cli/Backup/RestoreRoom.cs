@@ -23,7 +23,7 @@ internal sealed class RestoreRoom(IReadOnlyList<ShardDocument> shards)
     /// <summary>Notes what a node says of its disk. All other nodes count as large enough.</summary>
     public void AddDisk(string node, StorageDocument disk) => _disks[node] = disk;
 
-    /// <summary>Counts values of the backup that last. Keys do not count, since a node stores their common prefixes once.</summary>
+    /// <summary>Counts values that outlast the restore. Keys do not count, since a node stores their common prefixes once.</summary>
     public void Add(Slot slot, long bytes) => _bytesBySlot[slot.Value] += bytes;
 
     private bool LacksMajority(ShardDocument shard) =>

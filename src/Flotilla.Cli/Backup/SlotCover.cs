@@ -36,7 +36,7 @@ internal sealed class SlotCover
     /// <summary>Whether a record of a slot counts.</summary>
     public bool HasRecords(Slot slot) => _counted[slot.Value].Records > 0;
 
-    /// <summary>The bytes that were added with the records of a slot that count.</summary>
+    /// <summary>The least room that the values of a slot need, by the image that counts.</summary>
     public long BytesOf(Slot slot) => _counted[slot.Value].Bytes;
 
     /// <summary>Begins an image.</summary>

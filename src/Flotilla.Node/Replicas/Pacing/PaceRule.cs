@@ -33,7 +33,7 @@ internal sealed class PaceRule
     private const double ToleratedFactor = 1.3;
     private const double ToleratedMs = 0.1;
 
-    /// <summary>Each rise ends in a window that is too fast. They must be few, or they would decide the clients' p99.</summary>
+    /// <summary>The rate rises until a window is too fast. A small factor keeps such windows too rare to decide the p99.</summary>
     private const double Growth = 1.1;
 
     private readonly Queue<double> _probesMs = [];

@@ -42,8 +42,8 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     public IReadOnlySet<string> Skipped { get; init; } = FrozenSet<string>.Empty;
 
     /// <summary>
-    /// Whether all selected records are strings. Then those of all shards are put together in key order, so that an empty cluster seldom
-    /// reads its disk. Other backups are restored shard by shard, since collections wait in temporary files.
+    /// Whether all selected records are strings. Then those of all shards are put together in key order, so that an empty cluster needs
+    /// fewer reads. Other backups are restored shard by shard, since collections wait in temporary files.
     /// </summary>
     public bool HasOnlyStrings { get; init; }
 

@@ -100,11 +100,14 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         foreach (var image in contents.Images)
         {
             var blocks = await ReadHeadAsync(image, stop);
-            await foreach (var record in backup.CheckedRecordsOf(image, stop))
+            var sum = 0UL;
+            await foreach (var hashed in HashedRecords.OfAsync(backup.RecordsOf(image, stop), selection, contents.Salt, stop))
             {
-                Count(record.Key, record.Value, record.ExpiresAtMs);
+                sum += hashed.Sum;
+                hashed.Selected.ForEach(one => Count(one.Record.Key, one.Record.Value, one.Record.ExpiresAtMs, one.Digest));
             }
 
+            backup.Require(sum == image.Sum, $"the records of shard {image.Shard} are not those that were backed up", image.Records.Offset);
             EndImage(blocks);
         }
     }
@@ -138,7 +141,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private async Task<ShardBlocks> ReadHeadAsync(StoredImage image, CancellationToken stop)
     {
         var blocks = BeginImage(image.Shard);
-        await foreach (var block in backup.ItemsOf(image.Head, together: 1, stop))
+        await foreach (var block in backup.ItemsOf(image.Head, stop))
         {
             blocks.Take(new BackupFrame(BackupFrameKind.Block, image.Head.Offset, block));
             await AfterBlock();
@@ -197,24 +200,21 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private void Take(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
-        if (Counting is null)
-        {
-            Count(key, value, expiresAtMs);
-        }
-        else
+        if (Counting is not null)
         {
             HandOut(Cover.Images + 1, key, value, expiresAtMs);
         }
+        else if (!HiddenRange.Contains(key) && selection.Has(key))
+        {
+            Count(key, value, expiresAtMs, _digest.Of(key, value));
+        }
     }
 
-    private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, UInt128 digest)
     {
-        if (!HiddenRange.Contains(key) && selection.Has(key))
-        {
-            Extremes = Extremes.With(key, value, expiresAtMs);
-            Cover.Add(Slot.Of(key), _digest.Of(key, value), RestoreRoom.Lasts(expiresAtMs, _nowMs) ? value.Length : 0);
-            Volatile.Write(ref _records, _records + 1);
-        }
+        Extremes = Extremes.With(key, value, expiresAtMs);
+        Cover.Add(Slot.Of(key), digest, RestoreRoom.Lasts(expiresAtMs, _nowMs) ? value.Length : 0);
+        Volatile.Write(ref _records, _records + 1);
     }
 
     private void HandOut(int image, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)

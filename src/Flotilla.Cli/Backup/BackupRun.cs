@@ -36,6 +36,7 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
         using var source = new ShardSource(client.Options)
         {
             UsesFingerprints = cluster.FormatLevel >= FormatLevel.Fingerprints && !ignoresTransactions,
+            SkipsDigest = isOfMany,
         };
         var fetching = FetchAsync(source, backup);
         var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(static shard => shard.Keys)), 0);

@@ -75,7 +75,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     public async Task RunAsync(StoredBackup backup, Selection selection, SlotCover counting, CancellationToken stop)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt);
+        var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt) { HasDistinctKeys = true };
         var cluster = new ClusterCollections(client.SendRedisAsync, _budget) { MaxKeyBytes = Target.MaxKeyBytes };
         using var collections = new CollectionRestorer(cluster, client.Options.TimeProvider, warn);
         _collections = collections;

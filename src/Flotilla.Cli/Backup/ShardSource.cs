@@ -38,7 +38,10 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <summary>Whether nodes can send fingerprints, and then only the values that an incremental backup lacks. It needs a view.</summary>
     public bool UsesFingerprints { get; init; }
 
-    /// <summary>Which image counts for each slot, among those received so far. Its digest leaves out images of fingerprints.</summary>
+    /// <summary>Whether <see cref="Cover"/> gets no digest, because the check of the finished backup computes it.</summary>
+    public bool SkipsDigest { get; init; }
+
+    /// <summary>Which image counts for each slot, among those received so far.</summary>
     public SlotCover Cover { get; private set; } = new();
 
     /// <summary>The highest format level among them.</summary>
@@ -153,7 +156,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
             into.ModeEpoch = Math.Max(into.ModeEpoch, version.ModeEpoch);
             if (!HiddenRange.Contains(key))
             {
-                Cover.Add(Slot.Of(key), hasValues ? digest.Of(key, value) : 0);
+                Cover.Add(Slot.Of(key), hasValues && !SkipsDigest ? digest.Of(key, value) : 0);
                 Volatile.Write(ref _records, _records + 1);
             }
         });

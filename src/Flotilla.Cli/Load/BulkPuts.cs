@@ -39,7 +39,8 @@ internal sealed class BulkPuts(
 
     private readonly Channel<bool> _room =
         Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
-    private readonly Channel<(OutgoingRecord Record, int Hash)>[] _queues = new Channel<(OutgoingRecord, int)>[workers];
+    private readonly List<Channel<(OutgoingRecord Record, int Hash)>> _queues = [];
+    private readonly Lock _taking = new();
     private readonly Task[] _running = new Task[workers];
     private long _heldBytes;
     private long _stored;
@@ -58,6 +59,9 @@ internal sealed class BulkPuts(
     /// <summary>Called for each record that is left out because it has expired.</summary>
     public Action<OutgoingRecord>? LeftOut { get; init; }
 
+    /// <summary>No key is added twice. Then the workers share one queue, so that records arrive in about their order.</summary>
+    public bool HasDistinctKeys { get; init; }
+
     /// <summary>Records stored.</summary>
     public long Stored => Interlocked.Read(ref _stored);
 
@@ -69,9 +73,13 @@ internal sealed class BulkPuts(
     {
         for (var i = 0; i < workers; i++)
         {
-            _queues[i] =
-                Channel.CreateUnbounded<(OutgoingRecord, int)>(new UnboundedChannelOptions { SingleReader = true, SingleWriter = true });
-            _running[i] = WorkAsync(_queues[i].Reader);
+            if (i == 0 || !HasDistinctKeys)
+            {
+                var options = new UnboundedChannelOptions { SingleReader = !HasDistinctKeys, SingleWriter = true };
+                _queues.Add(Channel.CreateUnbounded<(OutgoingRecord, int)>(options));
+            }
+
+            _running[i] = WorkAsync(_queues[^1].Reader);
         }
     }
 
@@ -87,7 +95,7 @@ internal sealed class BulkPuts(
         var hash = default(HashCode);
         hash.AddBytes(record.Key);
         var number = hash.ToHashCode();
-        _ = _queues[(uint)number % (uint)workers].Writer.TryWrite((record, number));
+        _ = _queues[(int)((uint)number % _queues.Count)].Writer.TryWrite((record, number));
     }
 
     /// <summary>Ends the input. Waits until all records are settled or the workers were stopped.</summary>
@@ -107,16 +115,7 @@ internal sealed class BulkPuts(
         var hashes = new HashSet<int>();
         while (await queue.WaitToReadAsync() && !halt.IsCancellationRequested)
         {
-            var bytes = 0;
-            hashes.Clear();
-            while (batch.Count < MaxBatchRecords && queue.TryPeek(out var next) && hashes.Add(next.Hash)
-                && (batch.Count == 0 || bytes + next.Record.HeldBytes <= MaxBatchBytes))
-            {
-                _ = queue.TryRead(out _);
-                batch.Add(next.Record);
-                bytes += next.Record.HeldBytes;
-            }
-
+            var bytes = TakeBatch(queue, batch, hashes);
             while (batch.Count > 0 && !halt.IsCancellationRequested)
             {
                 await PutAsync(batch);
@@ -125,6 +124,25 @@ internal sealed class BulkPuts(
             Interlocked.Add(ref _heldBytes, -bytes);
             _ = _room.Writer.TryWrite(true);
         }
+    }
+
+    /// <summary>Fills an empty batch, and returns its <see cref="OutgoingRecord.HeldBytes"/>.</summary>
+    private int TakeBatch(ChannelReader<(OutgoingRecord Record, int Hash)> queue, List<OutgoingRecord> batch, HashSet<int> hashes)
+    {
+        var bytes = 0;
+        hashes.Clear();
+        lock (_taking)
+        {
+            while (batch.Count < MaxBatchRecords && queue.TryPeek(out var next) && hashes.Add(next.Hash)
+                && (batch.Count == 0 || bytes + next.Record.HeldBytes <= MaxBatchBytes))
+            {
+                _ = queue.TryRead(out _);
+                batch.Add(next.Record);
+                bytes += next.Record.HeldBytes;
+            }
+        }
+
+        return bytes;
     }
 
     /// <summary>Sends a batch. Leaves in it the records that must be sent again.</summary>

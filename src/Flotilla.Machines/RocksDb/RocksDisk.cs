@@ -52,7 +52,10 @@ public sealed partial class RocksDisk : IRecordDisk
         ManifestCheck.Run(folder, _files);
         nint error = 0;
         var files = Machine.Current.MaxOpenFiles is < PlentyOfFiles and var few ? few / 16 : -1; // Connections take the others.
-        var settings = $"create_if_missing=true;max_open_files={files};{Settings};"
+
+        // New files overlap all of the first level, so each of their merges rewrites it. A small node writes small files.
+        var firstLevelBytes = Math.Clamp(4 * cacheBytes, 32 << 20, 256 << 20);
+        var settings = $"create_if_missing=true;max_open_files={files};max_bytes_for_level_base={firstLevelBytes};{Settings};"
             + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
         Rocks.ParseOptions(_options, settings, _options, ref error);
         RocksErrors.Check(error, folder);

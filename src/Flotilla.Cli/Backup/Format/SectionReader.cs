@@ -17,7 +17,21 @@ internal sealed class SectionReader(BackupFrameReader frames)
 
     /// <summary>The next item, or null at the end.</summary>
     /// <exception cref="BackupDamagedException">The section is damaged.</exception>
-    public async ValueTask<byte[]?> ReadAsync(CancellationToken stop)
+    public ValueTask<byte[]?> ReadAsync(CancellationToken stop) => TakeWhole() is { } item ? new(item) : ReadAcrossChunksAsync(stop);
+
+    private byte[]? TakeWhole()
+    {
+        var unread = _unread.Span;
+        if (!BinaryPrimitives.TryReadUInt32LittleEndian(unread, out var length) || length > unread.Length - sizeof(uint))
+        {
+            return null;
+        }
+
+        _unread = _unread[(sizeof(uint) + (int)length)..];
+        return unread.Slice(sizeof(uint), (int)length).ToArray();
+    }
+
+    private async ValueTask<byte[]?> ReadAcrossChunksAsync(CancellationToken stop)
     {
         if (!await HasMoreAsync(stop))
         {

@@ -89,53 +89,16 @@ internal sealed class StoredBackup : IDisposable
     /// <summary>All frames behind the head, for the formats without <see cref="Contents"/>.</summary>
     public BackupFrameReader Frames() => FramesOf(Head.EncodeStart().Length, Bytes, Head.ChecksumBehind());
 
-    /// <summary>The items of a section, which is one of so many that are read <paramref name="together"/> from this file.</summary>
-    public async IAsyncEnumerable<byte[]> ItemsOf(Section section, int together, [EnumeratorCancellation] CancellationToken stop)
-    {
-        Require(section is { Offset: >= 0, Bytes: >= 0 } && section.Bytes <= Bytes - section.Offset, "bytes are missing", Bytes);
+    /// <summary>The items of a section.</summary>
+    public IAsyncEnumerable<byte[]> ItemsOf(Section section, CancellationToken stop) =>
+        ItemsOf(section, together: 1, static item => item, stop);
 
-        // All files of a chain are read at once. To bound the memory, only the full backup is read ahead.
-        await using var bytes = new RangeStream(_file, section.Offset, section.Offset + section.Bytes)
-        {
-            ReadsAhead = Base is null,
-            Together = together,
-        };
-        var reader = new SectionReader(new BackupFrameReader(bytes, (uint)Id, section.Offset));
-        while (await NextAsync() is { } item)
-        {
-            yield return item;
-        }
-
-        async ValueTask<byte[]?> NextAsync()
-        {
-            try
-            {
-                return await reader.ReadAsync(stop);
-            }
-            catch (BackupDamagedException damage)
-            {
-                throw Named(damage);
-            }
-        }
-    }
+    /// <summary>All records of an image, also those in earlier files.</summary>
+    public IAsyncEnumerable<Change> RecordsOf(StoredImage image, CancellationToken stop) => Merged(image, static one => one.Records, stop);
 
     /// <summary>All records of some images in key order, also those in earlier files. Each comes with the index of its image.</summary>
     public IAsyncEnumerable<(int Image, Change Record)> RecordsOf(IReadOnlyList<StoredImage> images, CancellationToken stop) =>
         KeyMerge.OfAsync(images.Select(image => Merged(image, static one => one.Records, stop, images.Count)), stop);
-
-    /// <summary>All records of an image. At the end it checks that they are those that were backed up.</summary>
-    public async IAsyncEnumerable<Change> CheckedRecordsOf(StoredImage image, [EnumeratorCancellation] CancellationToken stop)
-    {
-        using var fingerprints = new Fingerprints(Contents!.Salt);
-        var sum = 0UL;
-        await foreach (var record in Merged(image, static one => one.Records, stop))
-        {
-            sum += fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs);
-            yield return record;
-        }
-
-        Require(sum == image.Sum, $"the records of shard {image.Shard} are not those that were backed up", image.Records.Offset);
-    }
 
     /// <summary>Whether it has an image of a shard.</summary>
     public bool Has(int shard) => LastOf(shard) is not null;
@@ -186,13 +149,50 @@ internal sealed class StoredBackup : IDisposable
 
         var section = part(image);
         Require(section is not null, "it has no index", 0);
-        var changes = ItemsOf(section, together, stop).Select(item =>
+        var earlier = Base?.LastOf(image.Shard);
+        var changes = ItemsOf(section, together, Parse, stop);
+        return earlier is null ? changes : Change.ApplyAsync(Base!.Merged(earlier, part, stop, together), changes, stop);
+
+        Change Parse(byte[] item)
         {
-            Require(new Change(item).IsWellFormed, "a record is malformed", section.Offset);
-            return new Change(item);
-        });
-        return Change.ApplyAsync(
-            Base?.Merged(Base.LastOf(image.Shard), part, stop, together) ?? AsyncEnumerable.Empty<Change>(), changes, stop);
+            var change = new Change(item);
+            var isSound = change.IsWellFormed && (earlier is not null || !change.IsDeletion);
+            return isSound ? change : throw Named(new("a record is malformed", section.Offset));
+        }
+    }
+
+    // The section is one of so many that are read together from this file.
+    private async IAsyncEnumerable<T> ItemsOf<T>(
+        Section section, int together, Func<byte[], T> parse, [EnumeratorCancellation] CancellationToken stop)
+    {
+        Require(section is { Offset: >= 0, Bytes: >= 0 } && section.Bytes <= Bytes - section.Offset, "bytes are missing", Bytes);
+
+        // All files of a chain are read at once. To bound the memory, only the full backup is read ahead.
+        await using var bytes = new RangeStream(_file, section.Offset, section.Offset + section.Bytes)
+        {
+            ReadsAhead = Base is null,
+            Together = together,
+        };
+        var reader = new SectionReader(new BackupFrameReader(bytes, (uint)Id, section.Offset));
+        while (true)
+        {
+            byte[]? item;
+            try
+            {
+                item = await reader.ReadAsync(stop);
+            }
+            catch (BackupDamagedException damage)
+            {
+                throw Named(damage);
+            }
+
+            if (item is null)
+            {
+                yield break;
+            }
+
+            yield return parse(item);
+        }
     }
 
     private BackupFrameReader FramesOf(long offset, long end, uint checksum) => new(new RangeStream(_file, offset, end), checksum, offset);
@@ -238,7 +238,7 @@ internal sealed class StoredBackup : IDisposable
             throw new BackupDamagedException("it is cut here, or its end is damaged", offset);
         }
 
-        var items = await ItemsOf(new Section(contents, offset - contents), together: 1, stop).Take(2).ToListAsync(stop);
+        var items = await ItemsOf(new Section(contents, offset - contents), stop).Take(2).ToListAsync(stop);
         try
         {
             Contents = items is [var json] ? JsonSerializer.Deserialize(json, ContentsJson.Default.Contents) : null;

@@ -4,6 +4,7 @@
 #
 #   deploy/install.sh NAME ADDRESS             one of the first nodes, which deploy/flotilla.env names
 #   deploy/install.sh NAME ADDRESS HOST:RPC    joins the cluster of the node with this RPC address
+#   ZONE=b deploy/install.sh …                 in this zone. A new node is in the zone "main" otherwise, and others stay as they are
 #
 # It needs the package of scripts/release.sh, and the node's certificate in certs/NAME.
 set -euo pipefail
@@ -19,6 +20,13 @@ package=$(compgen -G "artifacts/release/flotilla_*_$processor.deb") ||
 settings=$(sed "s/NAME/$name/; s/ADDRESS/$address/" deploy/flotilla.env)
 if [ -n "$join" ]; then
     settings=$(grep -v INITIAL_CLUSTER <<< "$settings")$'\n'FLOTILLA_JOIN=$join
+fi
+
+before=$(ssh "$machine" 'cat /etc/flotilla.env 2> /dev/null || true' < /dev/null)
+if [ -n "${ZONE:-}" ] || ! grep -q ^FLOTILLA_NODE_ID= <<< "$before"; then
+    settings+=$'\n'FLOTILLA_ZONE=${ZONE:-main}
+elif zone=$(grep ^FLOTILLA_ZONE= <<< "$before"); then
+    settings+=$'\n'$zone
 fi
 
 # The node runs until all that it needs is on its machine.

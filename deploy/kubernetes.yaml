@@ -43,16 +43,21 @@ spec:
         fsGroup: 1654 # may read the certificates and write the data
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      topologySpreadConstraints: # each node on a machine of its own
+      affinity:
+        podAntiAffinity: # each node on a machine of its own
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: flotilla}}}
+      topologySpreadConstraints: # in as many zones as there are
         - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app: flotilla}}
       containers:
         - name: flotilla
           image: registry.example.com/flotilla
           env:
             - {name: FLOTILLA_NODE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: DOMAIN, value: flotilla-nodes.default.svc.cluster.local}
             - {name: FLOTILLA_HTTP, value: "0.0.0.0:8001"}
             - {name: FLOTILLA_RPC, value: "$(FLOTILLA_NODE_ID).$(DOMAIN):50051"}
@@ -70,6 +75,7 @@ spec:
                   unset FLOTILLA_INITIAL_CLUSTER FLOTILLA_INITIAL_CLUSTER_TOKEN
                   export FLOTILLA_JOIN=flotilla-0.$DOMAIN:50051
               esac
+              export FLOTILLA_ZONE=${ZONE:-main} # where Kubernetes does not label pods with their zone, all are in one
               exec flotilla node
           ports: [{name: http, containerPort: 8001}, {name: rpc, containerPort: 50051}, {name: redis, containerPort: 6379}]
           livenessProbe: {httpGet: {path: /livez, port: http, scheme: HTTPS}, timeoutSeconds: 5, failureThreshold: 6}

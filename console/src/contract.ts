@@ -46,10 +46,26 @@ export interface Cluster {
     shards: Shard[];
     /** Slots on their way. */
     moves: Move[];
+    /** Null if no node has a zone, and none is being removed. */
+    placement: Placement | null;
+}
+
+/** Where the replicas are going. The obstacles are among the warnings too. */
+export interface Placement {
+    paused: boolean;
+    /** How many more nodes may fail, whichever they are; and whether a whole zone may. */
+    survivesNodes: number;
+    survivesZone: boolean;
+    /** The loss that all shards would survive, in words. */
+    survives: string;
+    /** The copies under way, and those that follow. */
+    next: string[];
+    obstacles: string[];
 }
 
 export interface Node {
     id: string;
+    zone: string | null;
     http: string | null;
     /** Where other nodes reach it, which `flotilla add-node` needs. */
     rpc?: string | null;
@@ -270,10 +286,10 @@ export interface ModeChoice {
 }
 
 // The lab of `flotilla dev`, at the address `hello.lab`: GET /lab/events is a stream whose only section is `lab`;
-// POST /lab/kill|pause|resume|restart|cut|heal?node=n2 and POST /lab/clients?count=4 act (0 stops the clients).
+// POST /lab/kill|pause|resume|restart|cut|heal?node=n2 (or ?zone=a) and POST /lab/clients?count=4 act (0 stops the clients).
 
 export interface Lab {
-    nodes: { id: string; state: "running" | "paused" | "dead" | "starting" | "cut-off" }[];
+    nodes: { id: string; zone?: string; state: "running" | "paused" | "dead" | "starting" | "cut-off" }[];
     clients: {
         count: number;
         /** Increments answered with success, those whose outcome is not known yet, and what the counters say. */

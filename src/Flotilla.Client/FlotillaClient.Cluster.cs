@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text.Json;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using static Flotilla.Client.ChangeRequests;
 
 namespace Flotilla.Client;
 
@@ -198,14 +199,12 @@ public sealed partial class FlotillaClient
     public ValueTask<DocumentResult<ChangeDocument>> FinishUpgradeAsync(TimeSpan wait, CancellationToken cancel = default) =>
         ChangeAsync("finish-upgrade", ShardOf(null), wait, cancel);
 
-    private static string ShardOf(int? shard) =>
-        string.Create(CultureInfo.InvariantCulture, $"shard={(shard is { } number ? number : "all")}");
-
-    private static KvRequest RepeatableChange(string method, string path) =>
-        new() { Method = method, Path = path, IsAdministrative = true, IsRepeatable = true };
-
-    private static KvRequest RaftChange(string what, string fields, TimeSpan wait) => RepeatableChange(
-        "POST", string.Create(CultureInfo.InvariantCulture, $"/raft/{what}?{fields}&waitSeconds={wait.TotalSeconds:0.###}"));
+    /// <summary>
+    /// Pauses healing and balancing, or lets them go on: <c>POST /raft/pause-placement</c> or <c>/raft/resume-placement</c>. Copies under
+    /// way end, and changes that an operator asks for go on.
+    /// </summary>
+    public ValueTask<DocumentResult<ChangeDocument>> PausePlacementAsync(bool paused, TimeSpan wait, CancellationToken cancel = default) =>
+        ChangeAsync(paused ? "pause-placement" : "resume-placement", ShardOf(null), wait, cancel);
 
     private ValueTask<DocumentResult<ChangeDocument>> ChangeAsync(string what, string fields, TimeSpan wait, CancellationToken cancel) =>
         ChangeAsync(RaftChange(what, fields, wait), cancel);

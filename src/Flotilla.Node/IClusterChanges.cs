@@ -22,19 +22,27 @@ public interface IClusterChanges
     /// </summary>
     Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience);
 
-    /// <summary>Makes a node a voter. It is a learner first.</summary>
+    /// <summary>
+    /// Makes a node a voter. It is a learner first. Among nodes with zones, a node that is added to all shards is only admitted, and then
+    /// gets its share.
+    /// </summary>
     /// <param name="node">The node. It must run, and belong to this cluster or wait to be added to one.</param>
     /// <param name="address">Its RPC address; null if the cluster knows it.</param>
     /// <param name="shards">The shards that it joins.</param>
     /// <param name="patience">How long to wait.</param>
     Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan patience);
 
-    /// <summary>Removes a node, with its present data directory, from shards.</summary>
+    /// <summary>Removes a node, with its present data directory, from shards. If it is healthy, other nodes get its copies first.</summary>
     /// <param name="node">The node, dead or alive.</param>
     /// <param name="shards">The shards; here <see cref="ShardChoice.Hosted"/> means all.</param>
     /// <param name="patience">How long to wait.</param>
     /// <param name="directory">Remove only this data directory; none for any directory.</param>
-    Task<ChangeAnswer> RemoveNodeAsync(NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default);
+    /// <param name="atOnce">Do not wait for other nodes to get its copies.</param>
+    Task<ChangeAnswer> RemoveNodeAsync(
+        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default, bool atOnce = false);
+
+    /// <summary>Pauses or resumes healing and balancing. Copies under way are finished.</summary>
+    Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience);
 
     /// <summary>Hands a shard's leadership to <paramref name="node"/>, or to the most caught-up voter if no node is named.</summary>
     Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan patience);
@@ -136,6 +144,9 @@ public sealed record ChangeAnswer(ChangeCode Code, IReadOnlyList<ShardProgress> 
 {
     /// <summary>The certificates of a removed node are refused, also if its removal is still under way.</summary>
     public bool IsRevoked { get; init; }
+
+    /// <summary>An added node has a zone, and gets its share of the replicas by itself.</summary>
+    public bool IsAdmitted { get; init; }
 
     /// <summary>The code is that of a shard in which the change may have begun all the same.</summary>
     public bool IsInDoubt => Shards.Any(shard => shard.IsInDoubt && shard.Code == Code);

@@ -169,6 +169,14 @@ public sealed record ClusterView(
     /// <summary>How many voters a shard should have; null if that is not known or not fixed.</summary>
     public int? Replicas { get; init; }
 
+    /// <summary>An operator has removed this node, and it is in no shard.</summary>
+    public bool IsDrained { get; init; }
+
+    /// <summary>
+    /// Finds out where the replicas are going, which takes a while for many shards. Returns null if there is nothing to say.
+    /// </summary>
+    public Func<PlacementDocument?> Placement { get; init; } = static () => null;
+
     /// <summary>How far an upgrade of the cluster is; null while no shard is known.</summary>
     public UpgradeView? Upgrade { get; init; }
 
@@ -211,6 +219,9 @@ public sealed record NodeView(NodeId Node, string? Http, string Rpc, string? Res
 {
     /// <summary>Its address for clients of a Redis Cluster.</summary>
     public string? RespCluster { get; init; }
+
+    /// <summary>Its zone; null if it has none.</summary>
+    public string? Zone { get; init; }
 
     /// <summary>Its release; null while it is not connected.</summary>
     public Release? Release { get; init; }
@@ -272,7 +283,7 @@ public enum Standing
     /// <summary>It receives the log, or is about to, and does not vote yet.</summary>
     Learner = 1,
 
-    /// <summary>It was removed. It keeps its state, and takes part again if it is added again.</summary>
+    /// <summary>It was removed, and is deleted soon, unless it stays for the operator.</summary>
     Removed = 2,
 }
 

@@ -206,6 +206,33 @@ internal static partial class NodeLog
     public static partial void AddsMember(this ILogger log, ShardId shard, NodeId node, int target);
 
     [LoggerMessage(
+        EventId = 2210, Level = LogLevel.Information, Message = "Shard {Shard}: {Node} gets a copy, and then replaces {Old}, since {Why}.")]
+    public static partial void SwapBegins(this ILogger log, ShardId shard, NodeId node, NodeId old, string why);
+
+    [LoggerMessage(
+        EventId = 2211, Level = LogLevel.Warning, Message = "Shard {Shard}: its copy at {Node} makes no progress, and is given up.")]
+    public static partial void CopyIsDropped(this ILogger log, ShardId shard, NodeId node);
+
+    [LoggerMessage(
+        EventId = 2212, Level = LogLevel.Information,
+        Message = "Shard {Shard}: this node is no member any more, so it deletes its replica ({Bytes} bytes).")]
+    public static partial void RemovedReplicaIsDeleted(this ILogger log, ShardId shard, long bytes);
+
+    [LoggerMessage(
+        EventId = 2213, Level = LogLevel.Warning,
+        Message = "Shard {Shard}: this node is no member any more, but keeps its replica, which may have writes that the shard lacks. "
+            + "To free the space, start the node with an empty data directory.")]
+    public static partial void RemovedReplicaStays(this ILogger log, ShardId shard);
+
+    [LoggerMessage(
+        EventId = 2214, Level = LogLevel.Warning,
+        Message = "Writes of the log take {Ms} ms, ten times as long as at other nodes. This node gives up leadership. Check its disk.")]
+    public static partial void DiskIsSlow(this ILogger log, int ms);
+
+    [LoggerMessage(EventId = 2215, Level = LogLevel.Information, Message = "The disk is quick again, so this node may lead again.")]
+    public static partial void DiskIsQuickAgain(this ILogger log);
+
+    [LoggerMessage(
         EventId = 2201, Level = LogLevel.Warning,
         Message = "Shard {Shard}: seat taken: the shard knows this node with another data directory, so this replica does not vote or "
             + "acknowledge writes. The directory was deleted, replaced, or belongs to another cluster. "

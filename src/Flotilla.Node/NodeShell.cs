@@ -11,6 +11,7 @@ using Flotilla.Node.Network;
 using Flotilla.Node.Operations;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Node.Operations.Placement;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
@@ -85,7 +86,12 @@ public sealed partial class NodeShell : IAsyncDisposable
         state.Obstacles.Ask("connecting to other nodes", () => _transport.Refusal);
         _broadcast = new Broadcast(() => _transport.Links.Select(static link => link.Session));
 
-        _cluster = new ClusterState(options.NodeId, _transport.IsAlive) { ChecksRights = options.Gate.Mode == AuthMode.On };
+        _cluster = new ClusterState(options.NodeId, _transport.IsAlive)
+        {
+            ChecksRights = options.Gate.Mode == AuthMode.On,
+            FirstNodes = [.. state.Genesis.Members.Select(static member => member.Node)],
+        };
+        _cluster.LearnTraits(options.NodeId, new NodeTraits(options.Zone));
         _cluster.LearnDirectory(options.NodeId, state.Incarnation);
         foreach (var member in state.Genesis.Members.Concat(state.Known))
         {
@@ -99,14 +105,22 @@ public sealed partial class NodeShell : IAsyncDisposable
 
         _replicas = new LocalReplicas(options, state, loops, _transport, _cluster, _gossip, Fail, _log);
 
-        var views = new ClusterViews(_cluster, _transport)
+        var survey = new FleetSurvey(_cluster, _transport, options.ReplaceAfter)
         {
+            Replicas = options.Single is null ? state.Flags.Replicas : null,
+            RoomAt = _replicas.Memory.RoomAt,
+            IsPaused = _cluster.IsPlacementPaused,
+            MayHoldReplicas = _cluster.MayHoldReplicas,
+        };
+        _transport.IsForgotten = survey.IsForgotten;
+        var views = new ClusterViews(_cluster, _transport, survey)
+        {
+            Placement = () => PlacementOutlook.Of(_cluster, survey),
             AgeMs = () => _cluster.Table.Shards.All(static route => route.Local is not null) ? 0 : _gossip.AgeMs,
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
             Problems = () => state.Obstacles.ProblemsOf($"node {options.NodeId}"),
             StalledBecause = () => _replicas.StalledBecause,
             Memory = () => _replicas.Memory.View,
-            Replicas = options.Single is null ? state.Flags.Replicas : null,
             BeganAlone = state.Genesis.Members.Count == 1,
         };
         var watches = new WatchServer();

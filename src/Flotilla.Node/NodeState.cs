@@ -44,6 +44,12 @@ public sealed record NodeState(
     /// <summary>The records of its replicas.</summary>
     public required RecordStores Records { get; init; }
 
+    /// <summary>The removed replicas that the node has deleted.</summary>
+    public IReadOnlyList<DeletedReplica> Deleted { get; init; } = [];
+
+    /// <summary>Stores durably that it deletes one, or has, with the same rules as <see cref="KeepShard"/>.</summary>
+    public required Action<DeletedReplica> KeepDeleted { get; init; }
+
     /// <summary>Whether the data directory is still where the node opened it.</summary>
     public Func<bool> IsInPlace { get; init; } = static () => true;
 

@@ -10,6 +10,7 @@ using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
 using Flotilla.Node.Operations.Changes;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Node.Operations.Placement;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology.Gossip;
@@ -69,21 +70,27 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         Obstacles.Ask("connecting to nodes", () => _transport.Refusal);
         _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksRights = options.Gate.Mode == AuthMode.On };
         _gossip = new Gossip(_cluster, _transport, new GossipOptions(0, null, 0, 0), GossipTable.Empty, saver: null, _log);
-        _views = new ClusterViews(_cluster, _transport)
+        var survey = new FleetSurvey(_cluster, _transport, NodeOptions.UsualReplaceAfter)
         {
+            IsPaused = _cluster.IsPlacementPaused,
+            MayHoldReplicas = _cluster.MayHoldReplicas,
+        };
+        _views = new ClusterViews(_cluster, _transport, survey)
+        {
+            Placement = () => PlacementOutlook.Of(_cluster, survey),
             IsRouter = true,
             AgeMs = () => _gossip.AgeMs,
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
             Problems = () => Obstacles.ProblemsOf($"router {_self}"),
         };
+        _transport.IsForgotten = survey.IsForgotten;
         _gateway = new Gateway(_cluster, _transport, _views, options.RequestTimeout, _log);
         _inquiries = new Inquiries(_cluster, _transport, _log);
         Watches = new Watches(
             _cluster, new WatchSources(_cluster, _transport, here: null), options.MaxWatches, options.RequestTimeout, _log);
-        var changes = new ClusterChanges(_cluster, _transport, _views, here: null);
-        Changes = changes;
+        _access = new ClusterAccess(_cluster, new ChangeSender(_cluster, _transport, here: null));
+        Changes = new ClusterChanges(_cluster, _transport, _views, _access, here: null);
         BackupViews = new ViewCoordinator(_cluster, new ViewPeers(_cluster, _transport), here: null, options.RequestTimeout);
-        _access = new ClusterAccess(_cluster, changes);
         Obstacles.Add(() => SecurityWarnings.Of($"router {_self}", options.Credentials, options.Gate, _access));
         _meters = new NodeMeters(
             new MeterSources(
@@ -129,6 +136,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _access.Start(Obstacles, fatal: null);
         _gossip.Start(self: null, Obstacles, fatal: null);
         _clocks.Start(Obstacles, fatal: null);
+        _views.Survey.Silences.Start(Obstacles, fatal: null);
         _discovery.Start(Obstacles, fatal: null);
     }
 
@@ -139,6 +147,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         {
             await _discovery.DisposeAsync();
             await _clocks.DisposeAsync();
+            await _views.Survey.Silences.DisposeAsync();
             await _meters.DisposeAsync();
             await _access.DisposeAsync();
             await _gateway.CloseSessionsAsync(ClosePatience);
@@ -282,7 +291,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         }
 
         _clusterId = clusterId;
-        _views.Replicas = status.Replicas;
+        _views.Survey.Replicas = status.Replicas;
         _transport.Start(
             new Hello(PeerFrame.ProtocolVersion, _self, default, 1, clusterId, _options.Listen.ToString(), null, IsRouter: true),
             this,

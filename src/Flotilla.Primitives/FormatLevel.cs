@@ -107,6 +107,9 @@ public static class FormatLevel
     /// <summary>Releases that read this level can send a backup the fingerprints of records, and single values.</summary>
     public const int Fingerprints = 9;
 
+    /// <summary>From this level on, a new member can take the place of a voter in one change, and removed replicas are deleted.</summary>
+    public const int Placement = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = EntryLimits;
 

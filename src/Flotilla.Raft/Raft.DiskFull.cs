@@ -9,16 +9,17 @@ namespace Flotilla.Raft;
 /// <para><b>Safety.</b> A follower that ignores the end of a message acts as if the message had been shorter, and acknowledges
 /// only what it holds. AppendEntries of any length are valid (the paper, figure 2). The follower removes no entry to make room,
 /// and leaves no gap. The logs alone decide what is committed and who may lead.</para>
-/// <para><b>No busy loops.</b> The leader sends a full follower only what a new leader needs first. If that makes no progress,
-/// only heartbeats continue, and their replies say when there is room again.</para>
+/// <para><b>No busy loops.</b> The leader sends a full follower only what a new leader or a change of members needs. If that makes no
+/// progress, only heartbeats continue, and their replies say when there is room again.</para>
 /// <para><b>Exceptions.</b> A full replica still stores entries without a payload, and up to
 /// <see cref="RaftOptions.FullDiskBytes"/> of others until there is room again. A new leader cannot serve reads before its no-op
 /// commits. If a majority of disks is full, these replicas must store the no-op, and the entries before it that were in progress
-/// when the disks became full.</para>
+/// when the disks became full. The same holds for configurations, so that replicas can move to a node with room.</para>
 /// </content>
 public sealed partial class Raft
 {
     private long _keptWhileFull;
+    private Instant _askFullFollowersAt;
 
     /// <summary>
     /// This replica's disk is full. It stores almost no entries, accepts no proposals, and starts to receive no snapshot. The
@@ -48,6 +49,24 @@ public sealed partial class Raft
     public IReadOnlyList<NodeId> WithoutRoom =>
         [.. _followers.Where(static follower => follower.HasNoRoom).Select(static follower => follower.Id)];
 
+    /// <summary>The last entry that a follower with a full disk is sent.</summary>
+    private LogIndex LastForFullDisks => ConfigurationIndex > CommitIndex ? LogIndex.Max(_termStart, ConfigurationIndex) : _termStart;
+
+    /// <summary>While a configuration waits for a majority, full followers are asked again from time to time.</summary>
+    private void AskFullFollowers()
+    {
+        if (ConfigurationIndex <= CommitIndex || _now < _askFullFollowersAt)
+        {
+            return;
+        }
+
+        _askFullFollowersAt = _now.PlusMs(ElectionTimeoutMs);
+        foreach (var follower in _followers.Where(static follower => follower.HasNoRoom))
+        {
+            follower.Stop(makesProgress: true);
+        }
+    }
+
     private bool MajorityHasRoom(IReadOnlyList<NodeId> voters)
     {
         var room = 0;
@@ -65,7 +84,7 @@ public sealed partial class Raft
     {
         for (var i = 0; i < entries.Count; i++)
         {
-            if (Log.TermAt(entries[i].Index) == entries[i].Term)
+            if (Log.TermAt(entries[i].Index) == entries[i].Term || entries[i].Kind == EntryKind.Configuration)
             {
                 continue;
             }

@@ -29,7 +29,7 @@ public sealed partial class Raft
     }
 
     private bool MayBeAdmitted(NodeId leader, Incarnation incarnation, Term term) =>
-        Admitted || IsEmpty || (IncarnationOf(leader) == incarnation && (term >= Term || !LacksRecovery));
+        Admitted || IsEmpty || HasOnlyTombstone || (IncarnationOf(leader) == incarnation && (term >= Term || !LacksRecovery));
 
     /// <summary>
     /// A leader of <paramref name="term"/> says that another incarnation is the member. If a recovery shut out this

@@ -97,7 +97,7 @@ public sealed partial class Raft
             return;
         }
 
-        if (entries[0].Index != follower.Next || !follower.MaySend(_options, _termStart))
+        if (entries[0].Index != follower.Next || !follower.MaySend(_options, LastForFullDisks))
         {
             return;
         }
@@ -208,6 +208,7 @@ public sealed partial class Raft
     /// </summary>
     private void SendAppends()
     {
+        AskFullFollowers();
         foreach (var link in Chain)
         {
             if (FollowerOf(link) is { } follower)
@@ -227,10 +228,10 @@ public sealed partial class Raft
         while (follower.Next <= Log.LastIndex
             && follower.Next > Log.Base.Index
             && !follower.Fetching
-            && follower.MaySend(_options, _termStart))
+            && follower.MaySend(_options, LastForFullDisks))
         {
             var entries = new List<Entry>();
-            if (Log.TryRead(follower.Next, follower.HasNoRoom ? _termStart : Log.LastIndex, _options.MaxAppendBytes, entries))
+            if (Log.TryRead(follower.Next, follower.HasNoRoom ? LastForFullDisks : Log.LastIndex, _options.MaxAppendBytes, entries))
             {
                 SendEntries(follower, entries);
             }

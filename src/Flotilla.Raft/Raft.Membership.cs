@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Raft.Membership;
 using Flotilla.Raft.Progress;
 
@@ -27,7 +28,7 @@ public sealed partial class Raft
     /// <summary>The number of election timeouts for which a removed member still gets the log, so that it learns of its removal.</summary>
     private const int FarewellTimeouts = 10;
 
-    /// <summary>A learner has caught up when it lacks at most this many bytes of the log.</summary>
+    /// <summary>A learner has caught up when it has the newest configuration, and lacks at most this many bytes of the log.</summary>
     private const long CaughtUpBytes = 1 << 20;
 
     private readonly ConfigurationHistory _configurations;
@@ -80,7 +81,11 @@ public sealed partial class Raft
     /// <param name="incarnation">Its data directory.</param>
     /// <param name="address">Where its peers reach it.</param>
     /// <param name="now">The time.</param>
-    public ChangeOutcome AddMember(NodeId id, Incarnation incarnation, string address, Instant now)
+    public ChangeOutcome AddMember(NodeId id, Incarnation incarnation, string address, Instant now) =>
+        AddLearner(id, incarnation, address, now, static added => added);
+
+    private ChangeOutcome AddLearner(
+        NodeId id, Incarnation incarnation, string address, Instant now, Func<Configuration, Configuration> alsoChange)
     {
         _now = now;
         if (MayChange() is not ChangeOutcome.Accepted and var refused)
@@ -104,7 +109,7 @@ public sealed partial class Raft
         }
 
         // The new member gets this leader's data, and so belongs to its side.
-        return Change(Configuration.Adding(id, incarnation, address).Marking(other => IsMarked(other == id ? _self : other)));
+        return Change(alsoChange(Configuration.Adding(id, incarnation, address).Marking(other => IsMarked(other == id ? _self : other))));
     }
 
     /// <summary>Removes a member. This replica can remove itself, and then hands over leadership.</summary>
@@ -126,7 +131,8 @@ public sealed partial class Raft
             return ChangeOutcome.LastVoter;
         }
 
-        return Change(Configuration.Removing(id));
+        var isKept = ReplicasDiffer && Level >= FormatLevel.Placement;
+        return Change(Configuration.Removing(id).Keeping(isKept ? [IncarnationOf(id)] : []));
     }
 
     /// <summary>
@@ -152,8 +158,8 @@ public sealed partial class Raft
     /// Whether this replica may request votes. A replica whose removal is not known to be committed still may: it can be the only
     /// electable one, because its log is the longest (dissertation, 4.2.2).
     /// </summary>
-    private bool MayCampaign =>
-        Configuration.IsVoter(_self) || (ConfigurationIndex > CommitIndex && _configurations.At(CommitIndex).IsVoter(_self));
+    private bool MayCampaign => !LacksItsPast
+        && (Configuration.IsVoter(_self) || (ConfigurationIndex > CommitIndex && _configurations.At(CommitIndex).IsVoter(_self)));
 
     private ChangeOutcome MayChange() =>
         Role != Role.Leader ? ChangeOutcome.NotLeader
@@ -178,6 +184,7 @@ public sealed partial class Raft
         var bytes = ConfigurationCodec.Encode(WithKnownIncarnations(configuration));
         AppendAsLeader(new Entry(Log.LastIndex.Next, Term, EntryKind.Configuration, bytes));
         SyncFollowers();
+        _askFullFollowersAt = _now;
     }
 
     private Configuration WithKnownIncarnations(Configuration configuration) =>
@@ -267,9 +274,9 @@ public sealed partial class Raft
             foreach (var id in Configuration.Learners)
             {
                 if (FollowerOf(id) is { Flow: Flow.Replicate } follower
-                    && follower.Match > LogIndex.Zero
-                    && follower.Match >= enough
-                    && _now.MsSince(follower.LastHeard) < ElectionTimeoutMs)
+                    && follower.Match >= LogIndex.Max(enough, ConfigurationIndex)
+                    && _now.MsSince(follower.LastHeard) < ElectionTimeoutMs
+                    && (id != Configuration.Copy || IsCopyReady(follower)))
                 {
                     return id;
                 }

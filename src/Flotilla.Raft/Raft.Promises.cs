@@ -156,7 +156,7 @@ public sealed partial class Raft
     {
         var accepted = _promises.GetValueOrDefault(_self);
         return promise.Term <= Term
-            && (promise.Index <= LogIndex.Max(Log.LastIndex, accepted.Index) || term < Term)
+            && (promise.Index <= LogIndex.Max(Log.LastIndex, accepted.Index) || promise.Index <= Tombstone.Index || term < Term)
             && promise.Registers <= Math.Max(Registers, accepted.Registers);
     }
 

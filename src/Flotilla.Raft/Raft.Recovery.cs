@@ -40,7 +40,7 @@ public sealed partial class Raft
     private const int TermsPerMsBits = 10;
 
     /// <summary>This replica takes part in the group, so it can be recovered.</summary>
-    public bool MayRecover => Admitted && !LacksRecovery && Configuration.Find(_self) is not null;
+    public bool MayRecover => Admitted && !LacksRecovery && !LacksItsPast && Configuration.Find(_self) is not null;
 
     /// <summary>This replica knows a recovery's term, but does not have the configuration of that recovery.</summary>
     private bool LacksRecovery => IsBeyondRecovery(Term);

@@ -71,8 +71,10 @@ public sealed partial class Raft
         Files = new SnapshotFiles(this, options);
         StreamSender = new StreamSender(this, options);
         StreamReceiver = new StreamReceiver(this, options);
-        Term = recovered.HardState.Term;
-        _votedFor = recovered.HardState.VotedFor;
+        Tombstone = recovered.Tombstone;
+        (Term, _votedFor) = recovered.HardState.Term < Tombstone.Term
+            ? (Tombstone.Term, Tombstone.VotedFor)
+            : (recovered.HardState.Term, recovered.HardState.VotedFor);
         CommitIndex = LogIndex.Max(LogIndex.Min(recovered.HardState.Commit, Log.LastIndex), Log.Base.Index);
         _persistedCommit = CommitIndex;
         _durableIndex = Log.LastIndex;
@@ -101,7 +103,7 @@ public sealed partial class Raft
 
         IsRolledBack = recovered.IsRolledBack;
         _acceptsRollback = recovered.AcceptsRollback;
-        Registers = recovered.Registers;
+        Registers = Tombstone.Registers + recovered.Registers;
         _witnesses = new Witnesses(options);
         BeginCheck();
 

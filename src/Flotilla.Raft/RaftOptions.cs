@@ -61,7 +61,7 @@ public sealed record RaftOptions
 
     /// <summary>
     /// The bytes of payload that a replica with a full disk still stores until there is room again. They cover entries that are
-    /// in progress when disks become full. Default 64 KiB.
+    /// in progress when disks become full. Configurations do not count. Default 64 KiB.
     /// </summary>
     public long FullDiskBytes { get; init; } = 64 << 10;
 
@@ -173,6 +173,9 @@ public sealed record RaftRecovery(
 
     /// <summary>The number of the last register record on the disk; 0 if there never was one.</summary>
     public ulong Registers { get; init; }
+
+    /// <summary>What remains of an earlier replica of the group that this data directory has deleted.</summary>
+    public Tombstone Tombstone { get; init; }
 
     /// <summary>A rollback of the data directory was detected before this start.</summary>
     public bool IsRolledBack { get; init; }

@@ -23,6 +23,7 @@ internal static class ClusterProblems
             .Concat(Cuts(status, unheard))
             .Concat(Shards(status, replicas.Where(static replica => replica.Epoch is { Phase: "sealing", Missing.Count: > 0 })))
             .Concat(Copies(status))
+            .Concat(Placement(status.Placement))
             .Concat(ClockComparison.Of(Clocks(status)).Select(static wrong => wrong.Problem))
             .Concat(told.Select(static problem => problem with { Text = Sentence(problem.Text) }))
             .Concat(Releases(status))
@@ -149,6 +150,12 @@ internal static class ClusterProblems
             return [new(StatusProblem.Warning, $"{what} A copy is being made now.")];
         }
 
+        if (living.All(static node => node.Zone is not null) && status.Placement is { } placement)
+        {
+            var remedy = placement is { Next.Count: > 0 } or { Obstacles.Count: > 0 } ? "" : " Start another node with --join and --zone.";
+            return [new(StatusProblem.Warning, what + remedy)];
+        }
+
         var free = living.Where(node => node.Rpc is { Length: > 0 } && Array.Exists(lacking, shard => !Has(shard, node.Id)))
             .MinBy(node => active.Count(shard => Has(shard, node.Id)));
         if (free is null)
@@ -160,6 +167,22 @@ internal static class ClusterProblems
             : $" --shard {Array.Find(lacking, shard => !Has(shard, free.Id))!.Id}";
         return [new(
             StatusProblem.Warning, $"{what} {free.Id} can take one.", ShellLine.Flotilla($"add-node{target}", free.Id, free.Rpc!))];
+    }
+
+    private static IEnumerable<StatusProblem> Placement(PlacementDocument? placement)
+    {
+        if (placement is { Paused: true })
+        {
+            yield return new(
+                StatusProblem.Warning,
+                "Healing and balancing are paused. Let them go on once the maintenance is over.",
+                ShellLine.Flotilla("placement resume"));
+        }
+
+        foreach (var obstacle in placement?.Obstacles ?? [])
+        {
+            yield return new(StatusProblem.Warning, obstacle);
+        }
     }
 
     // A node knows its own clock. A router is not among the nodes.

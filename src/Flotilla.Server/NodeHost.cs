@@ -123,7 +123,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         catch (Exception e)
         {
             await host.AbortAsync();
-            if (StartFailure(e, options) is { } message)
+            if (StartFailures.Explain(e, options) is { } message)
             {
                 throw new NodeFailedException(message, e);
             }
@@ -180,19 +180,6 @@ public sealed partial class NodeHost : IAsyncDisposable
 
     /// <summary>Calls <see cref="AbortAsync"/> unless the node has already ended.</summary>
     public async ValueTask DisposeAsync() => await AbortAsync();
-
-    /// <summary>What to tell the operator; null for a defect, a cancellation, or a failure that says it already.</summary>
-    private static string? StartFailure(Exception failure, NodeOptions options) => failure switch
-    {
-        DataDirectoryException or WalCorruptException or WalFormatException
-            or SnapshotCorruptException or SnapshotFormatException or SnapshotMissingException
-            or CheckpointCorruptException or CheckpointFormatException or CheckpointMissingException or GenesisException => failure.Message,
-        DamagedRecordsException => $"{failure.Message} {Rebuilding.Advice}",
-        DllNotFoundException => failure.Message,
-        IOException or UnauthorizedAccessException =>
-            $"The data directory {options.DataDir} can't be used: {NoRoom.ReasonOf(failure).TrimEnd('.')}. Mend that, and start again.",
-        _ => null,
-    };
 
     private async Task BuildAsync(CancellationToken cancellation)
     {
@@ -273,6 +260,8 @@ public sealed partial class NodeHost : IAsyncDisposable
                 Rollback = rollback,
                 Records = records,
                 MemberBudgets = _directory.MemberBudgets,
+                Deleted = _directory.Identity.Deleted,
+                KeepDeleted = _directory.Delete,
                 Level = _directory.Identity.Level,
                 KeepLevel = _directory.ReachLevel,
                 IsInPlace = () => _directory.IsInPlace,

@@ -88,11 +88,11 @@ public sealed class Replica
         Modes = new SyncModes(_context);
         Room = new RoomRules(_context, _registerHost);
         Admission = new Admission.Admission(_context, _registerHost, Modes, Room, claim, IsEpochOpening);
-        Registers = new ReplicaRegisters(_context, _registerHost, Admission.Router, recovered.Registers);
+        Registers = new ReplicaRegisters(_context, _registerHost, Admission.Router, Raft.Registers);
         var moveHost = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
         Moves = new ReplicaMoves(_context, moveHost, Registers.Driver, Modes, Room, Admission.Path.Locks);
         Backups = new ReplicaBackups(_context, Registers.Driver, Admission.Path.Locks);
-        Saves = new ReplicaSaves(_context, _registerHost);
+        Saves = new ReplicaSaves(_context, _registerHost, Room);
         _committed = new CommittedEntries(self);
         _cache = new CacheKeeper(_context, claim, Admission.Path.Scripts, _committed);
         _applier = new LogApplier(_context, _committed, Admission.Path.Proposals, _cache, Saves, Registers);
@@ -297,6 +297,16 @@ public sealed class Replica
 
     /// <summary>See <see cref="Raft.Raft.RemoveMember"/>.</summary>
     public ChangeOutcome RemoveMember(NodeId id, ClockReading clock) => Registers.WishIfHeld(Raft.RemoveMember(id, clock.Now));
+
+    /// <summary>Makes another change of the members, such as <see cref="Raft.Raft.BeginCopy"/>. Repeat it while it is held back.</summary>
+    public ChangeOutcome ChangeMembers(Func<Raft.Raft, ChangeOutcome> change)
+    {
+        ArgumentNullException.ThrowIfNull(change);
+        return Registers.WishIfHeld(change(Raft));
+    }
+
+    /// <summary>Whether this removed replica may hold writes that the leader of a term lacks, in its log or in its registers.</summary>
+    public bool MustStay(Term leaderTerm) => Raft.MustStay(leaderTerm) || Registers.MayHoldOnlyCopies;
 
     /// <summary>See <see cref="Raft.Raft.RaiseLevel"/>.</summary>
     public ChangeOutcome RaiseLevel(int level, Func<NodeId, bool> readers, ClockReading clock) =>

@@ -189,23 +189,23 @@ public sealed class DataDirectory : IDisposable
         return wal;
     }
 
-    /// <summary>Opens the records, which stay open as long as this directory. The next commit deletes those of retired shards.</summary>
+    /// <summary>Opens the records, which stay open as long as this directory. The next commit deletes those of deleted replicas.</summary>
     /// <exception cref="DamagedRecordsException">A file is damaged.</exception>
     public RecordStores OpenRecords()
     {
         var folder = _disk.Folder(RecordFolder);
         _disk.SyncDirectory();
         var stores = new RecordStores(_records = folder.OpenRecords(), Incarnation);
-        foreach (var shard in Identity.Retired)
+        foreach (var group in Identity.Doomed)
         {
-            stores.Remove(shard.Group);
+            stores.Remove(group);
         }
 
         return stores;
     }
 
     /// <summary>
-    /// Opens the snapshots. It deletes those that are replaced, and all data of retired shards, also in the log.
+    /// Opens the snapshots. It deletes those that are replaced, and all data of deleted replicas, also in the log.
     /// </summary>
     /// <exception cref="SnapshotCorruptException">A snapshot is damaged.</exception>
     /// <exception cref="SnapshotFormatException">A snapshot has a format version that this program does not know.</exception>
@@ -213,7 +213,7 @@ public sealed class DataDirectory : IDisposable
     {
         ArgumentNullException.ThrowIfNull(records);
         ArgumentNullException.ThrowIfNull(wal);
-        var retired = Identity.Retired.Select(static shard => shard.Group).ToHashSet();
+        var retired = Identity.Doomed;
         var snapshots = SnapshotStore.Open(
             SnapshotDisk, new SnapshotOptions { Retired = retired, CheckpointOf = group => records.StateOf(group)?.Index ?? default });
         foreach (var group in wal.Groups.ToArray())
@@ -244,7 +244,7 @@ public sealed class DataDirectory : IDisposable
 
     /// <summary>
     /// Opens the checkpoints of register epochs, which are stored beside the snapshots. Checks for each group that they fit the
-    /// log (<see cref="CheckpointStore.Recover"/>), and deletes those of retired shards.
+    /// log (<see cref="CheckpointStore.Recover"/>), and deletes those of deleted replicas.
     /// </summary>
     /// <exception cref="CheckpointMissingException">A checkpoint is missing.</exception>
     /// <exception cref="CheckpointCorruptException">A checkpoint is damaged.</exception>
@@ -252,7 +252,7 @@ public sealed class DataDirectory : IDisposable
     public CheckpointStore OpenCheckpoints(Wal wal)
     {
         ArgumentNullException.ThrowIfNull(wal);
-        var retired = Identity.Retired.Select(static shard => shard.Group).ToHashSet();
+        var retired = Identity.Doomed;
         var checkpoints = CheckpointStore.Open(SnapshotDisk, retired: retired);
         foreach (var group in wal.Groups.Union(checkpoints.Groups).Where(group => !retired.Contains(group)))
         {
@@ -337,6 +337,23 @@ public sealed class DataDirectory : IDisposable
         {
             Retired = [.. Identity.Retired, shard],
             LateShards = [.. Identity.LateShards.Where(late => late.Group != shard.Group)],
+            Deleted = [.. Identity.Deleted.Where(deleted => deleted.Group != shard.Group)],
+        });
+    }
+
+    /// <summary>
+    /// Durably stores that a removed replica is being deleted, or has been. The same rules hold as for <see cref="Retire"/>. Earlier
+    /// releases refuse the directory from then on, since they would create the replica again without its past.
+    /// </summary>
+    /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
+    public void Delete(DeletedReplica replica)
+    {
+        ArgumentNullException.ThrowIfNull(replica);
+        Change(Identity with
+        {
+            Deleted = [.. Identity.Deleted.Where(deleted => deleted.Group != replica.Group), replica],
+            LateShards = [.. Identity.LateShards.Where(late => late.Group != replica.Group)],
+            Level = Math.Max(Identity.Level, FormatLevel.Placement),
         });
     }
 
@@ -345,7 +362,7 @@ public sealed class DataDirectory : IDisposable
     /// time, also with the methods above.
     /// </summary>
     /// <exception cref="IOException">It is unknown whether the disk has the change.</exception>
-    public void ReachLevel(int level) => Change(Identity with { Level = level });
+    public void ReachLevel(int level) => Change(Identity with { Level = Math.Max(Identity.Level, level) });
 
     /// <summary>Closes the records, and unlocks the directory.</summary>
     public void Dispose()

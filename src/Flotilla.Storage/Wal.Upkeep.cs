@@ -54,6 +54,21 @@ public sealed partial class Wal
     /// </summary>
     public IReadOnlyList<SegmentPin> OldestPins() => _index.OldestPins();
 
+    /// <summary>
+    /// Prepares a sync that frees the segments which no group needs any more. Otherwise they wait for the next write. Returns false if
+    /// there is nothing to write. Only for the appending thread.
+    /// </summary>
+    public bool PrepareRecycling()
+    {
+        ThrowIfUnusable();
+        if (_batch.IsEmpty && (_index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence) > _oldest)
+        {
+            _batch.AddOldest(_oldest); // An empty batch is not written. The sync adds the new value.
+        }
+
+        return !_batch.IsEmpty;
+    }
+
     /// <summary>The last entry of a group in the older half of the segments; 0 if there is none. Only for the appending thread.</summary>
     public LogIndex LastInOlderHalf(GroupId group) => _index.LastInOlderHalf(group, _chain.Segments[0].Sequence);
 

@@ -113,7 +113,7 @@ public sealed partial class Wal : IDisposable
         ArgumentNullException.ThrowIfNull(persist);
         ThrowIfUnusable();
         var log = _index.GetOrAdd(group);
-        CheckFits(log, persist.ResetTo, persist.Entries);
+        log.CheckFits(persist.ResetTo, persist.Entries);
         if (persist.ResetTo is { } to)
         {
             Reset(log, to);
@@ -272,41 +272,6 @@ public sealed partial class Wal : IDisposable
         _disposed = true;
         _chain.Dispose();
         _pool.Dispose();
-    }
-
-    private static void CheckFits(GroupLog log, LogBase? resetTo, IReadOnlyList<Entry> entries)
-    {
-        var (last, released) = (log.Pending.Last, log.Pending.Released);
-        if (resetTo is { } to)
-        {
-            if (to.Index < released)
-            {
-                throw new ArgumentException($"Group {log.Id} can't be reset to {to}: it is released up to {released}.", nameof(resetTo));
-            }
-
-            last = released = to.Index;
-        }
-
-        if (entries.Count == 0)
-        {
-            return;
-        }
-
-        var first = entries[0].Index;
-        if (first > last.Next || first <= released)
-        {
-            throw new ArgumentException(
-                $"Entries from {first} on don't fit group {log.Id}, whose log ends at {last} and is released up to {released}.",
-                nameof(entries));
-        }
-
-        for (var i = 1; i < entries.Count; i++)
-        {
-            if (entries[i].Index != first + (ulong)i)
-            {
-                throw new ArgumentException($"Entry {entries[i].Index} of group {log.Id} follows {entries[i - 1].Index}.", nameof(entries));
-            }
-        }
     }
 
     private void AppendEntries(GroupLog log, IReadOnlyList<Entry> entries)

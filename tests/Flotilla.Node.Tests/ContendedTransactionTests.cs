@@ -43,7 +43,9 @@ public sealed class ContendedTransactionTests
                 Assert.DoesNotContain("-", await reply, StringComparison.Ordinal);
             }
         }));
-        Assert.InRange(await ConflictsAsync(cluster), 0, 30);
+
+        // Of the 135 requests, 90 have keys of several shards. Depending on the seed, up to half of these lose once.
+        Assert.InRange(await ConflictsAsync(cluster), 0, 45);
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -151,7 +151,7 @@ public sealed class StreamTests
         Continue();
         await Claim.WithinAsync(5, () => _cluster.Log.Count(Installed) == 1, "the stream is installed");
         var written = 0;
-        for (; _leader.Replica().LastLogIndex - _away.Replica().LastLogIndex > 10; written++)
+        for (; _leader.Replica().LastLogIndex > _away.Replica().LastLogIndex + 10; written++)
         {
             await _leader.Gateway.WriteAsync($"k{written % Keys}", Value);
             _leader.Replicas.Single().Saves.AskForSnapshot();

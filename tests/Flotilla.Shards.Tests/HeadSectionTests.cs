@@ -45,7 +45,7 @@ public sealed class HeadSectionTests
             shard.Save(withEvents: round % 5 != 4);
         }
 
-        disk.Compact(TestContext.Current.CancellationToken);
+        disk.Compact([], [], TestContext.Current.CancellationToken);
         Assert.InRange(disk.Bytes, 10_000, 60_000);
     }
 

@@ -90,7 +90,9 @@ export function ChaosView() {
                                         {node.id}
                                     </h2>
                                     <p>{states[node.state]}</p>
-                                    <p class="quiet">leads {plural(led.length, "shard")}</p>
+                                    <p class="quiet">
+                                        {node.zone && `in zone ${node.zone}, `}leads {plural(led.length, "shard")}
+                                    </p>
                                     <p class="led">
                                         {led.slice(0, 40).map(({ shard }) => (
                                             <a
@@ -119,6 +121,7 @@ export function ChaosView() {
                             );
                         })}
                     </section>
+                    <ZoneButtons nodes={lab.nodes} onAct={act} />
                     <div role="status">
                         {last && (
                             <p class={last.problem ? "bad" : "quiet"}>
@@ -140,6 +143,31 @@ export function ChaosView() {
                 ))}
             </ul>
         </>
+    );
+}
+
+/** A button for each zone, which cuts its nodes off or reconnects them. */
+function ZoneButtons(props: { nodes: Node[]; onAct: (path: string) => void }) {
+    const zones = Map.groupBy(
+        props.nodes.filter(node => node.zone),
+        node => node.zone!,
+    );
+    return (
+        <div class="buttons">
+            {[...zones].map(([zone, nodes]) => {
+                const [deed, name] = nodes.some(node => node.state === "cut-off")
+                    ? ["heal", "Reconnect"]
+                    : ["cut", "Cut off"];
+                return (
+                    <button
+                        type="button"
+                        key={zone}
+                        onClick={() => props.onAct(`/lab/${deed}?zone=${encodeURIComponent(zone)}`)}>
+                        {name} zone {zone}
+                    </button>
+                );
+            })}
+        </div>
     );
 }
 

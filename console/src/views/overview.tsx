@@ -5,6 +5,7 @@ import { byName, bytes, compact, count, latency, margin, plural } from "../forma
 import { Command, Explain, Mark, Meter, Spark } from "../parts";
 import { history, useKnown } from "../store";
 import { Transfers } from "../transfers";
+import { Zones } from "../zones";
 import { dataBesideCache } from "./memory";
 
 export function OverviewView() {
@@ -50,6 +51,7 @@ export function OverviewView() {
             )}
             {total && <Tiles total={total} />}
             <Transfers shards={cluster.shards} />
+            <Zones cluster={cluster} />
             <Nodes />
         </>
     );

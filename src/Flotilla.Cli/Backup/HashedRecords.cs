@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Data;
+using Flotilla.Machines;
 using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup;
@@ -48,7 +49,7 @@ internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selec
             yield return await hashing;
         }
 
-        Task<HashedRecords> Begin(List<Change> full) => Task.Run(() => Of(full, selection, salt), stop);
+        Task<HashedRecords> Begin(List<Change> full) => Machine.Current.Pool.Run(() => Task.FromResult(Of(full, selection, salt)));
     }
 
     private static HashedRecords Of(List<Change> records, Selection selection, ulong salt)

@@ -13,9 +13,9 @@ internal sealed class AddNodeCommand : CliCommand
     public AddNodeCommand()
         : base(
             "add-node",
-            "Places a replica of every shard on a node, and waits until it votes.",
-            "flotilla add-node n4 127.0.0.1:50054", "every shard gets one more replica",
-            "flotilla add-node n4 127.0.0.1:50054 --shard 2", "only shard 2")
+            "Lets a node with a zone take its share. Places a replica of every shard on any other node, and waits until it votes.",
+            "flotilla add-node n4 127.0.0.1:50054", "without a zone, every shard gets one more replica",
+            "flotilla add-node n4 127.0.0.1:50054 --shard 2", "shard 2 gets one more replica")
     {
         Add(_node);
         Add(_address);
@@ -36,6 +36,8 @@ internal sealed class AddNodeCommand : CliCommand
         return ChangeRun.FollowAsync(
             invocation,
             (client, wait, cancel) => client.AddNodeAsync(node, address, shard, wait, cancel),
-            $"{node} votes in {NodeArgument.Shards(shard)}");
+            change => change.Admitted == true
+                ? $"{node} gets its share of the replicas from now on"
+                : $"{node} votes in {NodeArgument.Shards(shard)}");
     }
 }

@@ -29,10 +29,17 @@ internal static class ChangeRun
     /// <param name="invocation">The command's invocation.</param>
     /// <param name="ask">Sends the request. The server may wait before it answers.</param>
     /// <param name="done">The text to print at the end.</param>
+    public static Task<int> FollowAsync(
+        Invocation invocation,
+        Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
+        string done) =>
+        FollowAsync(invocation, ask, _ => done);
+
+    /// <summary>Repeats the request until the change is done, and prints a text about the last answer. Returns the exit code.</summary>
     public static async Task<int> FollowAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
-        string done)
+        Func<ChangeDocument, string> done)
     {
         try
         {
@@ -48,7 +55,7 @@ internal static class ChangeRun
     private static async Task<int> AskAgainAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
-        string done)
+        Func<ChangeDocument, string> done)
     {
         var shell = invocation.Shell;
         var wait = invocation.Get(Wait);
@@ -84,7 +91,7 @@ internal static class ChangeRun
                 }
                 else
                 {
-                    shell.Out.WriteLine(done);
+                    shell.Out.WriteLine(done(change));
                 }
 
                 return ExitCode.Done;

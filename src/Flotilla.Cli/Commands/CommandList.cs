@@ -38,6 +38,7 @@ internal static class CommandList
         [
             new AddNodeCommand(),
             new RemoveNodeCommand(),
+            new PlacementCommand(),
             new AddShardCommand(),
             new RemoveShardCommand(),
             new TransferLeaderCommand(),

@@ -19,7 +19,14 @@ internal sealed class DevCommand : CliCommand
 {
     private const int MaxNodes = 9;
 
+    /// <summary>Nobody waits ten minutes to see a cluster heal.</summary>
+    private const string SoonGone = "20s";
+
     private static readonly Flag<int> Nodes = new("--nodes", "N", "Number of nodes", Readers.Number(1, MaxNodes), "3");
+    private static readonly Flag<int?> Zones = new(
+        "--zones", "N|off",
+        $"Spread the nodes over zones. By default each then has two nodes, and --replace-after is {SoonGone}",
+        Readers.OrOff(Readers.Number(1, MaxNodes)), "off");
     private static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Folder of data and logs", Readers.SomeText, "./data/dev");
     private static readonly Flag<int> HttpBase = new(
         "--http-base", "PORT", "Node i serves HTTP on this port + i", Readers.Number(1, 65500), "8000");
@@ -44,11 +51,12 @@ internal sealed class DevCommand : CliCommand
             "Starts a cluster and a router on this machine, with a process for each node. Ctrl-C stops everything. The data stays.",
             "flotilla dev", "three nodes n1, n2, n3 and a router on http://127.0.0.1:3000",
             "flotilla dev --nodes 5 --shards 5 --data-dir /tmp/five", "a larger cluster in another folder",
+            "flotilla dev --zones 3", "six nodes in three zones, which heal by themselves",
             "flotilla dev --secure", "the same with TLS, users and rights",
             "flotilla dev --autoscale --max-nodes 5", "adds and removes nodes with the load",
             "flotilla dev --data-dir /tmp/other --http-base 18000 --rpc-base 18050 --router-port 18000", "beside another cluster")
     {
-        Use(Nodes, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode, NodeCommand.HealAfter);
+        Use(Nodes, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode, NodeCommand.HealAfter, Zones, NodeCommand.ReplaceAfter);
         Use(DataDir, HttpBase, RpcBase, RespBase, NodeCommand.RespDatabase, RouterPort, ReadyWithin, Secure);
         Use([ScaleFlags.AutoScale, .. ScaleFlags.Rules]);
         Use(NodeFlags.Tuning);
@@ -60,7 +68,18 @@ internal sealed class DevCommand : CliCommand
         var shell = invocation.Shell;
         var mode = NodeFlags.ModeOf(invocation);
         NodeFlags.CheckTuning(invocation);
-        var (nodes, shards) = (invocation.Get(Nodes), invocation.Get(NodeFlags.Shards));
+        var (zones, shards) = (invocation.Get(Zones), invocation.Get(NodeFlags.Shards));
+        var nodes = zones is null || invocation.Has(Nodes) ? invocation.Get(Nodes) : Math.Clamp(2 * zones.Value, 4, MaxNodes);
+        if (zones > nodes)
+        {
+            throw new UsageException($"--zones {zones} needs at least {zones} nodes");
+        }
+
+        if (zones is null)
+        {
+            invocation.WarnOfUnused([NodeCommand.ReplaceAfter], "--zones N");
+        }
+
         var (httpBase, rpcBase) = (invocation.Get(HttpBase), invocation.Get(RpcBase));
         var isScaled = ScaleFlags.IsOn(invocation);
         var rules = isScaled ? ScaleFlags.Read(invocation, nodes, MaxNodes, (shards + nodes - 1) / nodes) : null;
@@ -74,10 +93,12 @@ internal sealed class DevCommand : CliCommand
         var began = earlier ?? given;
         var firstNodes = earlier?.Members.Count ?? nodes;
         var healAfter = invocation.WrittenAnywhere(NodeCommand.HealAfter);
+        var replaceAfter = invocation.WrittenAnywhere(NodeCommand.ReplaceAfter) ?? SoonGone;
         var database = invocation.Get(NodeCommand.RespDatabase);
         string[] tuning =
         [
             .. healAfter is null ? Array.Empty<string>() : [NodeCommand.HealAfter.Name, healAfter],
+            .. zones is null ? Array.Empty<string>() : [NodeCommand.ReplaceAfter.Name, replaceAfter],
             .. database is null ? Array.Empty<string>() : [NodeCommand.RespDatabase.Name, database.Name],
             .. invocation.Has(NodeFlags.Memory) ? Array.Empty<string>() : [NodeFlags.Memory.Name, memory],
             .. NodeFlags.GivenTuning(invocation),
@@ -93,7 +114,7 @@ internal sealed class DevCommand : CliCommand
         var later = Enumerable.Range(firstNodes + 1, MaxNodes - firstNodes);
         IReadOnlyList<DevProcess> plan =
         [
-            .. first.SkipLast(1).Where((_, index) => IsWanted(index + 1)).Select(Protected),
+            .. first.SkipLast(1).Where((_, index) => IsWanted(index + 1)).Select(Node),
             .. later.Where(IsWanted).Select(number => Joining(number, new HostPort("127.0.0.1", rpcBase + 1))),
             Protected(first[^1]),
         ];
@@ -191,7 +212,9 @@ internal sealed class DevCommand : CliCommand
 
         DevProcess Protected(DevProcess process) => security?.Protect(process) ?? process;
 
-        DevProcess Joining(int number, HostPort contact) => Protected(DevPlan.Join(number, contact, httpBase, rpcBase, dataDir, tuning));
+        DevProcess Node(DevProcess node) => Protected(DevPlan.InZone(node, zones));
+
+        DevProcess Joining(int number, HostPort contact) => Node(DevPlan.Join(number, contact, httpBase, rpcBase, dataDir, tuning));
     }
 
     /// <summary>Switches an existing cluster to the given mode, and reports the flags that no longer have an effect.</summary>
@@ -227,7 +250,8 @@ internal sealed class DevCommand : CliCommand
         {
             var redis = (ports.SingleOf(process) is { } single ? $"   {(security is null ? "redis" : "rediss")}://{single}" : "")
                 + (ports.ClusterOf(process) is { } master ? $"   cluster {master.Port}" : "");
-            to.WriteLine($"  {process.Name,-8} {scheme}://{process.Http}{redis}   pid {cluster.PidOf(process)}");
+            var zone = process.Zone is null ? "" : $"   zone {process.Zone}";
+            to.WriteLine($"  {process.Name,-8} {scheme}://{process.Http}{redis}{zone}   pid {cluster.PidOf(process)}");
         }
 
         var router = plan[^1].Http;

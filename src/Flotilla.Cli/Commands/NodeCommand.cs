@@ -54,6 +54,19 @@ internal sealed class NodeCommand : CliCommand
         Readers.OrOff(Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1))),
         "10s");
 
+    /// <summary>The node's zone.</summary>
+    internal static Flag<string> Zone { get; } = new(
+        "--zone", "NAME",
+        "Nodes of one zone may fail together. The cluster heals and balances the replicas of nodes that have one [default: none]",
+        Readers.ZoneName);
+
+    /// <summary>When a silent node is gone.</summary>
+    internal static Flag<TimeSpan?> ReplaceAfter { get; } = new(
+        "--replace-after", "TIME|off",
+        "When other nodes get the replicas of a node with a zone that does not answer; the same on each node",
+        Readers.OrOff(Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(7))),
+        "10m");
+
     private static readonly Flag<string> JoinToken = new(
         "--join-token-file", "FILE",
         "With --join and TLS: a token of a user with the right operate, so that this node gets replicas at once",
@@ -82,8 +95,8 @@ internal sealed class NodeCommand : CliCommand
             "flotilla node --node-id A --grpc-port 50051 --http-port 8001 --host 127.0.0.1 "
                 + "--grpc-peers \"B=127.0.0.1:50052,C=127.0.0.1:50053\" --data-dir data/A",
             "the flags of an earlier program: one shard, and no forwarding",
-            "flotilla node --node-id D --http 127.0.0.1:8004 --rpc 127.0.0.1:50054 --data-dir data/D --join 127.0.0.1:50051",
-            "joins the cluster of the node with this RPC address",
+            "flotilla node --node-id D --http 127.0.0.1:8004 --rpc 127.0.0.1:50054 --data-dir data/D --join 127.0.0.1:50051 --zone b",
+            "joins the cluster of the node with this RPC address, and takes its share from other nodes with a zone",
             "flotilla node --node-id E --http 127.0.0.1:8005 --rpc 127.0.0.1:50055 --data-dir data/E --join wait",
             "waits until it is added: flotilla add-node E 127.0.0.1:50055")
     {
@@ -92,7 +105,7 @@ internal sealed class NodeCommand : CliCommand
             NodeFlags.Insecure);
         Use(GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers);
         Use(Resp, RespCluster, RespDatabase, RespIfFree, ShardsPerNode, Join, AcceptRollback, ExitWithInput);
-        Use(JoinToken);
+        Use(JoinToken, Zone, ReplaceAfter);
         Use(SecurityFlags.All);
         Use(NodeFlags.Tuning);
     }
@@ -196,6 +209,8 @@ internal sealed class NodeCommand : CliCommand
             Replicas = invocation.Get(NodeFlags.Replicas),
             Mode = mode,
             HealAfter = invocation.Get(HealAfter),
+            Zone = invocation.TryGet(Zone, out var zone) ? zone : null,
+            ReplaceAfter = invocation.Get(ReplaceAfter),
             Insecure = invocation.Get(NodeFlags.Insecure),
             Credentials = security.Credentials,
             Gate = security.Gate,

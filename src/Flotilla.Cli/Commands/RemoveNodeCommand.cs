@@ -14,7 +14,7 @@ internal sealed class RemoveNodeCommand : CliCommand
     public RemoveNodeCommand()
         : base(
             "remove-node",
-            "Removes a node from its shards, and waits until that is done. The node may be dead.",
+            "Removes a node from its shards, and waits until that is done. Other nodes get its replicas first, unless it is dead.",
             "flotilla remove-node n1", "from every shard",
             "flotilla remove-node n1 --shard 2", "only from shard 2",
             "flotilla remove-node n1 --revoke", "for a machine that was sold or stolen: also ends the rights of its certificate")

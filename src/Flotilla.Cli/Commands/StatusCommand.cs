@@ -49,6 +49,12 @@ internal sealed class StatusCommand : CliCommand
         Nodes(overview).Write(shell);
         shell.Out.WriteLine();
         Shards(overview).Write(shell);
+        if (overview.Placement is { } placement)
+        {
+            shell.Out.WriteLine();
+            Placement(placement).Write(shell);
+        }
+
         if (overview.Shards.Any(static s => s.Databases is not null))
         {
             shell.Out.WriteLine();
@@ -99,10 +105,12 @@ internal sealed class StatusCommand : CliCommand
     /// <summary>The nodes as rows.</summary>
     internal static Grid Nodes(ClusterOverview overview)
     {
+        string[] columns = ["node", "http", "rpc", "alive", "leads", "replicas", "keys", "memory", "release", "on disk", "hits"];
+        var hasZones = overview.Nodes.Any(static node => node.Zone is not null);
         var grid = new Grid(
             $"cluster {overview.ClusterId}, asked {(overview.Router ? "router" : "node")} {overview.Asked}, "
                 + $"format level {overview.FormatLevel}",
-            "node", "http", "rpc", "alive", "leads", "replicas", "keys", "memory", "release", "on disk", "hits")
+            hasZones ? [.. columns, "zone"] : columns)
         {
             Spare = ["release", "rpc", "hits", "on disk"],
             Caption = "memory: data beside the cache, of its limit; hits: reads that needed no disk",
@@ -116,12 +124,15 @@ internal sealed class StatusCommand : CliCommand
                 (false, true) => "cut off",
                 _ => "no",
             };
-            grid.Add(
+            string[] cells =
+            [
                 node.Id, node.Http ?? "-", node.Rpc ?? "-", alive, Text(node.Leads), node.Answers ? Text(node.Replicas) : "-",
                 node.Answers ? About(node.Keys, node.Approximate) : "-",
                 node.Memory is { Budget: > 0 } memory ? $"{memory.Used * 100 / memory.Budget}%" : "-", node.Release ?? "-",
                 node.Memory?.Storage is { } files ? $"{(files.OnDisk + (1 << 20) - 1) >> 20} MiB" : "-",
-                node.Memory?.Storage is { } read && read.Hits + read.Misses > 0 ? $"{read.Hits * 100 / (read.Hits + read.Misses)}%" : "-");
+                node.Memory?.Storage is { } read && read.Hits + read.Misses > 0 ? $"{read.Hits * 100 / (read.Hits + read.Misses)}%" : "-",
+            ];
+            grid.Add(hasZones ? [.. cells, node.Zone ?? "-"] : cells);
         }
 
         return grid;
@@ -172,6 +183,19 @@ internal sealed class StatusCommand : CliCommand
                 move.RecordsTotal is { } all ? $"{Text(move.Records)} of ~{Text(all)}" : Text(move.Records),
                 move.Bytes is { } bytes ? Size(bytes) : "-",
                 Age(move.BeganMs, now));
+        }
+
+        return grid;
+    }
+
+    // The obstacles and a pause are among the problems.
+    private static Grid Placement(PlacementDocument placement)
+    {
+        var grid = new Grid("where replicas are going", "placement");
+        grid.Add($"All shards survive {placement.Survives}.");
+        foreach (var step in placement.Next.DefaultIfEmpty("Nothing is being copied."))
+        {
+            grid.Add(step);
         }
 
         return grid;

@@ -22,6 +22,9 @@ internal sealed record DevProcess(
         ? NodeDirectory.PidIn(directory, directory)
         : null;
 
+    /// <summary>The node's zone; null if it has none.</summary>
+    public string? Zone => Arguments.IndexOf("--zone") is >= 0 and var index ? Arguments[index + 1] : null;
+
     /// <summary>The command line that starts the process by hand.</summary>
     public string CommandLine => ShellLine.Program + " " + string.Join(' ', Arguments.Select(ShellLine.Word));
 }
@@ -104,6 +107,11 @@ internal static class DevPlan
             await Task.Delay(TimeSpan.FromMilliseconds(100), time, cancel);
         }
     }
+
+    /// <summary>The same node in one of the zones a, b, c …, which take turns. Null stands for no zones.</summary>
+    public static DevProcess InZone(DevProcess node, int? zones) => zones is { } count
+        ? node with { Arguments = node.Arguments.AddRange("--zone", $"{(char)('a' + ((NumberOf(node) - 1) % count))}") }
+        : node;
 
     /// <summary>The number in a node's name.</summary>
     public static int NumberOf(DevProcess node) => int.Parse(node.Name.AsSpan(1), CultureInfo.InvariantCulture);

@@ -39,6 +39,7 @@ internal static class ClusterChecks
             .. problems["status"].DefaultIfEmpty(Ok("status", "All shards have a leader and their copies.")),
             .. problems["clocks"].DefaultIfEmpty(Clocks(status)),
             .. problems["releases"].DefaultIfEmpty(Releases(status)),
+            .. status.Placement is { } placement ? [Placement(status, placement)] : Array.Empty<Diagnosis>(),
             Backup(status.LastBackup, maxBackupAge),
             .. facts.Nodes.SelectMany(OfNode).Concat(problems["certificates"]).OrderBy(static one => one.Check, StringComparer.Ordinal),
             Unchecked("machines", "Run flotilla doctor on each machine for its settings, ports, open files and memory limit."),
@@ -65,6 +66,19 @@ internal static class ClusterChecks
                 ? Warning("releases", "Finish the upgrade once you need not go back.", ShellLine.Flotilla("upgrade finish"))
             : known.Length == 0 ? Unchecked("releases", "No node names its release.")
             : Ok("releases", $"Release {known[0].Release} runs on {Names(known)}.");
+    }
+
+    private static Diagnosis Placement(StatusDocument status, PlacementDocument placement)
+    {
+        var zones = status.Nodes.Select(static node => node.Zone).OfType<string>()
+            .Distinct(StringComparer.Ordinal).Order(StringComparer.Ordinal).ToList();
+        var found = string.Join(' ', [
+            zones.Count == 0 ? "No node has a zone." : $"Zones: {ClusterProblems.Names(zones)}.",
+            $"All shards survive {placement.Survives}.",
+            .. placement.Next.Take(1)]);
+        return zones.Count == 2
+            ? Warning("zones", $"{found} Of two zones, one has the majority of a shard. Start a node in a third zone.")
+            : Ok("zones", found);
     }
 
     private static Diagnosis Backup(LastBackupDocument? backup, TimeSpan maxAge)

@@ -1,6 +1,7 @@
 using System.Globalization;
 using Flotilla.Contracts;
 using Flotilla.Redis;
+using Flotilla.Topology.Gossip;
 
 namespace Flotilla.Cli.Flags;
 
@@ -248,6 +249,13 @@ internal static class Readers
         return text.Length is > 0 and <= 64
             && char.IsAsciiLetterOrDigit(text[0])
             && text.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-');
+    }
+
+    /// <summary>Reads the name of a zone. Whatever Kubernetes allows as a label fits.</summary>
+    public static bool ZoneName(string text, out string value, out string expected)
+    {
+        expected = $"a zone's name is 1 to {NodeTraits.MaxZone} letters, digits, '.', '_' or '-', beginning with a letter or digit";
+        return NodeName(text, out value, out _) && text.Length <= NodeTraits.MaxZone;
     }
 
     /// <summary>Also accepts <c>off</c> for a setting.</summary>

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Text.Json.Serialization;
 using Flotilla.Cli.Dev;
 using Flotilla.Cli.Scaling;
 using Flotilla.Node;
@@ -6,7 +7,8 @@ using Flotilla.Node;
 namespace Flotilla.Cli.Lab;
 
 /// <summary>A node in the lab: <c>Lab.nodes</c> in console/src/contract.ts.</summary>
-internal sealed record LabNode(string Id, string State);
+internal sealed record LabNode(
+    string Id, string State, [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Zone);
 
 /// <summary>The state of the lab: <c>Lab</c> in console/src/contract.ts.</summary>
 internal sealed record LabState(IReadOnlyList<LabNode> Nodes, LabCounts Clients);
@@ -21,7 +23,7 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
 
     /// <summary>The present state.</summary>
     public LabState Read() =>
-        new([.. cluster.Nodes.Select(node => new LabNode(node.Name, StateOf(node)))], clients.Read());
+        new([.. cluster.Nodes.Select(node => new LabNode(node.Name, StateOf(node), node.Zone))], clients.Read());
 
     /// <summary>Applies or ends a fault at a node. Returns null, or why that is not possible.</summary>
     /// <param name="deed"><c>kill</c>, <c>pause</c>, <c>resume</c>, <c>restart</c>, <c>cut</c> or <c>heal</c>.</param>
@@ -65,7 +67,16 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
         }
     }
 
-    /// <summary>The same for a node that was started in another terminal. We have no pipe to it, only signals.</summary>
+    /// <summary>Applies or ends a fault at all nodes of a zone. Returns null if one of them could take it, or else why not.</summary>
+    public string? DoInZone(string deed, string zone)
+    {
+        var problems = cluster.Nodes.Where(node => node.Zone == zone).Select(node => Do(deed, node.Name)).ToList();
+        return problems.Count == 0 ? $"No node is in zone '{zone}'. flotilla dev --zones 3 has the zones a, b and c."
+            : problems.Contains(null) ? null
+            : problems[0];
+    }
+
+    /// <summary>Applies or ends a fault at a node that was started in another terminal. We have no pipe to it, only signals.</summary>
     private static string? DoByHand(string deed, string name, int pid)
     {
         if (deed is not ("kill" or "pause" or "resume"))

@@ -111,8 +111,8 @@ internal sealed class LabServer : IAsyncDisposable
         }
         else if (request.Path.StartsWithSegments("/lab", StringComparison.Ordinal, out var deed) && HttpMethods.IsPost(request.Method))
         {
-            var problem = deed == "/clients"
-                ? SetClients(request.Query["count"])
+            var problem = deed == "/clients" ? SetClients(request.Query["count"])
+                : request.Query.TryGetValue("zone", out var zone) ? _lab.DoInZone(deed.Value!.TrimStart('/'), zone.ToString())
                 : _lab.Do(deed.Value!.TrimStart('/'), request.Query["node"].ToString());
             await SayAsync(answer, problem is null ? 200 : 400, problem ?? "Done.");
         }
@@ -121,7 +121,7 @@ internal sealed class LabServer : IAsyncDisposable
             await SayAsync(
                 answer, 404,
                 "The lab has GET /lab/events, POST /lab/clients?count=N, "
-                + "and POST /lab/kill, pause, resume, restart, cut and heal, each with ?node=NAME.");
+                + "and POST /lab/kill, pause, resume, restart, cut and heal, each with ?node=NAME or ?zone=NAME.");
         }
     }
 

@@ -12,16 +12,12 @@ internal abstract record ScaleStep
     /// <summary>Remove a shard; its slots go to the others.</summary>
     internal sealed record RemoveShard(int Number) : ScaleStep;
 
-    /// <summary>Remove a node from a shard, which then gets a replica on another node.</summary>
-    internal sealed record RemoveMember(NodeLook Node, int Shard) : ScaleStep;
-
-    /// <summary>End a node without replicas.</summary>
+    /// <summary>Remove a node from its shards, and end it once other nodes have its replicas.</summary>
     internal sealed record EndNode(NodeLook Node, int Left) : ScaleStep;
 
     /// <summary>
     /// Returns the next step; null if the cluster has the wanted size. Nodes are added before their shards and removed after
-    /// them; the newest go first. A node leaves one shard at a time: <see cref="ScaleDecision"/> waits until the shard has a
-    /// replica elsewhere. The number of replicas is taken from the other shards.
+    /// them; the newest go first.
     /// </summary>
     public static ScaleStep? Next(ClusterLook look, ScaleWish wish)
     {
@@ -45,13 +41,6 @@ internal abstract record ScaleStep
             return new RemoveShard(shards.Max(static shard => shard.Number));
         }
 
-        if (nodes.Count <= wish.Nodes)
-        {
-            return null;
-        }
-
-        var last = nodes.MaxBy(static node => node.Name, NodeOrder.Instance)!;
-        var remaining = shards.FirstOrDefault(shard => shard.Voters.Contains(last.Name, StringComparer.Ordinal));
-        return remaining is not null ? new RemoveMember(last, remaining.Number) : new EndNode(last, nodes.Count - 1);
+        return nodes.Count <= wish.Nodes ? null : new EndNode(nodes.MaxBy(static node => node.Name, NodeOrder.Instance)!, nodes.Count - 1);
     }
 }

@@ -71,12 +71,12 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         ErrorIn(await _client.RemoveShardAsync(number, stop));
 
     /// <summary>
-    /// Removes a node from a shard, or from all. Done is true once the node has no replica there. Otherwise the text is the
+    /// Removes a node from its shards. Done is true once the node has no replica. Otherwise the text is the
     /// reason for a failure, or null while the change continues.
     /// </summary>
-    public async Task<(bool IsDone, string? Problem)> RemoveNodeAsync(string name, int? shard, CancellationToken stop)
+    public async Task<(bool IsDone, string? Problem)> RemoveNodeAsync(string name, CancellationToken stop)
     {
-        var result = await _client.RemoveNodeAsync(name, shard, TimeSpan.FromSeconds(2), stop);
+        var result = await _client.RemoveNodeAsync(name, shard: null, TimeSpan.FromSeconds(2), stop);
         return (result.Document?.Done == true, ErrorIn(result));
     }
 

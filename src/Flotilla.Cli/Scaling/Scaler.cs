@@ -87,11 +87,9 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
                 return await cluster.AddShardAsync(add.Number, add.At, stop);
             case ScaleStep.RemoveShard remove:
                 return await cluster.RemoveShardAsync(remove.Number, stop);
-            case ScaleStep.RemoveMember member:
-                return (await cluster.RemoveNodeAsync(member.Node.Name, member.Shard, stop)).Problem;
             case ScaleStep.EndNode end:
                 // The leaders know best whether the node has replicas, and will give it no new ones.
-                var (isDone, problem) = await cluster.RemoveNodeAsync(end.Node.Name, null, stop);
+                var (isDone, problem) = await cluster.RemoveNodeAsync(end.Node.Name, stop);
                 return isDone ? await fleet!.EndAsync(end.Node, end.Left, stop) : problem;
             default:
                 throw new ArgumentOutOfRangeException(nameof(step));

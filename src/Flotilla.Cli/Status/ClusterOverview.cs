@@ -19,6 +19,9 @@ internal sealed record ClusterOverview(
     /// <summary>The last backup; null if the asked process can't tell.</summary>
     public LastBackupDocument? LastBackup { get; init; }
 
+    /// <summary>Where the replicas are going; null if no node has a zone, and none is being removed.</summary>
+    public PlacementDocument? Placement { get; init; }
+
     /// <summary>What the asked process has answered. Not a part of the JSON.</summary>
     internal StatusDocument? Status { get; init; }
 
@@ -50,7 +53,7 @@ internal sealed record ClusterOverview(
             a.Raft?.Shards.Count(IsMember) ?? 0,
             a.Raft?.Shards.Where(IsMember).Sum(ShardOverview.KeysOf) ?? 0,
             a.Raft?.Shards.Any(static s => IsMember(s) && s.Epoch is { Keys: > 0 }) ?? false)
-        { Memory = a.Raft?.Memory, Release = a.Node.Release }).ToList();
+        { Memory = a.Raft?.Memory, Release = a.Node.Release, Zone = a.Node.Zone }).ToList();
         var warnings = answers.SelectMany(a => a.Raft?.Warnings ?? [])
             .Concat(cluster.Warnings ?? [])
             .Distinct(StringComparer.Ordinal)
@@ -62,6 +65,7 @@ internal sealed record ClusterOverview(
                 FormatLevel = cluster.Shards.Select(static shard => shard.FormatLevel ?? 1).DefaultIfEmpty(1).Min(),
                 Status = cluster,
                 LastBackup = cluster.LastBackup,
+                Placement = cluster.Placement,
                 Problems = ClusterProblems.Of(
                     cluster with
                     {
@@ -157,6 +161,9 @@ internal sealed record NodeOverview(
 
     /// <summary>Its release; null if the node that was asked does not know it.</summary>
     public string? Release { get; init; }
+
+    /// <summary>Its zone; null if it has none.</summary>
+    public string? Zone { get; init; }
 }
 
 /// <summary>One sample of <c>flotilla monitor</c>.</summary>

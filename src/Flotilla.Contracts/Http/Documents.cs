@@ -94,6 +94,9 @@ public sealed record NodeDocument(string Id, string? Http, string? Rpc, string? 
     /// <summary>The address for clients of a Redis Cluster; absent if there is none.</summary>
     public string? RespCluster { get; init; }
 
+    /// <summary>The node's zone; absent if it has none.</summary>
+    public string? Zone { get; init; }
+
     /// <summary>The node's release; absent while it is not connected.</summary>
     public string? Release { get; init; }
 
@@ -284,6 +287,9 @@ public sealed record StatusDocument(
 
     /// <summary>The last backup; absent if the answering process can't tell.</summary>
     public LastBackupDocument? LastBackup { get; init; }
+
+    /// <summary>Where the replicas are going; absent if no node has a zone, and none is being removed.</summary>
+    public PlacementDocument? Placement { get; init; }
 }
 
 /// <summary>
@@ -311,6 +317,9 @@ public sealed record ChangeDocument(string? Node, bool Done, IReadOnlyList<Shard
 {
     /// <summary>The certificates of a removed node are refused; absent if they are not, or if that was not asked for.</summary>
     public bool? Revoked { get; init; }
+
+    /// <summary>The added node has a zone, and so gets its share of the replicas by itself; otherwise absent.</summary>
+    public bool? Admitted { get; init; }
 }
 
 /// <summary>The progress of a change in one shard, which <paramref name="Detail"/> describes.</summary>

@@ -31,8 +31,11 @@ public interface IRecordDisk : IDiskView
     /// <remarks>A commit that another thread has under way may show up in it later.</remarks>
     IDiskView TakeView();
 
-    /// <summary>Frees the space of deleted and replaced values. It may rewrite all files. If it fails, it has freed less.</summary>
-    void Compact(CancellationToken cancellation);
+    /// <summary>
+    /// Frees the space of deleted and replaced values between two keys; empty keys are no bounds. It may rewrite all files that have such
+    /// keys. If it fails, it has freed less.
+    /// </summary>
+    void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation);
 }
 
 /// <summary>Reads an <see cref="IRecordDisk"/>.</summary>

@@ -134,10 +134,10 @@ public sealed partial class RocksDisk : IRecordDisk
     }
 
     /// <inheritdoc/>
-    public void Compact(CancellationToken cancellation)
+    public void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation)
     {
         using var registration = cancellation.Register(() => Rocks.EndCompactions(_db));
-        Rocks.Compact(_db, default, 0, default, 0);
+        Rocks.Compact(_db, from.IsEmpty ? default : from, from.Length, end.IsEmpty ? default : end, end.Length); // Null is no bound.
         _background.OfCompaction = null; // RocksDB does not repeat a compaction that was requested.
     }
 

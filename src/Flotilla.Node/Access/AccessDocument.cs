@@ -28,6 +28,9 @@ internal sealed record AccessDocument
     /// <summary>Only in page 0. Read it with <see cref="BegunBackups"/>, since earlier releases do not update it.</summary>
     public BegunBackupsDocument? Begun { get; init; }
 
+    /// <summary>Only in page 0: whether an operator has paused healing and balancing; absent if none ever has.</summary>
+    public bool? PlacementPaused { get; init; }
+
     /// <summary>Members of later releases.</summary>
     [JsonExtensionData]
     public IDictionary<string, JsonElement>? More { get; set; }

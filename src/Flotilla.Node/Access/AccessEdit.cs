@@ -71,8 +71,8 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         _needsRoom = false; // A stolen key must not stay valid for lack of room.
     }
 
-    /// <summary>Changes the page that has the record of the backups.</summary>
-    public void RecordBackup(Func<AccessDocument, AccessDocument> change)
+    /// <summary>Changes what the first page says of the whole cluster: its backups, and the pause of placement.</summary>
+    public void NoteOfCluster(Func<AccessDocument, AccessDocument> change)
     {
         this[0] = change(this[0]);
         _needsRoom = false;

@@ -52,6 +52,9 @@ internal sealed class AccessRules
         }
     }
 
+    /// <summary>An operator has paused healing and balancing.</summary>
+    public bool IsPlacementPaused => _pages[0].Document.PlacementPaused == true;
+
     /// <summary>Reads a version. A page that can't be read allows nothing.</summary>
     public static AccessRules Of(AccessState state) => Made.GetValue(state, static state => new AccessRules(state));
 

@@ -12,6 +12,10 @@ internal static class Admissions
     /// </summary>
     public static bool MayHoldReplicas(this ClusterState cluster, NodeId node) =>
         !cluster.ChecksRights
-        || cluster.Table.Shards.Any(route => route.Members.Contains(node) || route.First == node)
+        || cluster.FirstNodes.Contains(node)
+        || cluster.Table.Shards.Any(route => route.Members.Contains(node))
         || AccessRules.Of(cluster.Access.State).Admits(node.Value);
+
+    /// <summary>Whether an operator has paused healing and balancing. That is kept beside the users.</summary>
+    public static bool IsPlacementPaused(this ClusterState cluster) => AccessRules.Of(cluster.Access.State).IsPlacementPaused;
 }

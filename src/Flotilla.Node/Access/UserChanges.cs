@@ -136,6 +136,13 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         return null;
     });
 
+    /// <summary>Pauses or resumes healing and balancing.</summary>
+    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    {
+        edit.NoteOfCluster(page => page with { PlacementPaused = isPaused });
+        return null;
+    });
+
     /// <summary>
     /// Refuses every certificate of these names that was made until now. Later ones are accepted. Returns once a new certificate is certain
     /// to count as later, up to a second from now.
@@ -226,7 +233,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             await Machine.Current.Delay(RecordPauseMs);
             return await ReplaceAsync(patience, edit =>
             {
-                edit.RecordBackup(change);
+                edit.NoteOfCluster(change);
                 return null;
             });
         }
@@ -237,13 +244,14 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     }
 
     /// <summary>
-    /// Whether a document exists only for the record of the last backup. Nobody has made its user <c>admin</c>, so a restore must not
-    /// replace a real one with it.
+    /// Whether a document exists only for the record of the last backup, or for placement. Nobody has made its user <c>admin</c>, so a
+    /// restore must not replace a real one with it.
     /// </summary>
     public static bool HasOnlyLastBackup(AccessPages pages) =>
         pages?.Present.ToArray() is [var only] && UserPage.Of(only.Content).Document is var document
-        && document is not { LastBackup: null, Begun: null }
-        && UserPage.Write(document with { LastBackup = null, Begun = null }).AsSpan().SequenceEqual(UserPage.Write(AccessDocument.First));
+        && document is not { LastBackup: null, Begun: null, PlacementPaused: null }
+        && UserPage.Write(document with { LastBackup = null, Begun = null, PlacementPaused = null }).AsSpan()
+            .SequenceEqual(UserPage.Write(AccessDocument.First));
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");

@@ -74,6 +74,7 @@ internal sealed record AppliedShard(
     public ShardDescriptor Describe(NodeId self, IReadOnlyDictionary<NodeId, NodeAddresses> nodes, ulong ringDigest)
     {
         var voters = Members(Configuration.Voters, nodes);
+        var members = ShardMembers.Of(ConfigurationIndex, Configuration);
         return new ShardDescriptor
         {
             Key = Key,
@@ -83,12 +84,14 @@ internal sealed record AppliedShard(
             ConfigurationIndex = ConfigurationIndex.Value,
             Voters = voters,
             Learners = Members(Configuration.Learners, nodes),
+            Moving = [.. members.Moving.Select(static node => node.Value)],
+            Drained = [.. members.Drained.Select(static node => node.Value)],
             Mode = Mode,
             InSync = [.. voters.Select(static m => m.Node).Where(node => InSync is null || InSync.Contains(new NodeId(node)))],
             Former =
             [
                 .. Configuration.Removed
-                    .Where(s => !s.Incarnation.IsNone && !Configuration.NamesShutOut(s))
+                    .Where(s => !s.Incarnation.IsNone && !Configuration.NamesNoNode(s))
                     .TakeLast(DescriptorCodec.MaxFormer)
                     .Select(static s => new FormerMember(s.Id.Value, s.Incarnation.Value))
             ],

@@ -28,6 +28,9 @@ internal enum Reluctance
 
     /// <summary>The node makes no progress.</summary>
     IsStalled = 8,
+
+    /// <summary>Its disk is much slower than those of its peers.</summary>
+    IsSlow = 16,
 }
 
 /// <summary>
@@ -44,6 +47,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     private ImmutableHashSet<NodeId> _reluctant = [];
     private ImmutableHashSet<NodeId> _single = [];
     private ImmutableDictionary<NodeId, NodeLoad> _loads = ImmutableDictionary<NodeId, NodeLoad>.Empty;
+    private ImmutableDictionary<NodeId, NodeTraits> _traits = ImmutableDictionary<NodeId, NodeTraits>.Empty;
     private ImmutableList<string> _routers = [];
     private ImmutableDictionary<NodeId, Incarnation> _directories = ImmutableDictionary<NodeId, Incarnation>.Empty;
     private ImmutableHashSet<ShardKey> _retired = [];
@@ -178,6 +182,31 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>The load that a node has last published, also if it is down.</summary>
     public NodeLoad LoadOf(NodeId node) => Volatile.Read(ref _loads).GetValueOrDefault(node);
 
+    /// <summary>Stores a node's zone and the state of its disk. Other nodes hear of this node's within a second.</summary>
+    public void LearnTraits(NodeId node, NodeTraits traits) =>
+        ImmutableInterlocked.Update(ref _traits, static (seen, said) => seen.SetItem(said.node, said.traits), (node, traits));
+
+    /// <summary>Takes those of the other nodes from a stored table. A node that stays dead tells nobody its zone again.</summary>
+    public void RememberTraits(GossipTable table)
+    {
+        foreach (var record in table.Nodes.Select(static item => item.Record).Where(record => record.Node != Self.Value))
+        {
+            LearnTraits(new NodeId(record.Node), record.Traits);
+        }
+    }
+
+    /// <summary>What a node has last published of them, also if it is down; null before its first record has arrived.</summary>
+    public NodeTraits? TraitsOf(NodeId node) => Volatile.Read(ref _traits).TryGetValue(node, out var traits) ? traits : null;
+
+    /// <summary>A node's zone; null if it has none, or if that is not known yet.</summary>
+    public string? ZoneOf(NodeId node) => TraitsOf(node)?.Zone;
+
+    /// <summary>Whether a node has a zone, and so has another one with replicas. Then the cluster gives it its share.</summary>
+    public bool PlacesReplicasAt(NodeId node) =>
+        Level >= FormatLevel.Placement
+        && ZoneOf(node) is not null
+        && Table.Shards.Any(route => route.Voters.Any(voter => voter != node && ZoneOf(voter) is not null));
+
     /// <summary>
     /// Stores a router's HTTP address. The last 64 are kept even when their routers are gone, because console pages from there
     /// continue with other processes.
@@ -224,6 +253,9 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
 
     /// <summary>The name in documents and commands.</summary>
     internal static string NameOf(ShardMode mode) => ShardModes.NameOf(mode);
+
+    /// <summary>The nodes with which the cluster began; none for a router.</summary>
+    public IReadOnlyList<NodeId> FirstNodes { get; init; } = [];
 
     /// <summary>Rights are checked.</summary>
     public bool ChecksRights { get; set; }

@@ -69,6 +69,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         _gossiper = new Gossiper(options, GossipTable.Empty.Merge(table.Nodes, out _));
         _unconfirmed = new UnconfirmedShards(table);
         _work = new PeriodicCheck("the exchange of shards and nodes with other nodes", Work);
+        cluster.RememberTraits(table);
     }
 
     /// <summary>The table from other nodes, and the stored one of an earlier run.</summary>
@@ -179,7 +180,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         lock (_gate)
         {
-            SendTo(session, _gossiper.Exchange(Draw(), [session.Remote.Node.Value]));
+            session.Send(_gossiper.Exchange(Draw(), [session.Remote.Node.Value]));
         }
     }
 
@@ -263,7 +264,8 @@ internal sealed partial class Gossip : IAsyncDisposable
     {
         if (_addresses is { } addresses)
         {
-            Carry(_gossiper.Announce(addresses, _cluster.IsReluctantHere, _cluster.LoadOf(_cluster.Self)), toAll: true);
+            var traits = _cluster.TraitsOf(_cluster.Self) ?? default;
+            Carry(_gossiper.Announce(addresses, _cluster.IsReluctantHere, _cluster.LoadOf(_cluster.Self), traits), toAll: true);
         }
     }
 
@@ -389,6 +391,8 @@ internal sealed partial class Gossip : IAsyncDisposable
                 news |= _cluster.Learn(node, new NodeAddresses(http, rpc, new RedisAddresses(resp, respCluster)));
                 _cluster.LearnReluctance(node, record.IsReluctant);
                 _cluster.LearnLoad(node, record.Load);
+                _isStale |= _cluster.ZoneOf(node) != record.Traits.Zone; // So the table is stored.
+                _cluster.LearnTraits(node, record.Traits);
                 _cluster.LearnDirectory(node, new Incarnation(record.Incarnation));
             }
         }
@@ -407,14 +411,6 @@ internal sealed partial class Gossip : IAsyncDisposable
                 NodeMetrics.GossipBytes.Add(all.Sum(static bytes => bytes.Length));
                 all.ForEach(bytes => session.SendGossip(bytes));
             }
-        }
-    }
-
-    private static void SendTo(PeerSession session, GossipOutput output)
-    {
-        foreach (var send in output.Sends)
-        {
-            session.SendGossip(GossipCodec.Encode(send.Message));
         }
     }
 

@@ -45,13 +45,6 @@ internal sealed class RoutingTable
     /// <summary>All shards that are not retired, by number.</summary>
     public IReadOnlyList<ShardRoute> Shards => _shards;
 
-    /// <summary>The members of each shard, and the removed ones.</summary>
-    public ShardMembership[] Memberships =>
-    [
-        .. Shards.Select(static route => new ShardMembership(
-            route.Shard, [.. route.Members.Voters, .. route.Members.Learners], route.Members.Removed))
-    ];
-
     /// <summary>The voter that leads each shard when leaders are spread over the nodes.</summary>
     public IReadOnlyDictionary<ShardId, NodeId> PreferredLeaders => LeadershipPlan.Of(
         Shards.Where(static route => route.Voters.Count > 0).Select(static route => (route.Shard, route.First, route.Voters)));

@@ -20,12 +20,23 @@ internal sealed record ShardMembers(
     /// <summary>The format level of the shard's log.</summary>
     public int Level { get; init; } = FormatLevel.First;
 
+    /// <summary>The members of a swap under way (<see cref="Member.IsMoving"/>).</summary>
+    public IReadOnlyList<NodeId> Moving { get; init; } = [];
+
+    /// <summary>The voters that wait for a successor, since an operator removes them.</summary>
+    public IReadOnlyList<NodeId> Drained { get; init; } = [];
+
     /// <summary>The first members of a shard.</summary>
     public static ShardMembers First(IReadOnlyList<NodeId> voters) => new(default, voters, [], []);
 
     /// <summary>The members of a committed configuration.</summary>
     public static ShardMembers Of(LogIndex index, Configuration configuration) =>
-        new(index, configuration.Voters, configuration.Learners, configuration.Removed) { Level = configuration.Level };
+        new(index, configuration.Voters, configuration.Learners, configuration.Removed)
+        {
+            Level = configuration.Level,
+            Moving = [.. configuration.Members.Where(static m => m.IsMoving && m.Suffrage != Suffrage.Outgoing).Select(static m => m.Id)],
+            Drained = [.. configuration.Members.Where(static m => m.IsDrained).Select(static m => m.Id)],
+        };
 
     /// <summary>The members in a descriptor.</summary>
     public static ShardMembers Of(ShardDescriptor descriptor) => new(
@@ -33,6 +44,8 @@ internal sealed record ShardMembers(
         [.. descriptor.Former.Select(static member => new RemovedMember(new NodeId(member.Node), new Incarnation(member.Incarnation)))])
     {
         Level = descriptor.FormatLevel,
+        Moving = [.. descriptor.Moving.Select(static node => new NodeId(node))],
+        Drained = [.. descriptor.Drained.Select(static node => new NodeId(node))],
     };
 
     /// <summary>The node is a voter or a learner.</summary>

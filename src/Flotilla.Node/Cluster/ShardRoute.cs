@@ -95,7 +95,7 @@ internal sealed class ShardRoute : IRoute
     /// <summary>The slots that it owns.</summary>
     public SlotSet Slots => Facts.Slots;
 
-    /// <summary>The replica on this node, or null. A replica that was removed from the shard stays until the shard is retired.</summary>
+    /// <summary>The replica on this node, or null. A replica that was removed from the shard stays for a while.</summary>
     public ILocalReplica? Local => Volatile.Read(ref _local);
 
     /// <summary>

@@ -9,8 +9,15 @@ namespace Flotilla.Node.Gateways;
 /// <summary>Makes what users see of the cluster, as this process knows it. Any thread.</summary>
 /// <param name="cluster">The shards and nodes.</param>
 /// <param name="network">The streams to other processes.</param>
-internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
+/// <param name="survey">What placement knows of the nodes.</param>
+internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, FleetSurvey survey)
 {
+    /// <summary>What placement knows of the nodes.</summary>
+    public FleetSurvey Survey => survey;
+
+    /// <inheritdoc cref="ClusterView.Placement"/>
+    public required Func<PlacementDocument?> Placement { get; init; }
+
     /// <summary>The process has no replicas.</summary>
     public bool IsRouter { get; init; }
 
@@ -28,9 +35,6 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
 
     /// <summary>How full the memory is; null for a router.</summary>
     public Func<MemoryView>? Memory { get; init; }
-
-    /// <summary>How many voters a shard should have; null if that is not known or not fixed.</summary>
-    public int? Replicas { get; set; }
 
     /// <summary>The cluster began with one node. While it has no other one, nobody misses copies.</summary>
     public bool BeganAlone { get; init; }
@@ -54,7 +58,9 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
                 Memory = Memory?.Invoke(),
                 LastBackup = LastBackup?.Invoke(),
                 HighestShard = cluster.HighestShard,
-                Replicas = BeganAlone && nodes.Count == 1 ? null : Replicas,
+                Replicas = BeganAlone && nodes.Count == 1 ? null : survey.Replicas,
+                IsDrained = !IsRouter && survey.IsDrainedHere,
+                Placement = Placement,
                 Upgrade = shards.Length == 0
                     ? null
                     : UpgradeView.Of(
@@ -79,6 +85,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
             nodes.Add(new NodeView(id, addresses.Http, addresses.Rpc ?? "", addresses.Redis?.Single, cluster.IsAlive(id))
             {
                 RespCluster = addresses.Redis?.Cluster,
+                Zone = cluster.ZoneOf(id),
                 Release = isSelf ? Release.Own : processes.FirstOrDefault(process => !process.IsRouter && process.Node == id)?.Release,
                 ClockAheadMs = isSelf ? 0 : network.LinkOf(id)?.Session?.ClockAheadMs,
             });
@@ -117,9 +124,11 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network)
         };
     }
 
-    /// <summary>The node is down on purpose and in no shard: it was removed, or has stopped cleanly.</summary>
+    /// <summary>The node is down and in no shard: it was removed or replaced, or has stopped cleanly.</summary>
     private bool IsGone(RoutingTable table, NodeId node) =>
         !cluster.IsAlive(node)
-        && (cluster.IsReluctant(node) || table.Shards.Any(route => route.Members.Removed.Any(member => member.Id == node)))
+        && (cluster.IsReluctant(node)
+            || (cluster.ZoneOf(node) is not null && survey.Silences.IsGone(node))
+            || table.Shards.Any(route => route.Members.Removed.Any(member => member.Id == node)))
         && !table.Shards.Any(route => route.Members.Contains(node));
 }

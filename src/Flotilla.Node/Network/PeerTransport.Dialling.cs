@@ -15,7 +15,12 @@ namespace Flotilla.Node.Network;
 /// </remarks>
 internal sealed partial class PeerTransport
 {
+    private const int ForgottenPauseMs = 60_000;
+
     private volatile string? _refusal;
+
+    /// <summary>Whether nobody expects a node back. It is dialled only once a minute then. If it does return, it dials itself.</summary>
+    public Func<NodeId, bool> IsForgotten { get; set; } = static _ => false;
 
     /// <summary>Why another node refuses this process, in its words; null while any connection stands.</summary>
     public string? Refusal => Links.Any(static link => link.Session is not null) ? null : _refusal;
@@ -34,7 +39,7 @@ internal sealed partial class PeerTransport
                 continue;
             }
 
-            pauseMs = Math.Clamp(pauseMs * 2, _options.MinBackoffMs, _options.MaxBackoffMs);
+            pauseMs = IsForgotten(link.Peer) ? ForgottenPauseMs : Math.Clamp(pauseMs * 2, _options.MinBackoffMs, _options.MaxBackoffMs);
             var (started, isNewDoubt) = (NodeClock.Now, false);
             try
             {
@@ -53,7 +58,7 @@ internal sealed partial class PeerTransport
                 // Try again after any exception, because without a dialler this peer would be cut off for good.
                 _refusal = e is HandshakeException ? e.Message : _refusal;
                 var before = link.Presence;
-                Report(link, PresenceAfter(e));
+                Report(link, DialFailures.PresenceAfter(e));
                 isNewDoubt = before != Presence.Doubtful && link.Presence == Presence.Doubtful;
                 if (!_stop.IsCancellationRequested && link.Session is null && link.Complain(e.Message))
                 {

@@ -55,7 +55,7 @@ internal sealed partial class PeerTransport
                 }
                 catch (Exception e)
                 {
-                    var presence = PresenceAfter(e);
+                    var presence = DialFailures.PresenceAfter(e);
                     if (presence != Presence.Doubtful || --left == 0 || !await PauseAsync(_options.MinBackoffMs))
                     {
                         return presence is Presence.Present or null;
@@ -109,15 +109,6 @@ internal sealed partial class PeerTransport
             link.Report(found, _events);
         }
     }
-
-    /// <summary>What a failed attempt to open a stream says of the process. Null if the attempt has timed out after the connect.</summary>
-    private static Presence? PresenceAfter(Exception failure) => failure switch
-    {
-        NotYetException or RpcException { Status.FlotillaCode: NotYetException.Code } => Presence.Present,
-        RpcException { Failure: RpcFailure.Refused } => Presence.Absent,
-        RpcException { Failure: RpcFailure.TimedOut } or OperationCanceledException => null,
-        _ => Presence.Doubtful,
-    };
 
     /// <summary>
     /// Lets a new process of a data directory in only once the earlier one is gone (<see cref="ProcessName"/>). Returns the earlier one if

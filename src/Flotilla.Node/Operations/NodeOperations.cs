@@ -7,6 +7,7 @@ using Flotilla.Node.Operations.Changes;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Leading;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Node.Operations.Placement;
 using Flotilla.Node.Operations.Shards;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Memory;
@@ -27,21 +28,24 @@ internal sealed class NodeOperations : IAsyncDisposable
     {
         JoinResponder = new JoinResponder(options, state, cluster, transport);
         var inviter = new Inviter(options.NodeId, () => JoinResponder.Introduction, options.Credentials);
-        Changes = new ChangeServer(cluster, transport, gossip, replicas, inviter, options.Single?.Shard);
-        var changes = new ClusterChanges(cluster, transport, views, Changes);
-        var access = new ClusterAccess(cluster, changes);
+        Changes = new ChangeServer(cluster, transport, gossip, replicas, inviter, views.Survey, options.Single?.Shard);
+        var sender = new ChangeSender(cluster, transport, Changes);
+        var access = new ClusterAccess(cluster, sender);
+        var changes = new ClusterChanges(cluster, transport, views, access, Changes);
         (ClusterChanges, Access) = (changes, access);
         _rollback = new RollbackWatch(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
         var directory = new DirectorySize(state.UsedBytes);
         var meters = new NodeMeters(new MeterSources(
             () => views.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
-            () => (directory.Bytes, replicas.FreeDiskBytes))
+            () => (directory.Bytes, replicas.Disk.FreeBytes))
         {
             LongestSync = replicas.TakeLongestSync,
             Incidents = replicas.Incidents,
         });
         Reports = new Reports(options.NodeId, isRouter: false, meters, () => transport.Links);
         var diverged = new DivergedShards(replicas.Host, log);
+        var removed = new RemovedReplicas(cluster, replicas, sender, state.Deleted, log);
+        var disk = new DiskReport(cluster, replicas, removed, log);
         var isSingle = options.Single is not null;
         _tasks =
         [
@@ -56,11 +60,14 @@ internal sealed class NodeOperations : IAsyncDisposable
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
             new ShardController(cluster, gossip, replicas, state.Flags.Replicas, isSingle, log),
             new LevelKeeper(cluster, replicas.Host, Changes),
-            new RetiredShards(cluster, replicas.Host, options.RetiredPatience),
+            new RetiredShards(cluster, replicas, options.RetiredPatience),
+            views.Survey.Silences,
+            disk,
         ];
         if (!isSingle)
         {
-            _tasks.Add(new Placer(cluster, transport, replicas.Memory, state.Flags.Replicas, log));
+            _tasks.Add(new Placer(cluster, gossip, views.Survey, sender, options.ReplaceAfter, log));
+            _tasks.Add(removed);
         }
 
         if (FirstRing.IsOpen(state.Flags, state.HasEntered))
@@ -80,6 +87,7 @@ internal sealed class NodeOperations : IAsyncDisposable
                 .Select(static text => new StatusProblem(StatusProblem.Warning, text)),
             .. SecurityWarnings.Of($"node {options.NodeId}", options.Credentials, options.Gate, access),
             .. diverged.Problems,
+            .. disk.Problems, .. removed.Problems,
             .. TransactionsView.Problems(replicas.Host.Replicas.Select(static replica => replica.View)),
             .. OtherDirectories.Warnings(replicas.Host.Replicas, transport.Links),
         ]);

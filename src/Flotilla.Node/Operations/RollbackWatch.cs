@@ -201,7 +201,7 @@ internal sealed class RollbackWatch(
         }
 
         // Another cluster's directory removes any directory, because the one that is the member has been away for a while.
-        var answer = await changes.RemoveNodeAsync(self, ShardChoice.All, Patience, IsForeign ? default : files.Incarnation);
+        var answer = await changes.RemoveNodeAsync(self, ShardChoice.All, Patience, IsForeign ? default : files.Incarnation, atOnce: true);
         stop.ThrowIfCancellationRequested();
         _obstacle = answer.Code switch
         {

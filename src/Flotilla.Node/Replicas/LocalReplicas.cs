@@ -68,6 +68,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _disk = new DiskWatch(options.NodeId, state.FreeBytes, options.DiskReserveBytes, log)
         {
             IsInPlace = state.IsInPlace,
+            MeasureUnwritten = () => Host!.Replicas.Sum(static hosted => hosted.Cache.UnwrittenBytes),
             MeasureRecords = () => state.Records.Disk.Bytes,
             Tell = isLow => cluster.SetReluctance(Reluctance.HasNoRoom, isLow),
         };
@@ -81,13 +82,14 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         {
             Records = Records,
             Pace = Pace,
-            IsLogTooLong = () => _wal.IsTooLong,
+            IsLogTooLong = () => _wal.Reclaimer.IsTooLong,
         };
         _outgoing = new OutgoingStreams(Records, Pace, log);
         _incoming = new IncomingStreams(Records, Pace, log);
         var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _lateness, Pace, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
-        Records.Writer.KeepLevel = Host.TryKeepLevel;
+        Eraser = new ReplicaEraser(Host, _wal, _snapshots, Records, log);
+        Records.Writer.KeepLevel = Host.Record.TryKeepLevel;
         _budgets = new MemberBudgets(state.MemberBudgets);
         Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log)
         {
@@ -108,6 +110,15 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>The replicas.</summary>
     public ReplicaHost Host { get; }
 
+    /// <summary>Deletes them.</summary>
+    public ReplicaEraser Eraser { get; }
+
+    /// <summary>The room on the disk.</summary>
+    public DiskWatch Disk => _disk;
+
+    /// <summary>How long the writes of the log take.</summary>
+    public SyncTimes SyncTimes => _wal.SyncTimes;
+
     /// <summary>Their records on disk.</summary>
     public LocalRecords Records { get; }
 
@@ -119,9 +130,6 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     /// <summary>Hands over the leadership of this node's shards.</summary>
     public Handover Handover { get; }
-
-    /// <summary>The free bytes of the disk.</summary>
-    public long FreeDiskBytes => _disk.FreeBytes;
 
     /// <summary>What happened to the replicas here and the console should show. Whoever reports it takes it out.</summary>
     public ConcurrentQueue<Incident> Incidents { get; } = new();
@@ -163,7 +171,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// </summary>
     public void Start()
     {
-        _disk.Start(Handover.Begin, _wal.PrepareSpare, () => _state.Wal.IsHalfWritten, _state.Obstacles, _fail);
+        _disk.Start(RelieveLowDisk, _wal.PrepareSpare, () => _state.Wal.IsHalfWritten, _state.Obstacles, _fail);
         _wal.Start(_network.Send, new WalRelief(LetGo, Host.AskForCheckpoint, () => _snapshots.IsWriting, _snapshots.Write));
         foreach (var node in _cluster.Nodes.Keys)
         {
@@ -371,6 +379,19 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
     }
 
+    private void RelieveLowDisk()
+    {
+        if (_disk.IsFull)
+        {
+            Handover.Begin();
+            return;
+        }
+
+        // A transfer that all decline would also hold up the swaps that bring room.
+        Handover.BeginWhereOthersAreWilling();
+        _wal.Reclaimer.Shorten();
+    }
+
     private void LetGo(GroupId group, LogIndex through, LogIndex older)
     {
         if (Host.Of(group) is { } hosted)
@@ -379,7 +400,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             {
                 if (!replica.Saves.LetGo(through, older, clock))
                 {
-                    _wal.Refuse(group);
+                    _wal.Reclaimer.Refuse(group);
                 }
             }));
         }

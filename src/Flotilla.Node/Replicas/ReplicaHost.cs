@@ -24,9 +24,8 @@ namespace Flotilla.Node.Replicas;
 
 /// <summary>
 /// The replicas of this node on their loops. At the start these are the ones in genesis, the log or a snapshot. Later a replica is
-/// added when a leader says that this data directory is a member of its shard. A removed replica stays, because it can continue from
-/// its data if it is added again. The replicas of a retired shard are deleted for good. Thread-safe once <see cref="Recover"/>
-/// has returned.
+/// added when a leader says that this data directory is a member of its shard. <see cref="ReplicaEraser"/> deletes removed replicas, and
+/// those of retired shards. Thread-safe once <see cref="Recover"/> has returned.
 /// </summary>
 internal sealed class ReplicaHost
 {
@@ -36,13 +35,6 @@ internal sealed class ReplicaHost
     /// <summary>Up to this many replicas may each use a full log cache. More replicas share that memory.</summary>
     private const int FullLogCaches = 16;
 
-    private const int PauseAfterFailureMs = 1000;
-
-    /// <summary>A failed write that nobody repeats for so long is not needed: the shard has found another node.</summary>
-    private const int AbandonedAfterMs = 5000;
-
-    private const string Storing = "storing which shards this node hosts";
-
     private readonly Lock _gate = new();
     private readonly NodeOptions _options;
     private readonly MemoryBudget _budget;
@@ -51,13 +43,11 @@ internal sealed class ReplicaHost
     private readonly ClusterState _cluster;
     private readonly ILogger _log;
     private readonly ShardLoop[] _loops;
-    private readonly HashSet<GroupId> _retired;
+    private readonly HashSet<GroupId> _ended = [];
     private readonly ConcurrentDictionary<GroupId, bool> _beginning = new();
     private readonly Action<Exception> _fail;
-    private int _level;
     private Dictionary<GroupId, HostedReplica> _replicas = [];
     private (ShardId Shard, GroupId Group)[] _beganHere;
-    private Instant _keepsNotBefore;
 
     public ReplicaHost(
         NodeOptions options, MemoryBudget budget, NodeState state, ClusterState cluster, EventLoops loops, LoopServices services,
@@ -69,24 +59,26 @@ internal sealed class ReplicaHost
         _cluster = cluster;
         _log = log;
 
-        // The group id of a shard created here follows from this directory's id. For retired shards nothing else is stored.
+        // The group id of a shard created here follows from this directory's id. For deleted replicas nothing else is stored.
         _beganHere =
         [
             .. state.Genesis.Shards
                 .Where(shard => !state.HasEntered && shard.Voters[0] == options.NodeId)
                 .Select(static shard => (shard.Shard, shard.Group)),
             .. state.LateShards.Where(static shard => shard.CreatedHere).Select(static shard => (shard.Shard, shard.Group)),
-            .. state.Retired
-                .Where(shard => shard.Group == Genesis.GroupOf(state.Genesis.ClusterId, shard.Shard, state.Incarnation))
-                .Select(static shard => (shard.Shard, shard.Group)),
+            .. state.Retired.Select(static shard => (shard.Shard, shard.Group))
+                .Concat(state.Deleted.Select(static replica => (replica.Shard, replica.Group)))
+                .Where(shard => shard.Group == Genesis.GroupOf(state.Genesis.ClusterId, shard.Shard, state.Incarnation)),
         ];
-        _level = state.Level;
-        _retired = [.. state.Retired.Select(static shard => shard.Group)];
+        Record = new HostingRecord(state, log);
         var limits = budget.Loop with { CheckpointBytes = budget.CheckpointBytes / loops.All.Count };
         _loops = [.. loops.All.Select((loop, i) => new ShardLoop(
             loop, limits, services, new QuietShards(options.NodeId, options.Replica.Raft, (uint)i, services.Heard, services.Host.Beat)))];
         _fail = services.Host.Fail;
     }
+
+    /// <summary>What the data directory says about the replicas.</summary>
+    public HostingRecord Record { get; }
 
     /// <summary>The loops.</summary>
     public IReadOnlyList<ShardLoop> Loops => _loops;
@@ -115,8 +107,9 @@ internal sealed class ReplicaHost
     {
         var known = _state.Wal.Groups.ToHashSet();
         var late = _state.LateShards.Select(shard => Begin(shard.Shard, shard.Group, shard.CreatedHere)).ToArray();
-        var first = _state.Genesis.Shards.Where(shard => !_retired.Contains(shard.Group)).ToArray();
+        var first = _state.Genesis.Shards.Where(shard => !_state.Retired.Any(retired => retired.Group == shard.Group)).ToArray();
         var hosts = first
+            .Where(shard => Record.MayHost(shard.Group))
             .Where(shard =>
                 VotersOf(shard).Contains(_options.NodeId)
                 || known.Contains(shard.Group)
@@ -278,7 +271,7 @@ internal sealed class ReplicaHost
     {
         lock (_gate)
         {
-            if (_replicas.TryGetValue(group, out var hosted) || _retired.Contains(group))
+            if (_replicas.TryGetValue(group, out var hosted) || !MayHost(group))
             {
                 return hosted;
             }
@@ -288,7 +281,7 @@ internal sealed class ReplicaHost
             if (shard is null)
             {
                 // The first voters are in the shard's log, or in the leader's snapshot.
-                if (!Keep(new LateShard(number, group, CreatedHere: false)))
+                if (!Record.TryAdd(new LateShard(number, group, CreatedHere: false)))
                 {
                     return null;
                 }
@@ -304,7 +297,7 @@ internal sealed class ReplicaHost
 
     /// <summary>
     /// Creates a shard: empty, with this node as its only voter. Idempotent. Returns null if the node can't continue, if its disk
-    /// has no room, or if the shard was created here and is retired.
+    /// has no room, or if the shard was created here and its replica was deleted.
     /// </summary>
     /// <remarks>
     /// The group id follows from this data directory. So the shard is created only once here, and a shard of the same number on
@@ -320,7 +313,7 @@ internal sealed class ReplicaHost
                 return hosted;
             }
 
-            if (_retired.Contains(group) || !Keep(new LateShard(number, group, CreatedHere: true)))
+            if (!MayHost(group) || Record.DeletedOf(group) is not null || !Record.TryAdd(new LateShard(number, group, CreatedHere: true)))
             {
                 return null;
             }
@@ -332,84 +325,46 @@ internal sealed class ReplicaHost
     }
 
     /// <summary>
-    /// Deletes the replica of a retired shard. It first stores durably that this node never hosts the shard again. After a crash
-    /// the next start then finishes the deletion, and does not take the rest for a living shard.
+    /// Ends a replica if a condition holds for it on its loop, and returns whether it did. Its data stays on the disk, and the group gets
+    /// no new replica before <see cref="AllowReturn"/>.
     /// </summary>
-    public void TakeAway(HostedReplica hosted)
+    public async Task<bool> EndAsync(HostedReplica hosted, Func<Replica, bool> condition)
     {
-        var (shard, group) = (hosted.Genesis.Shard, hosted.Genesis.Group);
+        if (!await hosted.Loop.EndAsync(hosted, condition))
+        {
+            return false;
+        }
+
         lock (_gate)
         {
-            if (!_replicas.ContainsKey(group)
-                || !Keep(() => _state.KeepRetired(new RetiredShard(shard, group))))
-            {
-                return;
-            }
-
-            _retired.Add(group);
             var left = new Dictionary<GroupId, HostedReplica>(_replicas);
-            left.Remove(group);
+            left.Remove(hosted.Genesis.Group);
+            _ended.Add(hosted.Genesis.Group);
             Volatile.Write(ref _replicas, left);
         }
 
-        _cluster.Host(group, replica: null);
-        hosted.Loop.TakeAway(hosted);
-        _log.RetiredShardIsRemoved(shard, group.Value);
+        _cluster.Host(hosted.Genesis.Group, replica: null);
+        return true;
+    }
+
+    /// <summary>The disk has nothing of an ended replica any more.</summary>
+    public void AllowReturn(GroupId group)
+    {
+        lock (_gate)
+        {
+            _ended.Remove(group);
+        }
     }
 
     /// <summary>Stores durably the highest format level of any replica here.</summary>
-    public void KeepLevel() => _ = TryKeepLevel(Replicas
+    public void KeepLevel() => _ = Record.TryKeepLevel(Replicas
         .Select(static hosted => hosted.Configuration)
         .Where(static found => found.IsCommitted)
         .Select(static found => found.Configuration.Level)
         .DefaultIfEmpty(FormatLevel.First)
         .Max());
 
-    /// <summary>Stores durably that a replica has reached a format level. False if the disk has failed.</summary>
-    public bool TryKeepLevel(int level)
-    {
-        lock (_gate)
-        {
-            if (level > _level && Keep(() => _state.KeepLevel(level)))
-            {
-                _level = level;
-                _log.LevelIsReached(level);
-            }
-
-            return level <= _level;
-        }
-    }
-
-    /// <summary>Ends the warning about a failed write that is not needed any more.</summary>
-    public void ForgetAbandonedWrite()
-    {
-        lock (_gate)
-        {
-            if (NodeClock.Now.MsSince(_keepsNotBefore) >= AbandonedAfterMs)
-            {
-                _state.Obstacles.Forget(Storing);
-            }
-        }
-    }
-
-    private bool Keep(LateShard shard) => Keep(() => _state.KeepShard(shard));
-
-    private bool Keep(Action write)
-    {
-        if (NodeClock.Now < _keepsNotBefore)
-        {
-            return false;
-        }
-
-        if (_state.Obstacles.Try(Storing, write))
-        {
-            return true;
-        }
-
-        // The old file is intact, because the new one is written beside it. The caller tries again.
-        _keepsNotBefore = NodeClock.Now.PlusMs(PauseAfterFailureMs);
-        return false;
-    }
+    private bool MayHost(GroupId group) => !_ended.Contains(group) && Record.MayHost(group);
 
     private HostedReplica Host(ShardGenesis shard)
     {
@@ -438,6 +393,7 @@ internal sealed class ReplicaHost
             Raft = replica.Raft with
             {
                 LogCacheBytes = (int)Math.Min(replica.Raft.LogCacheBytes, (long)FullLogCaches * replica.Raft.LogCacheBytes / replicas),
+                FullDiskBytes = Math.Max(replica.Raft.FullDiskBytes, _options.Wal.SegmentBytes / 2 / replicas),
                 LowestLeadsFirst = !_options.SpreadsLeaders,
             },
         };
@@ -459,7 +415,7 @@ internal sealed class ReplicaHost
                 _options.NodeId,
                 _state.Incarnation,
                 OptionsFor(replicas),
-                recovered,
+                recovered with { Tombstone = Record.DeletedOf(shard.Group)?.Tombstone ?? default },
                 (ulong)Machine.Current.Random.NextInt64(),
                 clock,
                 restored is null ? _state.Records.Create().Records : null,
@@ -473,13 +429,14 @@ internal sealed class ReplicaHost
     /// <summary>
     /// The first voters of a shard, as far as a replica here may use them. If this directory joined the cluster later, it is not
     /// the first voter of the same node name. If that was the shard's only first voter, the replica would elect itself. So it
-    /// begins without voters, and learns the members from the log.
+    /// begins without voters, and learns the members from the log. So does a replica that returns after it was deleted.
     /// </summary>
     private IReadOnlyList<NodeId> VotersOf(ShardGenesis shard) =>
-        _state.HasEntered
-        && shard.Voters is [var only]
-        && only == _options.NodeId
-        && _state.Genesis.Shards.Any(first => first.Group == shard.Group)
+        Record.DeletedOf(shard.Group) is not null
+        || (_state.HasEntered
+            && shard.Voters is [var only]
+            && only == _options.NodeId
+            && _state.Genesis.Shards.Any(first => first.Group == shard.Group))
             ? []
             : shard.Voters;
 

@@ -37,8 +37,17 @@ public readonly record struct Member(NodeId Id, Suffrage Suffrage, Incarnation I
     /// </summary>
     public bool IsMarked { get; init; }
 
+    /// <summary>
+    /// A learner that the cluster has added by itself, or the voter whose place it takes (<c>Raft.Swaps.cs</c>). Only from
+    /// <see cref="FormatLevel.Placement"/> on.
+    /// </summary>
+    public bool IsMoving { get; init; }
+
+    /// <summary>An operator removes this voter, as soon as another node has its copy. Likewise.</summary>
+    public bool IsDrained { get; init; }
+
     /// <inheritdoc/>
-    public override string ToString() => (IsMarked ? "!" : "") + Suffrage switch
+    public override string ToString() => (IsMarked ? "!" : "") + (IsDrained ? "^" : "") + (IsMoving ? "~" : "") + Suffrage switch
     {
         Suffrage.Learner => $"{Id}?",
         Suffrage.Incoming => $"+{Id}",
@@ -79,6 +88,9 @@ public sealed class Configuration : IEquatable<Configuration>
     /// </summary>
     private static readonly NodeId ShutOutName = new("=");
 
+    /// <summary>The same for removed replicas that must not be deleted (<see cref="IsKept"/>).</summary>
+    private static readonly NodeId KeptName = new("!");
+
     /// <summary>A configuration of these members. Throws <see cref="ArgumentException"/> if they break an invariant.</summary>
     /// <param name="members">The members, in any order.</param>
     /// <param name="removed">The removed members, oldest first.</param>
@@ -89,10 +101,11 @@ public sealed class Configuration : IEquatable<Configuration>
         ArgumentOutOfRangeException.ThrowIfGreaterThan(level, FormatLevel.Max);
         Level = level;
         RemovedMember[] gone = [.. removed ?? []];
-        RemovedMember[] shutOut = [.. gone.Where(static member => member.Id == ShutOutName).TakeLast(MaxRemoved)];
+        var kept = gone.Where(static member => member.Id == KeptName).TakeLast(MaxRemoved / 4);
+        RemovedMember[] notes = [.. kept.Concat(gone.Where(static member => member.Id == ShutOutName)).TakeLast(MaxRemoved)];
         Removed = gone.Length <= MaxRemoved
             ? gone
-            : [.. gone.Where(static member => member.Id != ShutOutName).TakeLast(MaxRemoved - shutOut.Length), .. shutOut];
+            : [.. gone.Where(static member => !NamesNoNode(member)).TakeLast(MaxRemoved - notes.Length), .. notes];
         Member[] ordered = [.. members.OrderBy(member => member.Id)];
         if (Array.TrueForAll(ordered, static member => member.IsMarked))
         {
@@ -137,7 +150,7 @@ public sealed class Configuration : IEquatable<Configuration>
     public IReadOnlyList<NodeId> Learners { get; }
 
     /// <summary>
-    /// Members that were removed on purpose, oldest first. One leaves the list when a member with the same id is added again.
+    /// Members that an operator has removed, oldest first. One leaves the list when a member with the same id is added again.
     /// Automatic placement ignores these data directories.
     /// </summary>
     public IReadOnlyList<RemovedMember> Removed { get; }
@@ -159,6 +172,9 @@ public sealed class Configuration : IEquatable<Configuration>
 
     /// <summary>Members hold different data (<see cref="Member.IsMarked"/>).</summary>
     public bool HasMarks { get; }
+
+    /// <summary>The learner that the cluster has added by itself; none if there is no such copy under way.</summary>
+    public NodeId Copy => Members.FirstOrDefault(static member => member is { IsMoving: true, Suffrage: Suffrage.Learner }).Id;
 
     /// <summary>The first configuration of a group. The incarnations of its voters are not known yet.</summary>
     public static Configuration Genesis(IEnumerable<NodeId> voters, int level = FormatLevel.First) =>
@@ -182,18 +198,52 @@ public sealed class Configuration : IEquatable<Configuration>
     public bool IsVoter(NodeId id) => Find(id) is { Suffrage: not Suffrage.Learner };
 
     /// <summary>This configuration with another learner, which must not be a member yet.</summary>
-    public Configuration Adding(NodeId id, Incarnation incarnation, string address) =>
-        new(Members.Append(new Member(id, Suffrage.Learner, incarnation, address)), Removed.Where(member => member.Id != id), Level);
+    public Configuration Adding(NodeId id, Incarnation incarnation, string address) => new(
+        Members.Append(new Member(id, Suffrage.Learner, incarnation, address)),
+        Removed.Where(member => member.Id != id && member != new RemovedMember(KeptName, incarnation)),
+        Level);
 
-    /// <summary>The joint configuration that makes a learner a voter.</summary>
-    public Configuration Promoting(NodeId learner) =>
-        new(Members.Select(m => m.Id == learner ? m with { Suffrage = Suffrage.Incoming } : m), Removed, Level);
+    /// <summary>This configuration in which a learner is the <see cref="Copy"/>, and takes the place of a voter, or of none.</summary>
+    public Configuration Moving(NodeId learner, NodeId voter) =>
+        new(Members.Select(m => m with { IsMoving = m.Id == learner || m.Id == voter }), Removed, Level);
+
+    /// <summary>This configuration without its <see cref="Copy"/>. That node may get another one.</summary>
+    public Configuration WithoutCopy() =>
+        new(Members.Where(m => m.Id != Copy).Select(static m => m with { IsMoving = false }), Removed, Level);
+
+    /// <summary>This configuration with a voter that is drained.</summary>
+    public Configuration Draining(NodeId voter) =>
+        new(Members.Select(m => m.Id == voter ? m with { IsDrained = true } : m), Removed, Level);
+
+    /// <summary>This configuration in which a node is neither drained nor removed nor kept, unless it is shut out.</summary>
+    public Configuration Welcoming(NodeId id) => new(
+        (Find(id) is { IsDrained: true, IsMoving: true } ? WithoutCopy() : this).Members
+            .Select(m => m.Id == id ? m with { IsDrained = false } : m),
+        Removed.Where(member => IsShutOut(member.Incarnation)
+            || (member.Id != id && !(member.Id == KeptName && Removed.Contains(member with { Id = id })))),
+        Level);
+
+    /// <summary>This configuration in which a data directory counts as removed, although it was no member.</summary>
+    public Configuration Excluding(RemovedMember directory) => new(Members, Removed.Union([directory]), Level);
+
+    /// <summary>
+    /// The joint configuration that makes a learner a voter. For the <see cref="Copy"/> it also removes the moving voter.
+    /// </summary>
+    public Configuration Promoting(NodeId learner) => new(
+        Members.Select(m => m switch
+        {
+            _ when m.Id == learner => m with { Suffrage = Suffrage.Incoming, IsMoving = false },
+            { IsMoving: true } when learner == Copy => m with { Suffrage = Suffrage.Outgoing },
+            _ => m,
+        }),
+        Removed,
+        Level);
 
     /// <summary>This configuration without a member. For a voter it is a joint configuration.</summary>
     public Configuration Removing(NodeId id) => IsVoter(id)
-        ? new(Members.Select(m => m.Id == id ? m with { Suffrage = Suffrage.Outgoing } : m), Removed, Level)
+        ? new(Members.Select(m => m.Id == id ? m with { Suffrage = Suffrage.Outgoing, IsMoving = false } : m), Removed, Level)
         : new(
-            Members.Where(m => m.Id != id),
+            id == Copy ? WithoutCopy().Members : Members.Where(m => m.Id != id),
             Removed.Concat(Members.Where(m => m.Id == id).Select(m => new RemovedMember(m.Id, m.Incarnation))),
             Level);
 
@@ -202,8 +252,16 @@ public sealed class Configuration : IEquatable<Configuration>
         new(
             Members.Where(m => m.Suffrage != Suffrage.Outgoing)
                 .Select(m => m.Suffrage == Suffrage.Incoming ? m with { Suffrage = Suffrage.Voter } : m),
-            Removed.Concat(Members.Where(m => m.Suffrage == Suffrage.Outgoing).Select(m => new RemovedMember(m.Id, m.Incarnation))),
+            Removed.Concat(Members
+                .Where(m => m.Suffrage == Suffrage.Outgoing && (m.IsDrained || !m.IsMoving))
+                .Select(m => new RemovedMember(m.Id, m.Incarnation))),
             Level);
+
+    /// <summary>This configuration in which the replicas of some data directories are kept (<see cref="IsKept"/>).</summary>
+    public Configuration Keeping(IEnumerable<Incarnation> directories) => new(
+        Members,
+        Removed.Concat(directories.Where(one => !one.IsNone && !IsKept(one)).Select(static one => new RemovedMember(KeptName, one))),
+        Level);
 
     /// <summary>
     /// The configuration after a recovery: one voter and no other member. All other data directories are shut out for ever.
@@ -214,7 +272,7 @@ public sealed class Configuration : IEquatable<Configuration>
     {
         RemovedMember[] lost = [.. Members.Where(m => m.Id != survivor).Select(static m => new RemovedMember(m.Id, m.Incarnation))];
         return new(
-            Members.Where(m => m.Id == survivor).Select(static m => m with { Suffrage = Suffrage.Voter }),
+            Members.Where(m => m.Id == survivor).Select(static m => m with { Suffrage = Suffrage.Voter, IsMoving = false }),
             [
                 .. Removed,
                 .. lost,
@@ -228,10 +286,16 @@ public sealed class Configuration : IEquatable<Configuration>
 
     /// <summary>Nodes whose data directories a recovery has shut out, unless another directory is the member now.</summary>
     public IEnumerable<NodeId> Lost =>
-        Removed.Where(member => !NamesShutOut(member) && IsShutOut(member.Incarnation)).Select(static member => member.Id);
+        Removed.Where(member => !NamesNoNode(member) && IsShutOut(member.Incarnation)).Select(static member => member.Id);
 
-    /// <summary>Whether an entry of <see cref="Removed"/> marks a shut-out data directory instead of a removed node.</summary>
-    public static bool NamesShutOut(RemovedMember member) => member.Id == ShutOutName;
+    /// <summary>Whether an entry of <see cref="Removed"/> marks a data directory as shut out or kept, instead of naming a node.</summary>
+    public static bool NamesNoNode(RemovedMember member) => member.Id == ShutOutName || member.Id == KeptName;
+
+    /// <summary>
+    /// Whether the removed replica in this data directory may hold writes that the group lacks, and so stays for the operator. It was shut
+    /// out, or removed while replicas differed, or removed by a release that did not note this.
+    /// </summary>
+    public bool IsKept(Incarnation incarnation) => IsShutOut(incarnation) || Removed.Contains(new RemovedMember(KeptName, incarnation));
 
     /// <summary>
     /// Whether a recovery has shut out this data directory. It may hold decisions that the group does not know, and never takes
@@ -259,7 +323,8 @@ public sealed class Configuration : IEquatable<Configuration>
         new(Members.Select(m => m with { IsMarked = isMarked(m.Id) }), Removed, Level) { Confirmed = Confirmed };
 
     /// <summary>The same members at another level.</summary>
-    public Configuration AtLevel(int level) => new(Members, Removed, level);
+    public Configuration AtLevel(int level) => new Configuration(Members, Removed, level).Keeping(
+        Level < FormatLevel.Placement && level >= FormatLevel.Placement ? Removed.Select(static member => member.Incarnation) : []);
 
     /// <inheritdoc/>
     public bool Equals(Configuration? other) =>

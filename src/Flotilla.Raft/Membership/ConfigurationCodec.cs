@@ -13,7 +13,8 @@ namespace Flotilla.Raft.Membership;
 /// configuration = format:u8 (1, 2, 3)  [level:u8 (2 or more), from format 2 on]  [confirmed:u64, in format 3]
 ///                 count:u8  count × member, ordered by id   count:u8  count × removed, by age
 /// removed       = incarnation:u64  id:text (not empty)
-/// member        = suffrage:u8 (+ 128 if marked, from level 8 on)  incarnation:u64 little-endian  id:text (not empty)  address:text
+/// member        = role:u8  incarnation:u64 little-endian  id:text (not empty)  address:text
+/// role          = suffrage, + 128 if marked (from level 8 on), + 64 if moving, + 32 if drained (both from level 9 on)
 /// text          = length:u8  length × u8, UTF-8
 /// </code>
 /// Configurations at the first format level are written in format 1, which every release reads. Only a recovery's first entry
@@ -25,6 +26,8 @@ public static class ConfigurationCodec
     private const byte FormatWithLevel = 2;
     private const byte FormatOfRecovery = 3;
     private const byte Marked = 0x80;
+    private const byte Moving = 0x40;
+    private const byte Drained = 0x20;
 
     /// <summary>The longest id or address, in bytes of UTF-8.</summary>
     public const int MaxTextBytes = byte.MaxValue;
@@ -54,7 +57,8 @@ public static class ConfigurationCodec
         bytes.Add((byte)configuration.Members.Count);
         foreach (var member in configuration.Members)
         {
-            bytes.Add((byte)((byte)member.Suffrage | (member.IsMarked ? Marked : 0)));
+            var flags = (member.IsMarked ? Marked : 0) | (member.IsMoving ? Moving : 0) | (member.IsDrained ? Drained : 0);
+            bytes.Add((byte)((byte)member.Suffrage | flags));
             AddNumber(bytes, member.Incarnation.Value);
             AddText(bytes, member.Id.Value);
             AddText(bytes, member.Address);
@@ -87,8 +91,8 @@ public static class ConfigurationCodec
                 return null;
             }
 
-            var isMarked = level >= FormatLevel.Checksums && bytes[0] >= Marked;
-            var suffrage = (Suffrage)(bytes[0] - (isMarked ? Marked : 0));
+            var flags = bytes[0] & FlagsOf(level);
+            var suffrage = (Suffrage)(bytes[0] - flags);
             bytes = bytes[1..];
             if (suffrage > Suffrage.Outgoing || !TryTakeNumber(ref bytes, out var incarnation)
                 || !TryTakeText(ref bytes, out var id) || id.Length == 0
@@ -97,7 +101,12 @@ public static class ConfigurationCodec
                 return null;
             }
 
-            members[i] = new Member(new NodeId(id), suffrage, new Incarnation(incarnation), address) { IsMarked = isMarked };
+            members[i] = new Member(new NodeId(id), suffrage, new Incarnation(incarnation), address)
+            {
+                IsMarked = (flags & Marked) != 0,
+                IsMoving = (flags & Moving) != 0,
+                IsDrained = (flags & Drained) != 0,
+            };
         }
 
         if (bytes.IsEmpty || bytes[0] > Configuration.MaxRemoved)
@@ -126,6 +135,9 @@ public static class ConfigurationCodec
             return null;
         }
     }
+
+    private static int FlagsOf(int level) =>
+        (level >= FormatLevel.Checksums ? Marked : 0) | (level >= FormatLevel.Placement ? Moving | Drained : 0);
 
     private static bool TryTakeHead(ref ReadOnlySpan<byte> from, out int level, out LogIndex? confirmed)
     {

@@ -74,7 +74,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     public Instant FetchAgainAt { get; set; } = now;
 
     /// <summary>
-    /// The follower last reported a full disk. The leader sends entries only up to the term's no-op, and starts no snapshot.
+    /// The follower last reported a full disk. The leader sends only the entries that it can't do without, and starts no snapshot.
     /// </summary>
     public bool HasNoRoom { get; private set; }
 
@@ -160,9 +160,9 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         ProbeSent = false;
     }
 
-    public bool MaySend(RaftOptions options, LogIndex termStart) => Flow switch
+    public bool MaySend(RaftOptions options, LogIndex lastIfFull) => Flow switch
     {
-        _ when (HasNoRoom && Next > termStart) || Comparison.Agreement == Agreement.Conflicts => false,
+        _ when (HasNoRoom && Next > lastIfFull) || Comparison.Agreement == Agreement.Conflicts => false,
         Flow.Probe => !ProbeSent,
         Flow.Replicate => _inflight.Count < options.MaxInflightAppends && _inflightBytes < options.MaxInflightBytes,
         _ => false,

@@ -13,11 +13,15 @@ internal sealed record HelloSection(
 
 internal sealed record ClusterSection(
     HealthPart Health, IReadOnlyList<StatusProblem> Warnings, IReadOnlyList<NodePart> Nodes, IReadOnlyList<ShardPart> Shards,
-    IReadOnlyList<MovePart> Moves);
+    IReadOnlyList<MovePart> Moves)
+{
+    public PlacementDocument? Placement { get; init; }
+}
 
 internal sealed record HealthPart(string Level, string Sentence);
 
-internal sealed record NodePart(string Id, string? Http, string? Rpc, bool Alive, string? Release, int Leads, int Replicas);
+internal sealed record NodePart(
+    string Id, string? Http, string? Rpc, bool Alive, string? Release, int Leads, int Replicas, string? Zone = null);
 
 internal sealed record ShardPart(
     int Shard, string State, string Mode, bool IsOpen, string? Leader, ulong Term, IReadOnlyList<string> Voters,

@@ -67,7 +67,8 @@ internal static class ConsoleSections
             [.. view.Nodes.Select(node => new NodePart(
                 node.Node.ToString(), node.Http, node.Rpc.Length == 0 ? null : node.Rpc, node.Alive, node.Release?.Name,
                 view.Shards.Count(shard => shard.Leader == node.Node),
-                view.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node))))],
+                view.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node)),
+                node.Zone))],
             [.. view.Shards.Select(shard => new ShardPart(
                 shard.Shard.Value, shard.State, shard.Mode, shard.IsOpen, shard.Leader.Value, shard.Term.Value,
                 Ids(shard.Voters), Ids(shard.Learners), Ids(shard.InSync),
@@ -78,7 +79,10 @@ internal static class ConsoleSections
             [.. view.Shards.SelectMany(static shard => (shard.Moves ?? []).Where(static move => !move.IsIncoming && move.Slots > 0)
                 .Select(
                     move => new MovePart(
-                        shard.Shard.Value, move.Other.Value, move.Stage, move.Slots, move.Records, move.RecordsTotal, move.BeganMs)))]);
+                        shard.Shard.Value, move.Other.Value, move.Stage, move.Slots, move.Records, move.RecordsTotal, move.BeganMs)))])
+        {
+            Placement = view.Placement(),
+        };
     }
 
     /// <summary>The owner of each slot.</summary>

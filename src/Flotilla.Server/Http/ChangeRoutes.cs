@@ -147,6 +147,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
         Route.RaftLeave => changes!.RemoveNodeAsync(request.Node, request.Shards, request.Patience),
         Route.RaftRecover => changes!.RecoverAsync(request.Shards.Only!.Value, request.IsConfirmed, request.Patience, request.Plan),
         Route.RaftTransfer => changes!.TransferAsync(request.Shards.Only!.Value, request.Node, request.Patience),
+        Route.PausePlacement or Route.ResumePlacement => changes!.PausePlacementAsync(route == Route.PausePlacement, request.Patience),
         Route.FinishUpgrade => changes!.FinishUpgradeAsync(request.Patience),
         Route.RenewVersions => changes!.RenewVersionsAsync(request.Above, request.Patience),
         _ => changes!.SnapshotAsync(request.Shards, request.Patience),
@@ -237,6 +238,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
             new ShardChangeDocument(p.Shard.Value, p.Code == ChangeCode.Done, p.Detail) { Plan = p.Plan })])
     {
         Revoked = answer.IsRevoked ? true : null,
+        Admitted = answer.IsAdmitted ? true : null,
     };
 
     /// <summary>A change to carry out.</summary>

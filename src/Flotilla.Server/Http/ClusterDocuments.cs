@@ -22,6 +22,7 @@ internal static class ClusterDocuments
         {
             Replicas = view.Replicas,
             LastBackup = view.LastBackup,
+            Placement = view.Placement(),
             Memory = Memory(view),
             Upgrade = view.Upgrade is { IsFinished: false } upgrade
                 ? new UpgradeDocument(upgrade.Level, upgrade.Newest, upgrade.InTheWay)
@@ -80,6 +81,7 @@ internal static class ClusterDocuments
         Map(view.Nodes, node => new NodeDocument(node.Node.ToString(), node.Http, node.Rpc, node.Resp, node.Alive)
         {
             RespCluster = node.RespCluster,
+            Zone = node.Zone,
             Release = node.Release?.Name,
             ClockAheadMs = node.ClockAheadMs,
             FormatLevels = node.Release is { } release ? [release.Oldest, release.Newest] : null,

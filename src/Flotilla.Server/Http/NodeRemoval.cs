@@ -24,7 +24,7 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
             return tooEarly;
         }
 
-        var removal = await changes.RemoveNodeAsync(node, ShardChoice.All, patience);
+        var removal = await changes.RemoveNodeAsync(node, ShardChoice.All, patience, atOnce: true);
         if (removal.Code != ChangeCode.Done && IsNeeded(gateway.View, node))
         {
             return removal.Code == ChangeCode.UnderWay ? removal : removal with

@@ -70,7 +70,10 @@ internal static class Readiness
         }
 
         var members = view.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
-        if (view.Local.Count > 0 && members.Length == 0)
+
+        // A node with a zone may lose all its replicas unasked, and get others.
+        var hasZone = view.Nodes.Any(node => node.Node == view.Node && node.Zone is not null);
+        if (members.Length == 0 && (view.IsDrained || (view.Local.Count > 0 && !hasZone)))
         {
             var rpc = view.Nodes.FirstOrDefault(node => node.Node == view.Node)?.Rpc ?? "HOST:RPC";
             Say(

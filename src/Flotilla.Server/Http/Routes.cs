@@ -151,6 +151,12 @@ internal enum Route
 
     /// <summary>The Redis commands that copy collections.</summary>
     Redis,
+
+    /// <summary>Pause healing and balancing.</summary>
+    PausePlacement,
+
+    /// <summary>Let healing and balancing go on.</summary>
+    ResumePlacement,
 }
 
 /// <summary>Who may use a route when rights are checked (docs/operate/security.md).</summary>
@@ -243,6 +249,8 @@ internal static class Routes
         new(Route.Sizes, "/sizes", Verbs.Get, RouteAccess.Records),
         new(Route.Elements, "/elements", Verbs.Get, RouteAccess.Records),
         new(Route.Redis, "/redis", Verbs.Post, RouteAccess.Records),
+        new(Route.PausePlacement, "/raft/pause-placement", Verbs.Post, RouteAccess.Operate),
+        new(Route.ResumePlacement, "/raft/resume-placement", Verbs.Post, RouteAccess.Operate),
     ];
 
     /// <summary>The route for a raw path.</summary>
@@ -283,6 +291,8 @@ internal static class Routes
             "/raft/recover" => Route.RaftRecover,
             "/raft/finish-upgrade" => Route.FinishUpgrade,
             "/raft/renew-versions" => Route.RenewVersions,
+            "/raft/pause-placement" => Route.PausePlacement,
+            "/raft/resume-placement" => Route.ResumePlacement,
             "/config/mode" => Route.ConfigMode,
             "/config/ring" => Route.ConfigRing,
             _ when path.StartsWith("/Get/", StringComparison.Ordinal) => Route.PathGet,

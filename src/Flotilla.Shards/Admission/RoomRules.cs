@@ -54,6 +54,13 @@ public sealed class RoomRules : ReplicaPart
     /// <summary>This node's disk is so low that what is left must stay for deletes. The node sets this.</summary>
     public bool IsDiskVeryLow { get; set; }
 
+    /// <summary>The other voters whose disks are down to their reserve, if the rest is no majority; else none.</summary>
+    public IReadOnlyList<NodeId> LowMajority =>
+        Memory.LowOnDisk.Count > 0 && VotersAmong(Memory.LowOnDisk).Where(voter => voter != Context.Self).ToList() is var low
+        && 2 * low.Count >= Raft.Configuration.Voters.Count
+            ? low
+            : [];
+
     /// <summary>All voters have memory and disk for the records that a move would bring.</summary>
     internal bool HasRoomForMoves => !VotersAmong(Memory.Full).Any() && !VotersAmong(Memory.LowOnDisk).Any();
 

@@ -177,22 +177,21 @@ public sealed class CheckpointStore
         }
     }
 
-    /// <summary>
-    /// Deletes the checkpoint of a group that is no longer hosted here. If deleting fails, the next start deletes it, because the
-    /// group is then in its list of retired groups.
-    /// </summary>
+    /// <summary>Durably deletes the checkpoint of a group that is no longer hosted here, if there is one.</summary>
+    /// <exception cref="IOException">The file may still be there.</exception>
     public void Remove(GroupId group)
     {
-        CheckpointInfo? info;
         lock (_lock)
         {
-            _ = _files.Remove(group.Value, out info);
+            _ = _files.Remove(group.Value);
         }
 
-        if (info is not null)
+        if (_disk.List().Contains(CheckpointInfo.NameOf(group), StringComparer.Ordinal))
         {
-            Abandon(info.FileName);
+            _disk.Delete(CheckpointInfo.NameOf(group));
         }
+
+        _disk.SyncDirectory();
     }
 
     /// <summary>Moves a complete and synced file to its final name. The result is durable when this returns.</summary>

@@ -182,6 +182,7 @@ public static class IdentityFile
                 json.WriteEndArray();
             }
 
+            WriteDeleted(json, identity.Deleted);
             json.WriteEndObject();
         }
 
@@ -203,6 +204,40 @@ public static class IdentityFile
 
         json.WriteEndArray();
     }
+
+    private static void WriteDeleted(Utf8JsonWriter json, IReadOnlyList<DeletedReplica> replicas)
+    {
+        if (replicas.Count == 0)
+        {
+            return;
+        }
+
+        json.WriteStartArray("deleted");
+        foreach (var (shard, group, tombstone, isErased) in replicas)
+        {
+            json.WriteStartObject();
+            json.WriteNumber("shard", shard.Value);
+            json.WriteString("group", Hex(group.Value));
+            json.WriteNumber("term", tombstone.Term.Value);
+            json.WriteString("vote", tombstone.VotedFor.Value);
+            json.WriteNumber("index", tombstone.Index.Value);
+            json.WriteNumber("registers", tombstone.Registers);
+            json.WriteBoolean("erased", isErased);
+            json.WriteEndObject();
+        }
+
+        json.WriteEndArray();
+    }
+
+    private static DeletedReplica ReadDeleted(JsonElement replica) => new(
+        new ShardId(replica.GetProperty("shard").GetInt32()),
+        new GroupId(Number(replica, "group")),
+        new Tombstone(
+            new Term(replica.GetProperty("term").GetUInt64()),
+            replica.GetProperty("vote").GetString() is { } vote ? new NodeId(vote) : default,
+            new LogIndex(replica.GetProperty("index").GetUInt64()),
+            replica.GetProperty("registers").GetUInt64()),
+        replica.GetProperty("erased").GetBoolean());
 
     private static ClusterMember[] ReadNodes(JsonElement nodes) =>
         [.. nodes.EnumerateArray().Select(static m => new ClusterMember(new NodeId(Text(m, "node")), Text(m, "rpc")))];
@@ -248,6 +283,8 @@ public static class IdentityFile
                         new GroupId(Number(e, "group"))))
                 ]
                 : [],
+
+            Deleted = root.TryGetProperty("deleted", out var deleted) ? [.. deleted.EnumerateArray().Select(ReadDeleted)] : [],
         };
     }
 

@@ -123,12 +123,19 @@ public sealed record NodeIdentity(
     public bool HasEntered { get; init; }
 
     /// <summary>
-    /// Shards that were created after genesis and that this directory hosts or hosted. Only <see cref="Retired"/> removes them.
+    /// Shards that were created after genesis and that this directory hosts, also as removed replicas.
     /// </summary>
     public IReadOnlyList<LateShard> LateShards { get; init; } = [];
 
     /// <summary>Retired shards that this directory hosted. It never hosts them again, and the list only grows.</summary>
     public IReadOnlyList<RetiredShard> Retired { get; init; } = [];
+
+    /// <summary>The removed replicas that this directory has deleted, the last one of each shard. It may host these shards again.</summary>
+    public IReadOnlyList<DeletedReplica> Deleted { get; init; } = [];
+
+    /// <summary>The groups of which a start must delete whatever is left.</summary>
+    public HashSet<GroupId> Doomed =>
+        [.. Retired.Select(static shard => shard.Group), .. Deleted.Where(static one => !one.IsErased).Select(static one => one.Group)];
 
     /// <summary>The highest format level of any data in the directory (docs/operate/upgrade.md).</summary>
     public int Level { get; init; } = FormatLevel.First;
@@ -144,6 +151,13 @@ public sealed record LateShard(ShardId Shard, GroupId Group, bool CreatedHere);
 /// <param name="Shard">Its number.</param>
 /// <param name="Group">Its Raft group.</param>
 public sealed record RetiredShard(ShardId Shard, GroupId Group);
+
+/// <summary>A removed replica that was deleted.</summary>
+/// <param name="Shard">Its shard.</param>
+/// <param name="Group">Its Raft group.</param>
+/// <param name="Tombstone">What a later replica of the group must know of it.</param>
+/// <param name="IsErased">The disk has nothing of it any more, so whatever it has of the group belongs to a later replica.</param>
+public sealed record DeletedReplica(ShardId Shard, GroupId Group, Tombstone Tombstone, bool IsErased);
 
 /// <summary>A data directory can't be used. The message tells the operator what is wrong and what to do.</summary>
 public sealed class DataDirectoryException : IOException

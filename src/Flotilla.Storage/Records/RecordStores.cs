@@ -72,7 +72,7 @@ public sealed class RecordStores
         try
         {
             Commit();
-            Disk.Compact(CancellationToken.None);
+            Disk.Compact([], [], CancellationToken.None);
         }
         catch (IOException e) when (NoRoom.IsCauseOf(e))
         {
@@ -143,7 +143,11 @@ public sealed class RecordStores
         }
     }
 
-    /// <summary>The next commit deletes the state of a group, which never returns.</summary>
+    /// <summary>Frees the space of a store that a commit has dropped.</summary>
+    public void Reclaim(uint store, CancellationToken cancellation) =>
+        Disk.Compact(RecordFormat.Key(store), RecordFormat.Key(store + 1), cancellation);
+
+    /// <summary>The next commit deletes the state of a group. The group must not return before that.</summary>
     public void Remove(GroupId group)
     {
         lock (_gate)

@@ -166,6 +166,42 @@ internal sealed class GroupLog(GroupId id)
         BeginAt(to.Index, to.Term);
     }
 
+    /// <summary>Throws unless a reset and entries continue what has been appended.</summary>
+    public void CheckFits(LogBase? resetTo, IReadOnlyList<Entry> entries)
+    {
+        var (last, released) = (Pending.Last, Pending.Released);
+        if (resetTo is { } to)
+        {
+            if (to.Index < released)
+            {
+                throw new ArgumentException($"Group {Id} can't be reset to {to}: it is released up to {released}.", nameof(resetTo));
+            }
+
+            last = released = to.Index;
+        }
+
+        if (entries.Count == 0)
+        {
+            return;
+        }
+
+        var first = entries[0].Index;
+        if (first > last.Next || first <= released)
+        {
+            throw new ArgumentException(
+                $"Entries from {first} on don't fit group {Id}, whose log ends at {last} and is released up to {released}.",
+                nameof(entries));
+        }
+
+        for (var i = 1; i < entries.Count; i++)
+        {
+            if (entries[i].Index != first + (ulong)i)
+            {
+                throw new ArgumentException($"Entry {entries[i].Index} of group {Id} follows {entries[i - 1].Index}.", nameof(entries));
+            }
+        }
+    }
+
     /// <summary>Removes everything, so that the group needs no segment any more.</summary>
     public void Forget()
     {

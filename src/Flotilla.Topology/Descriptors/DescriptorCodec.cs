@@ -24,6 +24,7 @@ namespace Flotilla.Topology.Descriptors;
 ///    8 version  document:bytes            users and rights before format level 6; absent without a version
 ///    9 count × version                    from then on the versions of their pages, which are items of their own (AccessPage)
 ///   10 transfers                          count × (node:text  shard  bytes  bytesTotal  bytesPerSecond)
+///   11 moving, 12 drained members         count × node:text
 /// </code>
 /// <para>A reader skips unknown tags. Nodes forward the bytes that they received, so fields of later releases survive. A
 /// descriptor of three replicas takes about 0.4 KB, or up to 2.2 KB with ring version 1.</para>
@@ -73,6 +74,8 @@ public static class DescriptorCodec
     private const int AccessTag = 8;
     private const int AccessVersionsTag = 9;
     private const int TransfersTag = 10;
+    private const int MovingTag = 11;
+    private const int DrainedTag = 12;
 
     /// <summary>Seals a descriptor.</summary>
     /// <exception cref="ArgumentException">The descriptor is invalid; the message says why.</exception>
@@ -110,7 +113,7 @@ public static class DescriptorCodec
         WriteMoves(to, IncomingTag, descriptor.Incoming);
         WriteAmounts(to, OutgoingAmountsTag, descriptor.Outgoing);
         WriteAmounts(to, IncomingAmountsTag, descriptor.Incoming);
-        WriteEpochVoters(to, descriptor.EpochVoters);
+        WriteNodes(to, EpochVotersTag, descriptor.EpochVoters);
         if (descriptor.FormatLevel > 1)
         {
             to.Varint(FormatLevelTag);
@@ -130,6 +133,8 @@ public static class DescriptorCodec
             to.Bytes(TransferProgress.Encode(descriptor.Transfers).Span);
         }
 
+        WriteNodes(to, MovingTag, descriptor.Moving);
+        WriteNodes(to, DrainedTag, descriptor.Drained);
         return Seal.Close(Kind, to.Written.Span);
     }
 
@@ -188,7 +193,7 @@ public static class DescriptorCodec
         var ringDigest = from.UInt64();
         var slots = SlotEpochsCodec.Read(ref from);
         ImmutableArray<MoveProgress> outgoing = [], incoming = [];
-        ImmutableArray<string> epochVoters = [];
+        ImmutableArray<string> epochVoters = [], moving = [], drained = [];
         var (formatLevel, ringVersion, isPaused) = (1, Ring.First, false);
         var access = AccessPages.Empty;
         ImmutableArray<ulong> accessVersions = [];
@@ -215,7 +220,7 @@ public static class DescriptorCodec
                     incoming = ReadAmounts(ref field, incoming);
                     break;
                 case EpochVotersTag:
-                    epochVoters = ReadEpochVoters(ref field);
+                    epochVoters = ReadNodes(ref field);
                     break;
                 case FormatLevelTag:
                     formatLevel = field.Byte();
@@ -236,6 +241,12 @@ public static class DescriptorCodec
                 case TransfersTag:
                     transfers = TransferProgress.Decode(ref field);
                     break;
+                case MovingTag:
+                    moving = ReadNodes(ref field);
+                    break;
+                case DrainedTag:
+                    drained = ReadNodes(ref field);
+                    break;
                 default:
                     break; // A field of a later release. The original bytes keep it.
             }
@@ -251,6 +262,8 @@ public static class DescriptorCodec
             ConfigurationIndex = configuration,
             Voters = voters,
             Learners = learners,
+            Moving = moving,
+            Drained = drained,
             InSync = [.. voters.Where((_, i) => (inSync >> i & 1) != 0).Select(v => v.Node)],
             Former = ImmutableArray.Create(former),
             RingDigest = ringDigest,
@@ -450,32 +463,32 @@ public static class DescriptorCodec
         return ImmutableArray.Create(versions);
     }
 
-    private static void WriteEpochVoters(EncodedWriter to, ImmutableArray<string> voters)
+    private static void WriteNodes(EncodedWriter to, int tag, ImmutableArray<string> nodes)
     {
-        if (voters.IsEmpty)
+        if (nodes.IsEmpty)
         {
             return;
         }
 
         var field = new EncodedWriter();
-        field.Varint((uint)voters.Length);
-        foreach (var voter in voters)
+        field.Varint((uint)nodes.Length);
+        foreach (var node in nodes)
         {
-            field.Text(voter, MaxNodeId);
+            field.Text(node, MaxNodeId);
         }
 
-        to.Varint(EpochVotersTag);
+        to.Varint((uint)tag);
         to.Bytes(field.Written.Span);
     }
 
-    private static ImmutableArray<string> ReadEpochVoters(ref EncodedReader<MalformedBodyException> from)
+    private static ImmutableArray<string> ReadNodes(ref EncodedReader<MalformedBodyException> from)
     {
-        var voters = new string[from.Count(MaxMembers, minBytes: 2)];
-        for (var i = 0; i < voters.Length; i++)
+        var nodes = new string[from.Count(MaxMembers, minBytes: 2)];
+        for (var i = 0; i < nodes.Length; i++)
         {
-            voters[i] = from.Name(MaxNodeId);
+            nodes[i] = from.Name(MaxNodeId);
         }
 
-        return ImmutableArray.Create(voters);
+        return ImmutableArray.Create(nodes);
     }
 }

@@ -123,6 +123,12 @@ public sealed record ShardDescriptor
     /// <summary>The learners, ordered by node id.</summary>
     public ImmutableArray<ShardMember> Learners { get; init; } = [];
 
+    /// <summary>The learner that the cluster has added by itself, and the voter whose place it takes; ordered.</summary>
+    public ImmutableArray<string> Moving { get; init; } = [];
+
+    /// <summary>The voters that an operator removes, and that wait for a successor; ordered.</summary>
+    public ImmutableArray<string> Drained { get; init; } = [];
+
     /// <summary>The in-sync set: voters that must acknowledge writes in the modes sync and chain, ordered.</summary>
     public ImmutableArray<string> InSync { get; init; } = [];
 

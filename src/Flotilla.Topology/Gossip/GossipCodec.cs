@@ -18,6 +18,7 @@ namespace Flotilla.Topology.Gossip;
 /// S shard        as in DescriptorCodec
 /// U users        number:varint  version:varint  content        a page of users and rights, from format level 6 on
 /// N node         node:text  incarnation:u64  boot:varint  revision:varint  four addresses:text  flags:u8 (1: should not lead)
+///                [zone:text  isCrowded:u8  spareBytes:varint  syncMs:varint]
 /// items        = count × (length  sealed item of kind S, N or U)
 /// </code>
 /// </remarks>

@@ -90,7 +90,7 @@ public sealed class Gossiper
     /// <summary>
     /// Publishes the record of this node. Call it at the start and after each change. Does nothing if nothing has changed.
     /// </summary>
-    public GossipOutput Announce(NodeAddresses addresses, bool isReluctant, NodeLoad load = NodeLoad.Untold)
+    public GossipOutput Announce(NodeAddresses addresses, bool isReluctant, NodeLoad load = NodeLoad.Untold, NodeTraits traits = default)
     {
         var output = new Step(this);
         if (_options.Self is { } self)
@@ -103,7 +103,10 @@ public sealed class Gossiper
                 NodeRecord.FirstRevision(_options.Boot),
                 addresses,
                 isReluctant,
-                load);
+                load)
+            {
+                Traits = traits,
+            };
             if (known is not null && said.Revision <= known.Record.Revision)
             {
                 said = said with { Revision = known.Record.Revision };

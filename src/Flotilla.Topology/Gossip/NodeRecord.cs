@@ -20,6 +20,17 @@ public enum NodeLoad : byte
     Busy = 3,
 }
 
+/// <summary>What a node says about its place and its disk, for the placement of replicas. Earlier releases say nothing.</summary>
+/// <param name="Zone">Its zone; null if its replicas move only on request.</param>
+/// <param name="IsCrowded">Its records take so much of their room that replicas should leave. Only with a zone.</param>
+/// <param name="SpareBytes">About how many bytes of records it takes for the sake of balance. Only with a zone.</param>
+/// <param name="SyncMs">About how long a write of its log takes; 0 if that is quick.</param>
+public readonly record struct NodeTraits(string? Zone, bool IsCrowded = false, long SpareBytes = 0, int SyncMs = 0)
+{
+    /// <summary>The longest name of a zone, in characters.</summary>
+    public const int MaxZone = 63;
+}
+
 /// <summary>The published state of a node. Only the node itself writes it.</summary>
 /// <param name="Node">The node's id.</param>
 /// <param name="Incarnation">The incarnation of its data directory, never 0.</param>
@@ -40,6 +51,9 @@ public sealed record NodeRecord(
     bool IsReluctant = false,
     NodeLoad Load = NodeLoad.Untold)
 {
+    /// <summary>Its place and its disk.</summary>
+    public NodeTraits Traits { get; init; }
+
     /// <summary>The first revision of a boot. Boot numbers go up to 2^43.</summary>
     public static ulong FirstRevision(ulong boot) => checked(boot * (1UL << 20));
 }
@@ -73,6 +87,14 @@ public sealed class NodeItem : GossipItem
         to.Varint(record.Revision);
         DescriptorCodec.WriteAddresses(to, record.Addresses);
         to.Byte((byte)((record.IsReluctant ? ReluctantFlag : 0) | ((int)record.Load << LoadShift)));
+        if (record.Traits != default)
+        {
+            to.Text(record.Traits.Zone, NodeTraits.MaxZone);
+            to.Byte(record.Traits.IsCrowded ? (byte)1 : (byte)0);
+            to.Varint((ulong)record.Traits.SpareBytes);
+            to.Varint((ulong)record.Traits.SyncMs);
+        }
+
         return new NodeItem(record, Seal.Close(Kind, to.Written.Span));
     }
 
@@ -124,6 +146,14 @@ public sealed class NodeItem : GossipItem
             DescriptorCodec.ReadAddresses(ref from));
         var flags = from.Byte();
         from.Require(record.Incarnation != 0, "it has no incarnation");
-        return record with { IsReluctant = (flags & ReluctantFlag) != 0, Load = (NodeLoad)((flags >> LoadShift) & LoadMask) };
+        return record with
+        {
+            IsReluctant = (flags & ReluctantFlag) != 0,
+            Load = (NodeLoad)((flags >> LoadShift) & LoadMask),
+            Traits = from.Remaining > 0 ? ReadTraits(ref from) : default,
+        };
     }
+
+    private static NodeTraits ReadTraits(ref EncodedReader<MalformedBodyException> from) =>
+        new(from.Text(NodeTraits.MaxZone), from.Byte() != 0, (long)from.Varint(long.MaxValue), (int)from.Varint(int.MaxValue));
 }

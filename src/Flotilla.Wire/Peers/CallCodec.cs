@@ -150,14 +150,16 @@ internal static class CallCodec
             case Proto.CallRequest.CallOneofCase.Change:
                 var change = proto.Change;
                 Check.That(
-                    change.Kind is >= (uint)ChangeKind.AddMember and <= (uint)ChangeKind.ViewDrop,
+                    change.Kind is >= (uint)ChangeKind.AddMember and <= (uint)ChangeKind.ConfirmRemoval,
                     "a change is of no kind that is known here");
                 Check.That(
                     change.Kind == (uint)ChangeKind.SetMode
                         ? change.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async
                         : change.Mode == 0,
                     "a switch names no mode, or something else does");
-                Check.That(!change.Force || change.Kind == (uint)ChangeKind.SetMode, "something else than a switch is forced");
+                Check.That(
+                    !change.Force || change.Kind is (uint)ChangeKind.SetMode or (uint)ChangeKind.RemoveMember,
+                    "something else than a switch or a removal is forced");
                 Check.That(change.Access.Length <= AccessPages.MaxChangeBytes, "a change of users and rights is too long");
                 return new(proto.Id, shard, hops, timeoutMs, false, CallKind.Change, default, default, default)
                 {

@@ -87,6 +87,20 @@ public enum ChangeKind : byte
 
     /// <summary>End the view.</summary>
     ViewDrop = 23,
+
+    /// <summary>
+    /// Let a node with a zone get replicas, although it was removed. Otherwise like <see cref="AddMember"/>. This kind and the following
+    /// ones are only for processes that read level 9.
+    /// </summary>
+    AdmitNode = 24,
+
+    /// <summary>Ask a node whether it takes a copy of the shard now. This request does not go to a leader.</summary>
+    GrantCopy = 25,
+
+    /// <summary>
+    /// Change nothing, and say whether a node may delete its replica, once a majority has confirmed that the receiver leads.
+    /// </summary>
+    ConfirmRemoval = 26,
 }
 
 /// <summary>The state of a change. Explicit and append-only.</summary>
@@ -147,9 +161,11 @@ public enum ChangeCode : byte
 /// <param name="Address">The node's address, if the sender knows it; else null.</param>
 /// <param name="Incarnation">The data directory to remove; none for the present member.</param>
 /// <param name="Index">For a snapshot: the index that it must reach, from the first reply; 0 in the first request. For a renewal of an
-/// epoch: the epoch to end. For new versions: the id of the renewal. For a view: its id.</param>
+/// epoch: the epoch to end. For new versions: the id of the renewal. For a view: its id. For a copy: how many replicas the
+/// sender believes the node to have.</param>
 /// <param name="Mode">For a switch: the mode.</param>
-/// <param name="Force">For a switch out of async: do not wait for voters that do not answer.</param>
+/// <param name="Force">For a switch out of async: do not wait for voters that do not answer. For a removal, from format level 9 on: do not
+/// wait for a successor.</param>
 public sealed record ShardChange(
     ChangeKind Kind,
     NodeId Node,
@@ -185,8 +201,8 @@ public sealed record ShardChange(
 /// <param name="Code">The state.</param>
 /// <param name="Incarnation">The data directory of the node that is the member, or none.</param>
 /// <param name="Index">For a snapshot: the index that it must reach. For a survey: the last entry. For the ring: 0 until the
-/// change is applied. For a view: the number of the shard's slots.</param>
-/// <param name="Term">For a survey: the term of the last entry.</param>
+/// change is applied. For a view: the number of the shard's slots. For a replica to delete: the commit index.</param>
+/// <param name="Term">For a survey: the term of the last entry. For a replica to delete: the leader's term.</param>
 public sealed record ChangeReply(ChangeCode Code, Incarnation Incarnation = default, LogIndex Index = default, Term Term = default)
 {
     /// <summary>For users and rights: the version of the document in the shard's log.</summary>

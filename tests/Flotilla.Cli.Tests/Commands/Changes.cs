@@ -28,6 +28,11 @@ public sealed class Changes
         "POST /raft/finish-upgrade?shard=all&waitSeconds=1",
         "the upgrade is finished: from now on earlier releases can't take part in this cluster",
         "upgrade", "finish")]
+    [InlineData(
+        "POST /raft/pause-placement?shard=all&waitSeconds=1",
+        "healing and balancing are paused; to go on: flotilla placement resume",
+        "placement", "pause")]
+    [InlineData("POST /raft/resume-placement?shard=all&waitSeconds=1", "healing and balancing go on", "placement", "resume")]
     [InlineData("PUT /config/ring?waitSeconds=1", "moves are paused; to go on: flotilla ring upgrade", "ring", "upgrade", "--pause")]
     [InlineData("PUT /config/mode?waitSeconds=1", "all shards: mode sync", "mode", "sync")]
     [InlineData("PUT /config/mode?waitSeconds=1", "shard 2: mode raft", "mode", "raft", "--shard", "2")]

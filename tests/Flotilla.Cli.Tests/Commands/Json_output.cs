@@ -34,6 +34,7 @@ public sealed class Json_output
         ["remove-shard"] = "remove-shard 7",
         ["transfer-leader"] = "transfer-leader 1 n1",
         ["mode"] = "mode",
+        ["placement"] = "placement resume",
         ["ring"] = "ring",
         ["upgrade"] = "upgrade",
         ["backup"] = "backup BACKUP",

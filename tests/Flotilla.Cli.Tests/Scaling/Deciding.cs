@@ -166,13 +166,13 @@ public sealed class Deciding
     }
 
     [Fact]
-    public void A_node_is_ended_once_it_was_removed_from_its_shards_one_by_one()
+    public void The_newest_node_is_removed_and_ended_whether_it_has_replicas_or_not()
     {
         var look = WithVoters(Cluster(4, 3), "n1", "n2", "n3");
         var last = look.Nodes[3];
         Assert.Equal(new ScaleStep.EndNode(last, 3), ScaleStep.Next(look, new(3, 3)));
         look = look with { Shards = [look.Shards[0], .. WithVoters(look, "n1", "n2", "n4").Shards.Skip(1)] };
-        Assert.Equal(new ScaleStep.RemoveMember(last, 2), ScaleStep.Next(look, new(3, 3)));
+        Assert.Equal(new ScaleStep.EndNode(last, 3), ScaleStep.Next(look, new(3, 3)));
     }
 
     [Fact]

@@ -19,7 +19,9 @@ public sealed class GoneNodeTests
         }
 
         await using var network = new PeerTransport(new TransportOptions(), NullLogger.Instance);
-        var views = new ClusterViews(cluster, network) { AgeMs = static () => 0, Problems = static () => [] };
+        var survey = new FleetSurvey(cluster, network, null) { IsPaused = static () => false, MayHoldReplicas = static _ => true };
+        var views = new ClusterViews(cluster, network, survey)
+        { AgeMs = static () => 0, Problems = static () => [], Placement = static () => null };
         cluster.LearnReluctance(new NodeId("n3"), isReluctant: true);
         Assert.Equal("n1 n2", string.Join(' ', views.Now.Nodes.Select(static node => node.Node)));
     }

@@ -41,6 +41,7 @@ public sealed class LastPromisesTests : IDisposable
             directory.OpenCheckpoints(wal), static () => long.MaxValue, directory.Topology, [], directory.Host, [], directory.Retire)
         {
             Records = records,
+            KeepDeleted = directory.Delete,
             MemberBudgets = directory.MemberBudgets,
             Rollback = new RollbackFiles(disk, directory.Incarnation),
         };

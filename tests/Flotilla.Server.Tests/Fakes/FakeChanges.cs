@@ -18,7 +18,8 @@ internal sealed class FakeChanges : IClusterChanges
     public Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan patience) =>
         Note($"add {node} at {address?.ToString() ?? "?"} {Show(shards)} {patience.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> RemoveNodeAsync(NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default) =>
+    public Task<ChangeAnswer> RemoveNodeAsync(
+        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default, bool atOnce = false) =>
         Note($"remove {node} {Show(shards)} {patience.TotalSeconds:0.#}");
 
     public Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan patience) =>
@@ -40,6 +41,9 @@ internal sealed class FakeChanges : IClusterChanges
 
     public Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan patience) =>
         Note($"snapshot {Show(shards)} {patience.TotalSeconds:0.#}");
+
+    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) =>
+        Note($"{(isPaused ? "pause" : "resume")} placement {patience.TotalSeconds:0.#}");
 
     public Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience) => Note($"finish upgrade {patience.TotalSeconds:0.#}");
 

@@ -19,6 +19,8 @@ public sealed class ChangeTests
     [InlineData("POST", "/raft/transfer", "shard=2", "transfer 2 to anyone 30")]
     [InlineData("POST", "/raft/snapshot", "", "snapshot hosted 30")]
     [InlineData("POST", "/raft/finish-upgrade?waitSeconds=2", "", "finish upgrade 2")]
+    [InlineData("POST", "/raft/pause-placement?waitSeconds=2", "", "pause placement 2")]
+    [InlineData("POST", "/raft/resume-placement?waitSeconds=2", "", "resume placement 2")]
     [InlineData("POST", "/raft/renew-versions?waitSeconds=2", "above=7", "renew versions above 7 2")]
     public async Task A_change_is_asked_for_in_the_query_or_in_a_form(string method, string target, string form, string asked)
     {

@@ -175,8 +175,8 @@ public sealed class CheckpointTests
     {
         var (_, store) = Open();
         _ = Registers.Write(store, 4);
-        _disk.Fail(DiskOperation.Delete, 2);
-        store.Remove(Registers.G);
+        _disk.Fail(DiskOperation.Delete);
+        Assert.Throws<IOException>(() => store.Remove(Registers.G));
         _ = Registers.Write(store, 9);
         store.Create(Registers.G, 12).Dispose();
         Assert.Equal([Registers.FileName], _disk.Folder("snapshots").List());

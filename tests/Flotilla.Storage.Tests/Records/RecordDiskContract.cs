@@ -28,7 +28,7 @@ public abstract class RecordDiskContract
             disk.Commit(static batch => batch.Delete("a"u8));
             disk.Commit(static _ => { });
             Put(disk, "c=4", "d=5");
-            disk.Compact(CancellationToken.None);
+            disk.Compact([], [], CancellationToken.None);
             Assert.Equal("a=1 b= c=3", Text(view));
             Assert.Equal("1"u8.ToArray(), view.Find("a"u8));
         }
@@ -49,7 +49,7 @@ public abstract class RecordDiskContract
         using var view = disk.TakeView();
         Put(disk, "c=3");
         Put(disk, "b=4");
-        disk.Compact(CancellationToken.None);
+        disk.Compact([], [], CancellationToken.None);
         Assert.Equal(("a=1 b=2", "a=1 b=4 c=3"), (Text(view), Text(disk)));
     }
 
@@ -126,7 +126,7 @@ public abstract class RecordDiskContract
         Assert.Equal(5u, stores.Create().Number);
         stores.Remove(Group);
         stores.Commit();
-        disk.Compact(CancellationToken.None);
+        disk.Compact([], [], CancellationToken.None);
         Assert.Equal("", Text(disk));
         Assert.InRange(disk.Bytes, 0, 20_000);
     }

@@ -116,7 +116,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         var checkpoints = new NumberedCheckpoints(disk, 10_000);
         Assert.True(Commits() && Commits() && Commits());
         small.Fill(leaveMiB: 0);
-        disk.Compact(CancellationToken.None); // A merge meets the full disk too.
+        disk.Compact([], [], CancellationToken.None); // A merge meets the full disk too.
         Assert.False(Commits());
         Assert.True(checkpoints.IsWhole(3));
         small.Free();
@@ -148,13 +148,13 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         // Folders take the names that the merge's file may get.
         var names = Enumerable.Range(1, 200).Select(number => Path.Combine(Folder, $"{number:D6}.sst"));
         var folders = names.Where(static name => !File.Exists(name)).Select(Directory.CreateDirectory).ToList();
-        disk.Compact(CancellationToken.None);
+        disk.Compact([], [], CancellationToken.None);
         Assert.Equal(bytes, disk.MeasureFiles());
         folders.ForEach(static folder => folder.Delete());
 
         var checkpoints = new NumberedCheckpoints(disk, Keys);
         checkpoints.WriteNext();
-        disk.Compact(CancellationToken.None);
+        disk.Compact([], [], CancellationToken.None);
         Assert.InRange(disk.Bytes, 1, bytes - 1);
         Assert.True(checkpoints.IsWhole(last + 1));
     }

@@ -79,14 +79,14 @@ public sealed class SimulatedRecordDisk : IRecordDisk
         OnRead = onRead;
         if (_files.Count >= MaxFiles)
         {
-            Compact(default);
+            Compact([], [], default);
         }
 
         Write(batch, isWhole: false);
     }
 
     /// <inheritdoc/>
-    public void Compact(CancellationToken cancellation)
+    public void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation)
     {
         var all = new Batch(new View(_values));
         new View(_values).Read([], [byte.MaxValue], (key, value) =>

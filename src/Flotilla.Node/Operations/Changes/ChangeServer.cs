@@ -2,12 +2,13 @@ using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Node.Operations.Joining;
+using Flotilla.Node.Operations.Placement;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
-using Flotilla.Raft.Quorum;
 using Flotilla.Registers;
 using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Moves;
@@ -33,18 +34,20 @@ namespace Flotilla.Node.Operations.Changes;
 /// <param name="gossip">The owners of slots.</param>
 /// <param name="replicas">The replicas here.</param>
 /// <param name="inviter">Invites nodes that belong to no cluster.</param>
+/// <param name="survey">What placement knows of the nodes.</param>
 /// <param name="single">The only shard of this process; null for any.</param>
 internal sealed class ChangeServer(
-    ClusterState cluster, PeerTransport transport, Gossip gossip, LocalReplicas replicas, Inviter inviter, ShardId? single)
+    ClusterState cluster, PeerTransport transport, Gossip gossip, LocalReplicas replicas, Inviter inviter, FleetSurvey survey,
+    ShardId? single)
 {
     private const int PollMs = 20;
 
     private static readonly TimeSpan AdoptPatience = TimeSpan.FromMilliseconds(500);
 
-    /// <summary>The time for a heartbeat and its answer, also through busy loops.</summary>
-    private static readonly TimeSpan HeartbeatPatience = TimeSpan.FromMilliseconds(120);
-
     private static readonly ChangeReply NotLeader = new(ChangeCode.NotLeader);
+
+    private readonly CopyGrants _grants = new(cluster);
+    private readonly MemberRemoval _removal = new(cluster, survey);
 
     /// <summary>
     /// Executes a command that another process has sent, and answers it. Never throws, so it needs no awaiter.
@@ -58,6 +61,10 @@ internal sealed class ChangeServer(
             answer = change.Node == cluster.Self
                 ? Create(shard)
                 : (new ChangeReply(ChangeCode.WrongNode), $"node {cluster.Self} answers here, not {change.Node}");
+        }
+        else if (change.Kind == ChangeKind.GrantCopy)
+        {
+            answer = (new ChangeReply(await _grants.AnswerAsync(shard, change, TimeSpan.FromMilliseconds(request.TimeoutMs))), null);
         }
         else if (cluster.Table.OfAny(shard) is { } route)
         {
@@ -89,8 +96,9 @@ internal sealed class ChangeServer(
             // These two also work without a leader.
             ChangeKind.Survey => static (replica, _) => Recovery.Survey(replica),
             ChangeKind.Recover => (replica, clock) => Recovery.Begin(replica, cluster, clock),
-            ChangeKind.AddMember => IfLeader(await AddAsync(local, change)),
-            ChangeKind.RemoveMember => IfLeader(await RemoveAsync(local, change, patience)),
+            ChangeKind.AddMember or ChangeKind.AdmitNode => IfLeader(await AddAsync(local, change)),
+            ChangeKind.RemoveMember => IfLeader(await _removal.RemoveAsync(local, change, patience)),
+            ChangeKind.ConfirmRemoval => IfLeader(await MemberRemoval.ConfirmAsync(local, change, patience)),
             _ => IfLeader((replica, clock) => Change(local, replica, change, clock)),
         };
         return await ActAsync(local, act, (NotLeader, "the node that led is stopping or stalled"), patience);
@@ -111,17 +119,6 @@ internal sealed class ChangeServer(
                 : null;
         var given = GivenAddress.Compare(change.Node, change.Address, node?.Rpc, cluster.Nodes);
         return (replica, clock) => Add(replica, local, change, node, given, adoption, clock);
-    }
-
-    /// <summary>
-    /// A voter that has just died or hangs still looks alive for a moment. So the remaining voters must answer a heartbeat that was sent
-    /// after the command arrived.
-    /// </summary>
-    private async Task<Act> RemoveAsync(HostedReplica local, ShardChange change, TimeSpan patience)
-    {
-        var round = await ActAsync(local, static (replica, clock) => replica.Raft.BeginRound(clock.Now), ulong.MaxValue, patience);
-        await Machine.Current.Delay(HeartbeatPatience);
-        return (replica, clock) => Remove(replica, change, round, clock);
     }
 
     private (ChangeReply Reply, string? Detail) Change(HostedReplica local, Replica replica, ShardChange change, ClockReading clock)
@@ -162,9 +159,6 @@ internal sealed class ChangeServer(
 
         return answered.Task.IsCompletedSuccessfully ? await answered.Task : otherwise;
     }
-
-    /// <summary>This process is for one shard only.</summary>
-    public bool IsSingle => single is not null;
 
     /// <summary>Tells a node about this cluster and connects to it. Done once its stream is open.</summary>
     public async Task<(ChangeCode Code, string? Detail)> AdoptAsync(NodeId node, string address, TimeSpan patience)
@@ -327,6 +321,24 @@ internal sealed class ChangeServer(
             return (new ChangeReply(adoption.Code, known), adoption.Detail);
         }
 
+        if (isMeant && member is { IsDrained: true })
+        {
+            return Welcome(replica, id, clock);
+        }
+
+        if (change.Kind == ChangeKind.AdmitNode && node is not null && (isMeant || member is null))
+        {
+            if (cluster.TraitsOf(id) is null)
+            {
+                return (new ChangeReply(ChangeCode.UnderWay, known), $"{id} has not said yet whether it has a zone");
+            }
+
+            if (cluster.PlacesReplicasAt(id))
+            {
+                return Welcome(replica, id, clock);
+            }
+        }
+
         if (isMeant
             && member is { Suffrage: Suffrage.Voter }
             && raft.CommittedConfiguration.Configuration.Find(id) is { Suffrage: Suffrage.Voter })
@@ -369,56 +381,15 @@ internal sealed class ChangeServer(
         };
     }
 
-    private (ChangeReply Reply, string? Detail) Remove(Replica replica, ShardChange change, ulong round, ClockReading clock)
-    {
-        var raft = replica.Raft;
-        var id = change.Node;
-        if (raft.CommittedConfiguration.Configuration.Find(id) is null && raft.Configuration.Find(id) is null)
+    private static (ChangeReply Reply, string? Detail) Welcome(Replica replica, NodeId id, ClockReading clock) =>
+        (replica.Raft.Level < FormatLevel.Placement
+            ? ChangeOutcome.NotReady
+            : replica.ChangeMembers(raft => raft.Welcome(id, clock.Now))) switch
         {
-            return (new ChangeReply(ChangeCode.Done), $"{id} is no member");
-        }
-
-        var known = raft.IncarnationOf(id);
-        if (!change.Incarnation.IsNone && !known.IsNone && known != change.Incarnation)
-        {
-            return (new ChangeReply(ChangeCode.Done, known), $"{id} is a member again, with another data directory");
-        }
-
-        if (raft.Configuration.Find(id) is null or { Suffrage: Suffrage.Outgoing })
-        {
-            return (new ChangeReply(ChangeCode.UnderWay, known), $"{id} is being removed");
-        }
-
-        NodeId[] left = [.. raft.Configuration.Voters.Where(voter => voter != id)];
-        var down = left.Where(voter => !cluster.IsAlive(voter) || !raft.HasAnswered(voter, round)).ToArray();
-        if (left.Length > 0 && raft.Configuration.IsVoter(id) && left.Length - down.Length < Majority.Of(left.Length))
-        {
-            return (
-                new ChangeReply(ChangeCode.WouldStop, known),
-                $"without {id} its voters are {string.Join(", ", left)}, and {string.Join(", ", down)} can't be reached: it would "
-                    + "stop. Start what is down, or remove that first");
-        }
-
-        var inSync = replica.Modes.InSync;
-        if (inSync.Count > 0 && raft.Configuration.IsVoter(id) && left.Count(inSync.Contains) < Majority.Of(left.Length))
-        {
-            return (
-                new ChangeReply(ChangeCode.WouldStop, known),
-                $"without {id} its voters are {string.Join(", ", left)}, of which too few are in sync ({string.Join(", ", inSync)}): "
-                    + "wait until the others have caught up, or switch to raft first");
-        }
-
-        return replica.RemoveMember(id, clock) switch
-        {
-            ChangeOutcome.Accepted or ChangeOutcome.AlreadyDone => (new ChangeReply(ChangeCode.UnderWay, known), $"{id} is being removed"),
-            ChangeOutcome.LastVoter when replica.Ownership.State == ShardState.Joining && !IsSingle => (
-                new ChangeReply(ChangeCode.UnderWay, known), $"it is new, and {id} stays until it has another voter"),
-            ChangeOutcome.LastVoter => (
-                new ChangeReply(ChangeCode.LastVoter, known),
-                $"{id} is its last voter, with the only copy of its records: add another node first"),
+            ChangeOutcome.AlreadyDone => (new ChangeReply(ChangeCode.Done), $"{id} may have a replica"),
+            ChangeOutcome.Accepted or ChangeOutcome.ChangeUnderWay => (new ChangeReply(ChangeCode.UnderWay), $"{id} is being admitted"),
             var other => Refused(other, replica),
         };
-    }
 
     private static (ChangeReply Reply, string? Detail) Inspect(Replica replica, NodeId node)
     {
@@ -467,7 +438,8 @@ internal sealed class ChangeServer(
         return (new ChangeReply(ChangeCode.UnderWay, Index: wanted), $"a snapshot of everything up to entry {wanted} is being written");
     }
 
-    private static (ChangeReply Reply, string? Detail) Refused(ChangeOutcome outcome, Replica replica) => outcome switch
+    /// <summary>The answer if Raft has not accepted a change.</summary>
+    internal static (ChangeReply Reply, string? Detail) Refused(ChangeOutcome outcome, Replica replica) => outcome switch
     {
         ChangeOutcome.ChangeUnderWay => (
             new ChangeReply(ChangeCode.Busy),

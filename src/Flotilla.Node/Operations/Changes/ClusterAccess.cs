@@ -12,7 +12,7 @@ namespace Flotilla.Node.Operations.Changes;
 /// </summary>
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="changes">Finds and asks the leader.</param>
-internal sealed class ClusterAccess(ClusterState cluster, ClusterChanges changes)
+internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
     : PeriodicTask("the check for changes of users"), IAccess
 {
     private const double PeriodMs = 1000;
@@ -132,11 +132,11 @@ internal sealed class ClusterAccess(ClusterState cluster, ClusterChanges changes
         return await IsKnownAsync(asked.AccessVersion, deadline);
     }
 
-    private async Task<(ClusterChanges.Asked Asked, string? Detail)> AskKeeperAsync(ShardChange change) =>
+    private async Task<(Asked Asked, string? Detail)> AskKeeperAsync(ShardChange change) =>
         cluster.Access.Keeper is { } keeper
             && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group) is { } route
             ? await changes.AskAsync(route, change)
-            : (new ClusterChanges.Asked(ChangeCode.NotReady), "This process has not learned yet which shard keeps the users and rights.");
+            : (new Asked(ChangeCode.NotReady), "This process has not learned yet which shard keeps the users and rights.");
 
     private async Task<bool> IsKnownAsync(ulong version, Instant deadline)
     {

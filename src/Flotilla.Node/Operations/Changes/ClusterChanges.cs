@@ -1,9 +1,9 @@
 using System.Collections.Concurrent;
 using Flotilla.Contracts;
+using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Network;
-using Flotilla.Node.Replicas.Loops;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Registers;
@@ -20,8 +20,9 @@ namespace Flotilla.Node.Operations.Changes;
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="transport">The streams to the leaders.</param>
 /// <param name="views">What users see of the cluster.</param>
+/// <param name="access">The document that says which nodes are admitted, and whether placement is paused.</param>
 /// <param name="here">Executes changes at replicas of this process; null for a router.</param>
-internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transport, ClusterViews views, ChangeServer? here)
+internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transport, ClusterViews views, IAccess access, ChangeServer? here)
     : IClusterChanges
 {
     /// <summary>How many shards are changed at the same time. There are few, because each new replica copies a shard.</summary>
@@ -36,9 +37,12 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     /// <summary>How long to repeat a request that is refused for a reason that may pass, in milliseconds.</summary>
     private const double RefusalPatienceMs = 2_000;
 
+    private static readonly TimeSpan AdmissionPatience = TimeSpan.FromSeconds(1);
+
     private readonly Recovery _recovery = new(cluster, transport, here);
-    private readonly ShardCreation _creation = new(cluster, transport, here);
-    private static readonly TimeSpan AnswerPatience = TimeSpan.FromSeconds(1);
+    private readonly ShardCreation _creation = new(cluster, transport, views.Survey, here);
+    private readonly ChangeSender _sender = new(cluster, transport, here);
+    private readonly UserChanges _document = new(access);
 
     /// <inheritdoc/>
     public async Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience)
@@ -66,12 +70,22 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             return new ChangeAnswer(ChangeCode.Unknown, [], $"No node {node} is known: give its RPC address.");
         }
 
-        var change = new ShardChange(ChangeKind.AddMember, node, address?.ToString());
-        return await ForEachAsync(shards, patience, (route, deadline) => FollowAsync(route, change, deadline));
+        var mayAdmit = shards.Only is null && cluster.Level >= FormatLevel.Placement;
+        var change = new ShardChange(mayAdmit ? ChangeKind.AdmitNode : ChangeKind.AddMember, node, address?.ToString());
+        var choice = mayAdmit && cluster.PlacesReplicasAt(node) ? ShardChoice.All : shards;
+        var answer = await ForEachAsync(choice, patience, (route, deadline) => FollowAsync(route, change, deadline));
+        if (answer.Code != ChangeCode.Done || !mayAdmit || !cluster.PlacesReplicasAt(node))
+        {
+            return answer;
+        }
+
+        var admitted = cluster.ChecksRights ? await _document.AdmitAsync(node.Value, AdmissionPatience) : answer;
+        return admitted with { Shards = [], IsAdmitted = true };
     }
 
     /// <inheritdoc/>
-    public async Task<ChangeAnswer> RemoveNodeAsync(NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default)
+    public async Task<ChangeAnswer> RemoveNodeAsync(
+        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default, bool atOnce = false)
     {
         var isKnown = cluster.Nodes.ContainsKey(node)
             || cluster.Table.Shards.Any(r => r.Members.Contains(node) || r.Members.Removed.Any(member => member.Id == node));
@@ -80,13 +94,20 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             return new ChangeAnswer(ChangeCode.Unknown, [], $"No node {node} is known, and no shard has it as a member.");
         }
 
-        return await RemoveInRoundsAsync(node, shards, patience, directory, earlier: []);
+        var change = new ShardChange(
+            ChangeKind.RemoveMember, node, Incarnation: directory, Force: atOnce && cluster.Level >= FormatLevel.Placement);
+        var answer = await RemoveInRoundsAsync(change, shards, patience, earlier: []);
+        var isUnnoted = answer.Code == ChangeCode.Done && shards.Only is null && directory.IsNone
+            && cluster.Level >= FormatLevel.Placement && cluster.ZoneOf(node) is not null
+            && !cluster.Table.Shards.Any(r => r.Members.Contains(node) || r.Members.Removed.Any(member => member.Id == node));
+        var note = change with { Incarnation = cluster.DirectoryOf(node) };
+        return isUnnoted ? await ForEachAsync(ShardChoice.All, patience, (route, deadline) => FollowAsync(route, note, deadline)) : answer;
     }
 
     // The last argument has the data directories that earlier rounds have removed.
-    private async Task<ChangeAnswer> RemoveInRoundsAsync(
-        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory, Incarnation[] earlier)
+    private async Task<ChangeAnswer> RemoveInRoundsAsync(ShardChange change, ShardChoice shards, TimeSpan patience, Incarnation[] earlier)
     {
+        var (node, directory) = (change.Node, change.Incarnation);
         var (began, removed) = (NodeClock.Now, new ConcurrentQueue<Incarnation>());
         var answer = await ForEachAsync(shards with { HostedOnly = false }, patience, async (route, deadline) =>
         {
@@ -104,16 +125,23 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             }
 
             removed.Enqueue(seen.Incarnation);
+
+            // A swap takes long, and all shards must learn soon that the node leaves. So only the later rounds wait.
             return directory.IsNone || directory == seen.Incarnation
-                ? await FollowAsync(route, new ShardChange(ChangeKind.RemoveMember, node, Incarnation: seen.Incarnation), deadline)
+                ? await FollowAsync(
+                    route,
+                    change with { Incarnation = seen.Incarnation },
+                    deadline,
+                    asked => earlier.Length == 0 && asked.Code == ChangeCode.UnderWay)
                 : (seen with { Code = ChangeCode.MembershipIsTaken }, $"another data directory has the seat of {node}");
         });
 
         // Until the node has left all shards, one that lacks a replica may add it. So only a round that removes nothing ends the change.
         var left = TimeSpan.FromMilliseconds(Math.Max(0, patience.TotalMilliseconds - NodeClock.Now.MsSince(began)));
-        return answer.Code == ChangeCode.Done && !removed.IsEmpty && shards.Only is null
-            ? await RemoveInRoundsAsync(node, shards, left, directory, [.. earlier, .. removed])
-            : answer;
+        var goesOn = answer.Code == ChangeCode.Done
+            ? !removed.IsEmpty && shards.Only is null
+            : answer.Code == ChangeCode.UnderWay && earlier.Length == 0 && left > TimeSpan.Zero;
+        return goesOn ? await RemoveInRoundsAsync(change, shards, left, [.. earlier, .. removed]) : answer;
     }
 
     /// <inheritdoc/>
@@ -141,7 +169,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
                 await PauseAsync(info.Superseded, MaxPollMs, deadline);
                 if (route.Leader.Leader == before && node != before)
                 {
-                    (reply, detail) = await AskAsync(route, new ShardChange(ChangeKind.Transfer, node));
+                    (reply, detail) = await _sender.AskAsync(route, new ShardChange(ChangeKind.Transfer, node));
                 }
             }
 
@@ -208,6 +236,11 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     }
 
     /// <inheritdoc/>
+    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) => cluster.Level < FormatLevel.Placement
+        ? Task.FromResult(UserChanges.NeedsUpgrade("healing and balancing"))
+        : _document.PausePlacementAsync(isPaused, patience);
+
+    /// <inheritdoc/>
     public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan patience)
     {
         // Each shard gets an id of its own, since a shard adopts the renewal of another one with slots from there.
@@ -247,7 +280,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     /// <summary>Asks a shard's leader, once, to end a register epoch and begin a new one.</summary>
     public Task RenewEpochAsync(ShardId shard, RegisterEpoch epoch) =>
         cluster.Table.Of(shard) is { } route
-            ? AskAsync(route, new ShardChange(ChangeKind.RenewEpoch, default, Index: new LogIndex(epoch.Value)))
+            ? _sender.AskAsync(route, new ShardChange(ChangeKind.RenewEpoch, default, Index: new LogIndex(epoch.Value)))
             : Task.CompletedTask;
 
     private async Task<ChangeAnswer> ForEachAsync(
@@ -307,7 +340,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         while (true)
         {
             var info = route.Leader;
-            var (asked, detail) = await AskAsync(route, change);
+            var (asked, detail) = await _sender.AskAsync(route, change);
             var now = NodeClock.Now;
             mayHaveBegun |= MayHaveBegun(change.Kind, asked);
             switch (asked.Code)
@@ -346,74 +379,6 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         _ => asked.Code == ChangeCode.UnderWay || asked.IsUnclear,
     };
 
-    /// <summary>Asks the shard's leader, once.</summary>
-    internal async Task<(Asked Asked, string? Detail)> AskAsync(ShardRoute route, ShardChange change)
-    {
-        var leader = route.Leader.Leader;
-        if (leader == cluster.Self && here is not null && route.Hosted is { } local)
-        {
-            var (reply, words) = await here.AskAsync(local, change, AnswerPatience);
-            return (
-                new Asked(reply.Code, reply.Incarnation, reply.Index, leader, reply.AccessVersion)
-                {
-                    IsUnclear = reply.Code == ChangeCode.NotLeader && words is not null,
-                },
-                words);
-        }
-
-        if (transport.LinkOf(leader)?.Session is not { } session)
-        {
-            return (
-                new Asked(ChangeCode.NotLeader),
-                leader.IsNone
-                    ? cluster.WithMissing("it has no leader at this moment", route)
-                    : $"its leader {leader} can't be reached from here");
-        }
-
-        if (change.Kind == ChangeKind.RaiseLevel && !session.Remote.Release.Reads(change.Level))
-        {
-            // The leader's release may not even know this request.
-            return (
-                new Asked(ChangeCode.Unreachable),
-                $"its leader {leader} {session.Remote.Release.RefusalAt(change.Level)}");
-        }
-
-        if (change.Kind == ChangeKind.SetRing && !session.Remote.Release.Reads(FormatLevel.Ring))
-        {
-            return (
-                new Asked(ChangeCode.Refused),
-                $"its leader {leader} runs release {session.Remote.Release.Name}, "
-                + "which knows one ring only: finish the upgrade first (flotilla upgrade)");
-        }
-
-        if (change.Kind is ChangeKind.SetAccess or ChangeKind.ConfirmAccess && !session.Remote.Release.Reads(FormatLevel.Access))
-        {
-            return (
-                new Asked(ChangeCode.NeedsUpgrade),
-                $"its leader {leader} runs release {session.Remote.Release.Name}, "
-                + "which knows no users: finish the upgrade first (flotilla upgrade)");
-        }
-
-        if (change.Kind == ChangeKind.RenewVersions && !session.Remote.Release.Reads(FormatLevel.Renewal))
-        {
-            return (new Asked(ChangeCode.NeedsUpgrade), $"its leader {leader} runs release {session.Remote.Release.Name}");
-        }
-
-        var call = new AwaitedReply(route, anyReplica: false, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
-        var request = CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change);
-        var (outcome, answered) = await session.ForwardAsync(call, request);
-        return outcome == ForwardOutcome.Answered && answered.Change is { } said
-            ? (
-                new Asked(said.Code, said.Incarnation, said.Index, leader, said.AccessVersion)
-                {
-                    IsUnclear = said.Code == ChangeCode.NotLeader && answered.Detail is not null,
-                },
-                answered.Detail)
-            : (
-                new Asked(ChangeCode.NotLeader, Leader: leader) { IsUnclear = outcome != ForwardOutcome.NotSent },
-                outcome == ForwardOutcome.Answered ? null : $"its leader {leader} did not answer");
-    }
-
     private static async Task PauseAsync(Task news, double ms, Instant deadline)
     {
         var remaining = Math.Min(ms, deadline.MsSince(NodeClock.Now));
@@ -422,19 +387,5 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
             await news
                 .Within(TimeSpan.FromMilliseconds(Math.Ceiling(remaining))).Quietly();
         }
-    }
-
-    /// <summary>The answer of a leader, and its name.</summary>
-    internal sealed record Asked(
-        ChangeCode Code, Incarnation Incarnation = default, LogIndex Index = default, NodeId Leader = default, ulong AccessVersion = 0)
-    {
-        /// <summary>The request was sent, and may have been executed, although the answer says otherwise or is missing.</summary>
-        public bool IsUnclear { get; init; }
-
-        /// <inheritdoc cref="ShardProgress.IsInDoubt"/>
-        public bool IsInDoubt => IsUnclear && Code is not (ChangeCode.Done or ChangeCode.UnderWay);
-
-        /// <summary>See <see cref="ShardProgress.Plan"/>.</summary>
-        public string? Plan { get; init; }
     }
 }

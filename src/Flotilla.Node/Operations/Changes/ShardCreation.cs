@@ -1,5 +1,4 @@
 using Flotilla.Contracts;
-using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
@@ -13,8 +12,9 @@ namespace Flotilla.Node.Operations.Changes;
 /// <summary>Adds shards, from any process. It asks a node to create the shard, whose leader then does the rest. Thread-safe.</summary>
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="transport">The streams to the nodes.</param>
+/// <param name="survey">What placement knows of them.</param>
 /// <param name="here">Creates a shard in this process; null for a router.</param>
-internal sealed class ShardCreation(ClusterState cluster, PeerTransport transport, ChangeServer? here)
+internal sealed class ShardCreation(ClusterState cluster, PeerTransport transport, FleetSurvey survey, ChangeServer? here)
 {
     private const int PollMs = 50;
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
@@ -83,7 +83,7 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
                 shard, ChangeCode.Refused, $"Shard {shard} was removed, and a number is not used twice. Give the new one another number."));
         }
 
-        var node = address is { } at ? FindAt(at) : LeastBusy(table);
+        var node = address is { } at ? FindAt(at) : PlacementRule.BestAddition(new ShardMembership(shard, [], [], []), survey.Take());
         if (node.IsNone && address is { } unknown)
         {
             (node, var refusal) = await AdoptAsync(shard, unknown);
@@ -186,23 +186,6 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
 
     private static bool IsLoopback(string host) =>
         host is "localhost" or "::1" or "[::1]" || host.StartsWith("127.", StringComparison.Ordinal);
-
-    private NodeId LeastBusy(RoutingTable table)
-    {
-        var memberships = table.Memberships;
-        return cluster.Nodes.Keys
-            .Where(node =>
-                cluster.IsAlive(node)
-                && cluster.MayHoldReplicas(node)
-                && !cluster.IsReluctant(node)
-                && !IsSingle(node)
-                && !MissingMembers.IsDrained(memberships, node, cluster.DirectoryOf(node)))
-            .OrderBy(node => table.Shards.Count(route => route.Members.Contains(node))).ThenBy(static node => node)
-            .FirstOrDefault();
-    }
-
-    private bool IsSingle(NodeId node) =>
-        node == cluster.Self ? here?.IsSingle == true : transport.LinkOf(node)?.Session?.Remote.OnlyShard is not null;
 
     private static ShardAnswer Refused(ShardId shard, ChangeCode code, string? detail) => new(code, shard, null, default, detail);
 }

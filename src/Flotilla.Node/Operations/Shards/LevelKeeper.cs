@@ -21,7 +21,7 @@ internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, Change
     protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
     {
         host.KeepLevel();
-        host.ForgetAbandonedWrite();
+        host.Record.ForgetAbandonedWrite();
         var level = cluster.Level;
         foreach (var route in cluster.Table.Shards)
         {

@@ -21,9 +21,9 @@ namespace Flotilla.Node.Operations.Shards;
 ///    wrong, which only data of another cluster can cause.
 /// </remarks>
 /// <param name="cluster">The retired shards.</param>
-/// <param name="host">The replicas.</param>
+/// <param name="replicas">The replicas.</param>
 /// <param name="patience">How long the replicas stay.</param>
-internal sealed class RetiredShards(ClusterState cluster, ReplicaHost host, TimeSpan patience)
+internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas, TimeSpan patience)
     : PeriodicTask("the removal of retired shards")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
@@ -31,10 +31,10 @@ internal sealed class RetiredShards(ClusterState cluster, ReplicaHost host, Time
     private readonly Dictionary<ShardKey, Instant> _since = [];
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
     {
         var now = NodeClock.Now;
-        foreach (var hosted in host.Replicas)
+        foreach (var hosted in replicas.Host.Replicas)
         {
             var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
             if (!cluster.IsRetired(key) || (hosted.News.State != ShardState.Retired && !hosted.View.Leader.IsNone))
@@ -50,10 +50,10 @@ internal sealed class RetiredShards(ClusterState cluster, ReplicaHost host, Time
 
             if (now.MsSince(since) >= patience.TotalMilliseconds && cluster.Access.IsKept)
             {
-                host.TakeAway(hosted);
+                await replicas.Eraser.RetireAsync(hosted, stop);
             }
         }
 
-        return new(Period);
+        return Period;
     }
 }

@@ -8,8 +8,8 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <summary>
 /// Guards against a full disk (hazard 16). Checks the free space once a second, and ten times as often when there is little.
 /// - Below the reserve the disk is <em>low</em>. The node hands over leadership and accepts no new records. Its followers still
-///   store entries of other leaders, and its registers those of others. This reserve includes room for merges of the records' files,
-///   without which deletes would free nothing.
+///   store entries of other leaders, and its registers those of others. This reserve includes room for the next checkpoints, and for
+///   merges of the records' files, without which deletes would free nothing.
 /// - Below half of the log's reserve it is <em>full</em>. Replicas store no new entries or register writes, and no snapshot or
 ///   segment begins that would reduce the free space below that. The rest is for what a replica must always be able to write:
 ///   terms, votes and no-ops, and a segment for them.
@@ -40,6 +40,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     private volatile bool _isFull;
     private volatile bool _refused;
     private volatile bool _isGone;
+    private long _unwrittenBytes;
 
     /// <summary>Whether the data directory is still where the node opened it.</summary>
     public Func<bool> IsInPlace { get; init; } = static () => true;
@@ -50,8 +51,14 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>That size at the last check.</summary>
     public long RecordBytes { get; private set; }
 
+    /// <summary>Returns about the size of the changes that wait for a checkpoint.</summary>
+    public Func<long> MeasureUnwritten { get; init; } = static () => 0;
+
     /// <summary>How many bytes may be written before the disk is low.</summary>
     public long Room => Math.Max(0, FreeBytes - LowBytes);
+
+    /// <summary>How large the records may be before the disk is low; 0 if the log can't grow.</summary>
+    public long Capacity => _refused ? 0 : Math.Max(0, Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - LowBytes);
 
     /// <summary>Told at each check whether the disk is low.</summary>
     public Action<bool> Tell { get; init; } = static _ => { };
@@ -91,13 +98,13 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
     private long Floor => reserve / 2;
 
-    private long LowBytes => reserve + Math.Min(RecordBytes, IRecordDisk.MergeBytes);
+    private long LowBytes => reserve + _unwrittenBytes + Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.MergeBytes);
 
     // The last check did not know yet whether the log can grow.
     private bool IsNews => _noRoom is not null != _refused;
 
     /// <summary>Starts to check the disk.</summary>
-    /// <param name="handOver">Hands over leadership. Called at each check while the disk is low.</param>
+    /// <param name="handOver">Hands over leadership, and shortens the log. Called at each check while the disk is low.</param>
     /// <param name="prepareSpare">Prepares the log's next segment. Called once a second while that fails.</param>
     /// <param name="logIsHalfWritten">Returns whether half of the log's current segment is written.</param>
     /// <param name="obstacles">Gets the failures of checks.</param>
@@ -142,7 +149,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         }
 
         Obstacles.Try("reading the free disk space", () => FreeBytes = freeBytes());
-        RecordBytes = MeasureRecords();
+        (RecordBytes, _unwrittenBytes) = (MeasureRecords(), MeasureUnwritten());
         var free = FreeBytes;
 
         // The limits for leaving a state are higher, so that the state does not flap.

@@ -19,7 +19,7 @@ internal enum Relief
 /// <list type="number">
 /// <item>The log may be <see cref="TargetBytes"/> long. From half of that on, the groups in the oldest segment get their turns one
 /// by one, so that all have had theirs when the log reaches that length. Progress is measured by the log itself: without writes
-/// there is nothing to do.</item>
+/// there is nothing to do, unless the disk is low.</item>
 /// <item>One snapshot is written at a time. The group with the oldest snapshot is in the oldest segment. So the groups take turns,
 /// and their snapshots are spread over the log from the first round on.</item>
 /// <item>If a group has less than a sixteenth of its share of the log, its entries are appended again instead. That costs less than

@@ -214,12 +214,25 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     public void Drop(HostedReplica hosted, SnapshotMeta snapshot) =>
         _transfers.Add(() => _underWay.Drop(hosted.Genesis.Group, snapshot));
 
-    /// <summary>Deletes all files of a group that this node no longer hosts, after the work under way for it.</summary>
-    public void Remove(HostedReplica hosted) => _images.Add(() =>
+    /// <summary>Deletes all files of a group that this node no longer hosts, after the work under way. False if one may be left.</summary>
+    public Task<bool> TryRemoveAsync(GroupId group)
     {
-        _checkpoints.Remove(hosted.Genesis.Group);
-        _transfers.Add(() => _underWay.Remove(hosted.Genesis.Group));
-    });
+        var removed = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _images.Add(() => _transfers.Add(() =>
+        {
+            try
+            {
+                _underWay.Remove(group);
+                _checkpoints.Remove(group);
+                removed.SetResult(true);
+            }
+            catch (IOException)
+            {
+                removed.SetResult(false);
+            }
+        }));
+        return removed.Task;
+    }
 
     /// <summary>Ends the threads. Images and transfers under way are cancelled.</summary>
     public async ValueTask DisposeAsync()

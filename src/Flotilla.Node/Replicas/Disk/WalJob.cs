@@ -33,14 +33,17 @@ internal sealed class WalJob
     /// <summary>Entries that are no longer needed because a snapshot contains them; after the writes.</summary>
     public List<(HostedReplica Hosted, LogIndex Through)> Releases { get; } = [];
 
-    /// <summary>Groups that this node no longer hosts; after the rest.</summary>
-    public List<GroupId> Forgets { get; } = [];
+    /// <summary>Groups that this node no longer hosts, after the rest; each with who waits until that is durable.</summary>
+    public List<(GroupId Group, TaskCompletionSource Done)> Forgets { get; } = [];
 
     /// <summary>Messages to send after this batch and all earlier ones are durable.</summary>
     public List<OutboundMessage> Sends { get; } = [];
 
     /// <summary>The loop that has time to write it; null if the log's own thread should.</summary>
     public EventLoop? Loop { get; set; }
+
+    /// <summary>The log should become shorter, although nobody may write to it soon.</summary>
+    public bool Shortens { get; set; }
 
     /// <summary>The batch needs a sync now. Otherwise the next sync is enough.</summary>
     public bool MustSync { get; private set; }
@@ -86,7 +89,7 @@ internal sealed class WalJob
         Releases.Clear();
         Forgets.Clear();
         Sends.Clear();
-        (MustSync, Loop) = (false, null);
+        (MustSync, Shortens, Loop) = (false, false, null);
         Pool.Return(this);
     }
 }

@@ -26,7 +26,6 @@ internal sealed partial class WalWriter
     private readonly Wal _wal;
     private readonly Action<Exception> _fatal;
     private readonly Func<bool> _mayPrepare;
-    private readonly LogUpkeep _upkeep;
     private readonly Executor _thread = Machine.Current.StartThread("wal-writer");
     private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Action _write;
@@ -42,6 +41,7 @@ internal sealed partial class WalWriter
     private List<WalJob> _taken = [];
     private Writer _writer;
     private bool _mustSync;
+    private bool _shortens;
     private bool _awaitsRoom;
     private volatile IOException? _noRoom; // why the present batch waits
     private volatile bool _stopping;
@@ -60,7 +60,11 @@ internal sealed partial class WalWriter
     /// <param name="upkeep">Decides which group frees old segments, and when.</param>
     public WalWriter(Wal wal, Action<Exception> fatal, Func<bool> mayPrepare, LogUpkeep upkeep)
     {
-        _upkeep = upkeep;
+        Reclaimer = new SegmentReclaimer(wal, upkeep, Submit, failure =>
+        {
+            _failed = true;
+            fatal(failure);
+        });
         _wal = wal;
         _mayPrepare = mayPrepare;
         _fatal = fatal;
@@ -77,6 +81,12 @@ internal sealed partial class WalWriter
 
     /// <summary>Called after each attempt to prepare the next segment, with null or the reason why there was no room. Any thread.</summary>
     public Action<IOException?> SpareTried { get; set; } = static _ => { };
+
+    /// <summary>Frees old segments.</summary>
+    public SegmentReclaimer Reclaimer { get; }
+
+    /// <summary>How long the batches take that need a sync.</summary>
+    public SyncTimes SyncTimes { get; } = new();
 
     /// <summary>Why the log can't be written or read, or null. Any thread.</summary>
     public Stall? Stall
@@ -118,6 +128,16 @@ internal sealed partial class WalWriter
                 ChooseWriter();
             }
         }
+    }
+
+    /// <summary>Deletes a group after its earlier writes. Completes once that is durable, and never if the log fails first.</summary>
+    public Task ForgetAsync(GroupId group)
+    {
+        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var job = WalJob.Rent();
+        job.Forgets.Add((group, done));
+        Submit(job);
+        return done.Task;
     }
 
     /// <summary>Whether the present batch has waited long, for its thread or the disk. Any thread.</summary>
@@ -237,7 +257,7 @@ internal sealed partial class WalWriter
 
     private void Append()
     {
-        _mustSync = false;
+        (_mustSync, _shortens) = (false, false);
         foreach (var job in _taken)
         {
             foreach (var (hosted, persist) in job.Persists)
@@ -248,19 +268,20 @@ internal sealed partial class WalWriter
             }
 
             AppendRegisters(job);
-            KeepUp(job);
+            Reclaimer.KeepUp(job);
 
             foreach (var (hosted, through) in job.Releases)
             {
                 _wal.Release(hosted.Genesis.Group, through);
             }
 
-            foreach (var group in job.Forgets)
+            foreach (var (group, _) in job.Forgets)
             {
                 _wal.Forget(group);
             }
 
-            _mustSync |= job.MustSync || job.Forgets.Count > 0;
+            _mustSync |= job.MustSync || job.Forgets.Count > 0 || (job.Shortens && _wal.PrepareRecycling());
+            _shortens |= job.Shortens;
         }
     }
 
@@ -289,6 +310,7 @@ internal sealed partial class WalWriter
             _countedBytes = _wal.WrittenBytes;
             PrepareSpare();
             _pace.Note(Machine.Current.GetElapsedTime(_began));
+            SyncTimes.Add(NodeClock.Now.MsSince(new Instant(_writesSinceUs)));
         }
 
         if (_failed)
@@ -306,13 +328,18 @@ internal sealed partial class WalWriter
                 _send!(job.Sends);
             }
 
+            job.Forgets.ForEach(static forget => forget.Done.SetResult());
             job.Return();
         }
 
         if (_mustSync)
         {
             Report();
-            Relieve();
+        }
+
+        if (_mustSync || _shortens)
+        {
+            Reclaimer.Relieve(_relief, _shortens);
         }
     }
 

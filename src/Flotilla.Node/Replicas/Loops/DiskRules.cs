@@ -7,6 +7,26 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <summary>The requests that a shard with a log refuses because a disk is full or stalls.</summary>
 internal static class DiskRules
 {
+    /// <summary>
+    /// Why a shard takes no more records here; null while it does. A leader with room would fill the low disks of its followers, and a full
+    /// majority stores no deletes either.
+    /// </summary>
+    public static string? LackOfRoom(HostedReplica target, LoopServices services) =>
+        services.Host.NoWritesBecause ?? (target.Replica.Room.LowMajority is [_, ..] low
+            ? $"the disks of {string.Join(" and ", low)} are nearly full, so that no majority of shard {target.Genesis.Shard} has room for "
+                + "more records. Nothing was written. Free space there, or delete records; it goes on by itself"
+            : null);
+
+    /// <summary>Names the stall as the cause if a request has waited in vain, or has found too many others waiting.</summary>
+    public static Outcome DuringStall(in Outcome answer, string stall) => answer.Result.Code switch
+    {
+        ResultCode.Indeterminate => answer with { Detail = $"the write may still take effect, but {stall}" },
+        ResultCode.NoQuorum => answer with { Detail = stall },
+        ResultCode.Overloaded when answer.Result.Reason is Reason.Busy or Reason.NoRoomHere =>
+            answer with { Result = CommandResult.Of(ResultCode.NoQuorum), Detail = stall },
+        _ => answer,
+    };
+
     /// <summary>Why the log can't accept a write; null if it can.</summary>
     public static Outcome? RefusalOfWrite(HostedReplica target, in Command write, LoopServices services, Instant now)
     {
@@ -18,7 +38,7 @@ internal static class DiskRules
             return Outcome.Of(leads ? ResultCode.NoQuorum : ResultCode.NotLeader, stall);
         }
 
-        if (services.Host.NoWritesBecause is { } refusal && (services.Host.IsFull || target.Replica.Room.MayGrow(write)))
+        if (target.Replica.Room.DiskRefusal is { } refusal && (services.Host.IsFull || target.Replica.Room.MayGrow(write)))
         {
             // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
             // It also repeats an increment whose counter must come from the disk first.

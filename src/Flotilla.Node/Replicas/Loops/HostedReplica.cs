@@ -297,6 +297,9 @@ internal sealed partial class HostedReplica : ILocalReplica
     {
         // A replica that never took part can't have been removed: its directory is new, or was wiped.
         _ when raft.IsRemoved && raft.Admitted => Standing.Removed,
+
+        // A replica that has returned replays the configurations of its earlier membership.
+        _ when raft.LacksItsPast => Standing.Learner,
         { Suffrage: not Suffrage.Learner } => Standing.Voter,
         { } => Standing.Learner,
 

@@ -41,9 +41,6 @@ internal enum LoopInputKind : byte
     /// <summary>Run an action with the replica: the payload is an <c>Action&lt;Replica, ClockReading&gt;</c>. For rare inputs.</summary>
     Act,
 
-    /// <summary>The loop loses a replica for good: <see cref="LoopInput.Target"/>.</summary>
-    TakeAway,
-
     /// <summary>
     /// A message from another voter of a register epoch: the payload is the <see cref="RegisterMessage"/>,
     /// <see cref="LoopInput.Number"/> the sender's incarnation.
@@ -87,8 +84,6 @@ internal readonly record struct LoopInput(LoopInputKind Kind, HostedReplica? Tar
         new(LoopInputKind.Act, target, what, default, 0);
 
     public static LoopInput ForHost(HostedReplica target) => new(LoopInputKind.Host, target, null, default, 0);
-
-    public static LoopInput ForTakeAway(HostedReplica target) => new(LoopInputKind.TakeAway, target, null, default, 0);
 
     public static LoopInput ForRun(Action action) => new(LoopInputKind.Run, null, action, default, 0);
 }

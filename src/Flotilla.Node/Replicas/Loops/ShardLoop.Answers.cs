@@ -24,7 +24,7 @@ internal sealed partial class ShardLoop
         foreach (var (id, result) in output.Replies)
         {
             var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explain(hosted, reason) : null };
-            latencies = latencies.With(hosted.Calls.Complete(id, stall is null ? answer : DuringStall(in answer, stall)), now);
+            latencies = latencies.With(hosted.Calls.Complete(id, stall is null ? answer : DiskRules.DuringStall(in answer, stall)), now);
         }
 
         foreach (var (id, page) in output.Pages)
@@ -34,16 +34,6 @@ internal sealed partial class ShardLoop
 
         _services.Pace.Note(latencies);
     }
-
-    /// <summary>Names the stall as the cause if a request has waited in vain, or has found too many others waiting.</summary>
-    private static Outcome DuringStall(in Outcome answer, string stall) => answer.Result.Code switch
-    {
-        ResultCode.Indeterminate => answer with { Detail = $"the write may still take effect, but {stall}" },
-        ResultCode.NoQuorum => answer with { Detail = stall },
-        ResultCode.Overloaded when answer.Result.Reason is Reason.Busy or Reason.NoRoomHere =>
-            answer with { Result = CommandResult.Of(ResultCode.NoQuorum), Detail = stall },
-        _ => answer,
-    };
 
     /// <summary>Fails requests that never reached a replica. Nothing was written.</summary>
     private static void NeverStarted(ReadOnlySpan<LoopInput> inputs)

@@ -74,9 +74,6 @@ internal sealed partial class ShardLoop
                     break;
                 case LoopInputKind.Host:
                     break;
-                case LoopInputKind.TakeAway:
-                    End(target);
-                    break;
                 default:
                     throw new InvalidOperationException($"An input of kind {input.Kind} names a replica.");
             }
@@ -123,11 +120,7 @@ internal sealed partial class ShardLoop
         target.Abandon();
         _replicas.Remove(target);
         _quiet.Forget(target);
-
-        // The log deletes the group after all of its writes.
-        _job.Forgets.Add(target.Genesis.Group);
-        _services.Records.Writer.Remove(target);
-        SnapshotEffects.Remove(_services, target);
+        SnapshotEffects.EndStreams(_services, target);
         _unwritten.Note(target);
     }
 
@@ -157,7 +150,7 @@ internal sealed partial class ShardLoop
     {
         target.Replica.Admission.LimitBatches(_services.Host.MaxBatchBytes, _services.Host.ReplicaCount);
         target.Replica.Admission.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
-        target.Replica.Room.DiskRefusal = _services.Host.NoWritesBecause;
+        target.Replica.Room.DiskRefusal = DiskRules.LackOfRoom(target, _services);
         target.Replica.Room.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
         call.BeganAt = clock.Now;
         for (var position = 0; position < call.Count; position++)

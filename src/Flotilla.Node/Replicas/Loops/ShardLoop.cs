@@ -82,10 +82,24 @@ internal sealed partial class ShardLoop : ILoopWork
     }
 
     /// <summary>
-    /// Deletes a replica and its data, and answers its requests as at the loop's end. The caller must have stored durably that it
-    /// is never hosted again.
+    /// Ends a replica if a condition holds for it, and answers its requests as at the loop's end. The task tells whether it did, and never
+    /// completes if the loop ends first.
     /// </summary>
-    public void TakeAway(HostedReplica replica) => _inbox.Post(LoopInput.ForTakeAway(replica));
+    public Task<bool> EndAsync(HostedReplica hosted, Func<Replica, bool> condition)
+    {
+        var ended = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _inbox.Post(LoopInput.ForRun(() =>
+        {
+            var ends = !hosted.IsGone && condition(hosted.Replica);
+            if (ends)
+            {
+                End(hosted);
+            }
+
+            ended.SetResult(ends);
+        }));
+        return ended.Task;
+    }
 
     /// <summary>Begins to step the replicas.</summary>
     public void Start()

@@ -56,10 +56,9 @@ internal static class SnapshotEffects
         }
     }
 
-    /// <summary>Ends the streams of a replica that is gone, and deletes its files.</summary>
-    public static void Remove(LoopServices services, HostedReplica hosted)
+    /// <summary>Ends the streams of a replica that is gone.</summary>
+    public static void EndStreams(LoopServices services, HostedReplica hosted)
     {
-        services.Snapshots.Remove(hosted);
         services.Outgoing.Remove(hosted);
         services.Incoming.End(hosted);
     }

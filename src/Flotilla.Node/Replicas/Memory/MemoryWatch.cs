@@ -133,7 +133,7 @@ internal sealed class MemoryWatch : PeriodicTask
         (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(low), smallest);
         Say(before, wasFull);
         CheckTotal();
-        var hasLittleRoom = _shares.AreShrinking || reports.Exists(static report => report.Item2 >= 50);
+        var hasLittleRoom = _shares.AreShrinking || low.Count > 0 || reports.Exists(static report => report.Item2 >= 50);
         return ValueTask.FromResult<TimeSpan?>(hasLittleRoom ? PauseWithLittleRoom : Pause);
     }
 

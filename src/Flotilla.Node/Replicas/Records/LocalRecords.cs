@@ -1,6 +1,8 @@
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Raft;
 using Flotilla.Storage;
 using Flotilla.Storage.Records;
 
@@ -33,6 +35,9 @@ internal sealed class LocalRecords : IAsyncDisposable
 
     public RecordWriter Writer { get; }
 
+    /// <summary>About the bytes of deleted replicas that the files still have.</summary>
+    public long UnreclaimedBytes => _upkeep.UnreclaimedBytes;
+
     /// <summary>Starts the upkeep.</summary>
     public void Start() => _upkeep.Start(_obstacles, _fatal);
 
@@ -52,6 +57,23 @@ internal sealed class LocalRecords : IAsyncDisposable
 
         throw new IOException(
             $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoRoom.DiskFull);
+    }
+
+    /// <summary>
+    /// Deletes the records of a replica that has ended, and frees their space soon. False if the disk has no room for it.
+    /// </summary>
+    /// <param name="group">Its group.</param>
+    /// <param name="hosted">The replica; null if it ended before this start.</param>
+    public async Task<bool> TryRemoveAsync(GroupId group, HostedReplica? hosted)
+    {
+        var store = hosted?.Replica.Cache!.Number;
+        var isRemoved = await Writer.TryRemoveAsync(group, store);
+        if (isRemoved && store is { } number)
+        {
+            _upkeep.Reclaim(number, hosted!.View.Bytes);
+        }
+
+        return isRemoved;
     }
 
     /// <summary>Ends the node, and says what to do.</summary>

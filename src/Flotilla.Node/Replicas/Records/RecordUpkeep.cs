@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Flotilla.Machines;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
@@ -29,6 +30,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(4);
 
+    private readonly ConcurrentQueue<(uint Store, long Bytes, long Changes)> _dropped = new();
     private Instant _checkAt = NodeClock.Now.PlusMs(FirstCheckMs);
     private byte[] _unchecked = [];
     private Instant _idleAt;
@@ -37,6 +39,16 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private long _mostLiveBytes; // since the last compaction
     private long? _dueChanges; // The changes whose garbage the next compaction must free; null if none is due.
     private volatile bool _isAsked;
+
+    /// <summary>The bytes of the stores that wait for <see cref="Reclaim"/>. Any thread.</summary>
+    public long UnreclaimedBytes => _dropped.Sum(static store => store.Bytes);
+
+    /// <summary>Frees the space of a store that was just dropped, once no view keeps it. Any thread.</summary>
+    public void Reclaim(uint store, long bytes)
+    {
+        _dropped.Enqueue((store, bytes, writer.Changes));
+        Wake();
+    }
 
     /// <summary>Something waits for the space of deleted records. Any thread.</summary>
     public void AskForCompaction() => _isAsked = true;
@@ -53,6 +65,12 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
             Obstacles.End(MergeWait.What);
         }
 
+        while (_dropped.TryPeek(out var dropped) && !writer.Views.HasAnyBefore(dropped.Changes) && disk.IsInPlace())
+        {
+            await AsideAsync(() => stores.Reclaim(dropped.Store, stop));
+            _dropped.TryDequeue(out _);
+        }
+
         _dueChanges = IsCompactionDue() ? _dueChanges ?? _seenChanges : null;
 
         // Only older views keep that garbage. So streams and backups that follow each other do not put a compaction off for ever.
@@ -60,11 +78,16 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         var checks = NodeClock.Now >= _checkAt;
         if (compacts || checks)
         {
-            using var thread = Machine.Current.StartLowPriorityThread("record-upkeep");
-            await thread.Run(compacts ? () => Compact(stop) : Check);
+            await AsideAsync(compacts ? () => Compact(stop) : Check);
         }
 
         return Pause;
+    }
+
+    private static async Task AsideAsync(Action work)
+    {
+        using var thread = Machine.Current.StartLowPriorityThread("record-upkeep");
+        await thread.Run(work);
     }
 
     // A compaction may rewrite everything. So it must free a third, unless records were deleted to make room.
@@ -89,7 +112,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
         _mostLiveBytes = 0;
         _dueChanges = null;
-        stores.Disk.Compact(stop);
+        stores.Disk.Compact([], [], stop);
         _isAsked = false;
     }
 

@@ -4,6 +4,7 @@ using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Progress;
+using Flotilla.Raft;
 using Flotilla.Shards.Image;
 using Flotilla.Shards.State;
 using Flotilla.Storage.Records;
@@ -118,11 +119,23 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     /// <summary>Deletes the stores that were given up.</summary>
     public void Tidy() => _lane.Add(() => TryCommit([]));
 
-    /// <summary>Deletes the records of a replica that is gone. On its loop.</summary>
-    public void Remove(HostedReplica hosted)
+    /// <summary>
+    /// Deletes the records of a replica that is gone, and its store if that is known. False if the disk has no room for it.
+    /// </summary>
+    public Task<bool> TryRemoveAsync(GroupId group, uint? store)
     {
-        _lane.Add(() => stores.Remove(hosted.Genesis.Group));
-        Abandon(hosted.Replica.Cache!);
+        var removed = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+        _lane.Add(() =>
+        {
+            stores.Remove(group);
+            if (store is { } number)
+            {
+                stores.Abandon(number);
+            }
+
+            removed.SetResult(TryCommit([]));
+        });
+        return removed.Task;
     }
 
     /// <summary>Ends the thread after the present commit, and closes all views.</summary>

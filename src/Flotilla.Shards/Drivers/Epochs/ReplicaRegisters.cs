@@ -61,6 +61,12 @@ public sealed class ReplicaRegisters : ReplicaPart
 
     internal EpochDriver Driver { get; }
 
+    /// <summary>
+    /// The overlay here has writes of mode async, and this replica has not seen their epoch end. A forced switch may have skipped them.
+    /// </summary>
+    internal bool MayHoldOnlyCopies =>
+        _host.Registers.Overlay.Count > 0 && Machine.Epochs.State is not { IsRunning: true, Kind: RegisterKind.Quorum };
+
     /// <summary>The answers of the last flush have effects, so the next one must follow at once.</summary>
     internal bool IsDue { get; private set; }
 

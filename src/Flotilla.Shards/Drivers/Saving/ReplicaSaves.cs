@@ -1,6 +1,7 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Raft.Membership;
+using Flotilla.Shards.Admission;
 using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Epochs;
@@ -35,13 +36,14 @@ public sealed class ReplicaSaves : ReplicaPart
     private readonly SnapshotSchedule _snapshots;
     private readonly CheckpointSchedule _checkpoints;
     private readonly RegisterHost _registers;
+    private readonly RoomRules _room;
     private ReceivedState? _received; // It waits for a checkpoint of the old state to end.
     private ReceivedState? _installing; // Its checkpoint is being written.
 
-    internal ReplicaSaves(ReplicaContext context, RegisterHost registers)
+    internal ReplicaSaves(ReplicaContext context, RegisterHost registers, RoomRules room)
         : base(context)
     {
-        _registers = registers;
+        (_registers, _room) = (registers, room);
         _snapshots = new SnapshotSchedule(Options);
         _checkpoints = new CheckpointSchedule(Options, Machine.Records.Bytes);
     }
@@ -200,7 +202,9 @@ public sealed class ReplicaSaves : ReplicaPart
         _checkpoints.Asked |= !WritesCheckpoint && (replacesSnapshot || Lag >= CheckpointLag.Due);
         if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
-            Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now));
+            // The reserve of a low disk is for the merges that free room.
+            var isLow = _room.Memory.LowOnDisk.Contains(Context.Self);
+            Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now) && !isLow);
             _checkpoints.Begun(Machine.Records.Bytes);
         }
     }

@@ -22,7 +22,7 @@ namespace Flotilla.Shards.Hosting.Epochs;
 /// name this directory. A replica that became a member later also applies epochs in which another directory under its name was
 /// the voter. If it served them, it would report that directory's writes as missing (hazard 17). So the leader has the
 /// incarnations of all members named before an Open (<c>Raft.NameIncarnations</c>). Messages from and to other directories
-/// are dropped.</item>
+/// are dropped. A replica that has returned is no voter of the epochs before its <see cref="Tombstone"/>, for the same reason.</item>
 /// <item><b>Each request is answered once.</b> It is under way from <see cref="Begin"/> to its one
 /// <see cref="RegisterEffect.Answered"/>. The registers answer by its deadline, and answer all requests when an epoch ends.</item>
 /// </list>
@@ -198,7 +198,9 @@ internal sealed class RegisterHost
 
         // Members only change between epochs, so the current configuration was in force at the Open.
         var isMine = raft.ConfigurationAt(machine.LastApplied).Find(_self) is { } member
-            && (member.Incarnation.IsNone || member.Incarnation == _incarnation);
+            && (member.Incarnation.IsNone || member.Incarnation == _incarnation)
+            && (machine.Epochs.State.Epoch.Value > raft.Tombstone.Index.Value
+                || raft.Log.TermAt(machine.LastApplied) > raft.Tombstone.Term);
         Step(new RegisterInput.Open(isMine ? terms : terms with { Self = null }), clock);
     }
 

@@ -11,6 +11,7 @@ internal enum Disaster
     None,
     LosesAll,
     LosesMajority,
+    DiskIsPutBack,
 }
 
 /// <summary>

@@ -23,7 +23,7 @@ internal sealed class ClusterOperator(WholeRun run)
         {
             await (run.Random.Next(7) switch
             {
-                0 or 1 => Nodes.Count > 3 && run.Random.Next(Nodes.Count - 2) > 0 ? RemoveNodeAsync() : AddNodeAsync(),
+                0 or 1 => Nodes.Count > 3 && run.Random.Next(Nodes.Count - 2) > 0 ? RemoveNodeAsync(run.Pick(Nodes)) : AddNodeAsync(),
                 2 or 3 => Shards.Count > 1 && run.Random.Next(Shards.Count) > 0 ? RemoveShardAsync() : AddShardAsync(),
                 4 => SwitchAsync(run.Pick(run.Settings.Modes).ToString().ToLowerInvariant()),
                 5 => TryAsync("transfer", $"/raft/transfer?shard={run.Pick(Shards)}&nodeid={run.Pick(Nodes).Options.NodeId}"),
@@ -57,7 +57,10 @@ internal sealed class ClusterOperator(WholeRun run)
         await AddNodeAsync();
     }
 
-    private async Task AddNodeAsync()
+    /// <summary>Asks once to continue a shard without its lost majority.</summary>
+    public Task TryRecoverAsync(int shard) => TryAsync("recover", $"/raft/recover?shard={shard}&confirm=true");
+
+    public async Task AddNodeAsync()
     {
         var contact = run.Random.Next(2) == 0 ? run.Pick(Nodes).Rpc : (Contracts.HostPort?)null;
         var node = run.Cluster[run.Cluster.Add(contact: null, options => run.Configure(options) with { Join = contact })];
@@ -65,15 +68,14 @@ internal sealed class ClusterOperator(WholeRun run)
         await JoinAllShardsAsync(node);
     }
 
-    private async Task RemoveNodeAsync()
+    public async Task RemoveNodeAsync(WholeNode node)
     {
-        var node = run.Pick(Nodes);
         await LeaveAsync(node);
         Nodes.Remove(node);
         await node.KillAsync(losesPower: true);
     }
 
-    private Task LeaveAsync(WholeNode node) =>
+    public Task LeaveAsync(WholeNode node) =>
         RepeatAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
 
     private Task AddShardAsync()
@@ -89,8 +91,16 @@ internal sealed class ClusterOperator(WholeRun run)
         return RepeatAsync("remove shard", HttpMethod.Post, $"/removeshard?shardID={shard}");
     }
 
-    private Task SwitchAsync(string mode) =>
-        RepeatAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
+    // A node that has not heard of a new shard yet leaves it out, as its answer shows.
+    private async Task SwitchAsync(string mode)
+    {
+        HttpReply reply;
+        do
+        {
+            reply = await RepeatAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
+        }
+        while (Shards.Except(reply.Json["shards"]!.AsArray().Select(static shard => (int)shard!["shard"]!)).Any());
+    }
 
     private async Task TryAsync(string change, string path)
     {
@@ -101,9 +111,10 @@ internal sealed class ClusterOperator(WholeRun run)
     }
 
     /// <summary>To a repeated request, an error with the text <paramref name="doneBefore"/> says that an earlier one has worked.</summary>
-    private async Task RepeatAsync(string change, HttpMethod method, string path, string? body = null, string? doneBefore = null)
+    private async Task<HttpReply> RepeatAsync(string change, HttpMethod method, string path, string? body = null, string? doneBefore = null)
     {
-        for (var isRepeated = false; await AskAsync(method, path, body) is { Status: not 200 } reply; isRepeated = true)
+        HttpReply reply;
+        for (var isRepeated = false; (reply = await AskAsync(method, path, body)).Status != 200; isRepeated = true)
         {
             if (isRepeated && doneBefore is not null && reply.Body.Contains(doneBefore, StringComparison.Ordinal))
             {
@@ -114,6 +125,7 @@ internal sealed class ClusterOperator(WholeRun run)
         }
 
         run.Count(change);
+        return reply;
     }
 
     private async Task<HttpReply> AskAsync(HttpMethod method, string path, string? body)

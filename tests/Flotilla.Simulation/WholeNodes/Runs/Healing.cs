@@ -68,6 +68,11 @@ internal static class Healing
             }
         }
 
+        if (run.Settings.Zones > 0 && Fleet.PlacementChecks.UnfinishedIn(run) is { } unfinished)
+        {
+            return unfinished;
+        }
+
         foreach (var node in run.Supervisor.Nodes.ToList())
         {
             using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);

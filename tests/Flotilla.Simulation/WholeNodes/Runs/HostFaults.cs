@@ -70,7 +70,7 @@ internal sealed class HostFaults(WholeRun run)
     }
 
     /// <summary>Most faults last about as long as an election. Some outlast the time limit of a request.</summary>
-    private Task LastAsync() => run.PauseAsync(run.Pick([0.3, 1.5, 1.5, 7]));
+    private Task LastAsync() => run.PauseAsync(run.Pick<double>(run.Settings.Zones == 0 ? [0.3, 1.5, 1.5, 7] : [0.3, 1.5, 7, 7]));
 
     private async Task WhileAsync(Action<bool> set)
     {

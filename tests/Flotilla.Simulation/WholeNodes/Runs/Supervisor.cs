@@ -21,6 +21,9 @@ internal sealed class Supervisor(WholeRun run)
     /// <summary>Processes whose disk has had an error. They may end because of it, and for no other reason.</summary>
     public HashSet<SimulatedProcess> MetDiskError { get; } = [];
 
+    /// <summary>Nodes whose disk was put back to an older state. They may end to begin anew.</summary>
+    public HashSet<WholeNode> PutBack { get; } = [];
+
     /// <summary>The first defect that a process has shown.</summary>
     public string? Defect { get; set; }
 
@@ -72,7 +75,7 @@ internal sealed class Supervisor(WholeRun run)
         {
             run.Count("killed while it starts");
         }
-        catch (NodeFailedException failure)
+        catch (Exception failure) when (failure is NodeFailedException or NodeRebuildsException)
         {
             Excuse(node, failure);
         }
@@ -81,7 +84,8 @@ internal sealed class Supervisor(WholeRun run)
     private void Excuse(WholeNode node, Exception reason)
     {
         var isOfDisk = MetDiskError.Contains(node.Process) && reason.GetBaseException() is IOException;
-        WholeRun.Require(isOfDisk, $"Crash: {node.Host} has ended: {reason}");
+        var beginsAnew = reason is NodeRebuildsException && PutBack.Contains(node);
+        WholeRun.Require(isOfDisk || beginsAnew, $"Crash: {node.Host} has ended: {reason}");
         run.Count("node fails");
     }
 }

@@ -4,12 +4,11 @@ using Flotilla.Linearizability;
 using Flotilla.Machines;
 using Flotilla.Node;
 using Flotilla.Primitives;
-using Flotilla.Raft;
 using Flotilla.Simulation.WholeNodes.Clients;
+using Flotilla.Simulation.WholeNodes.Fleet;
 using Flotilla.Simulation.WholeNodes.Limits;
 using Flotilla.Simulation.WholeNodes.Transactions;
 using Flotilla.Testing.Machines;
-using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Simulation.WholeNodes.Runs;
 
@@ -31,6 +30,9 @@ public sealed class WholeRun
     /// <summary>From this one on, the three kinds of runs take turns, and faults strike at streams and moves.</summary>
     public const ulong FirstTransferSeed = 8_000_001;
 
+    /// <summary>From this one on, the nodes have zones, and the cluster heals and balances itself among the faults.</summary>
+    public const ulong FirstFleetSeed = 9_000_001;
+
     private const double FaultSeconds = 15;
 
     private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
@@ -45,6 +47,7 @@ public sealed class WholeRun
         {
             < FirstTransactionSeed => Settings,
             < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
+            >= FirstFleetSeed => Settings.ForFleet(seed, Random),
             >= FirstTransferSeed => Settings.ForTransfers(kind: seed % 5) with { HasLargeShards = seed % 3 != 0 },
             _ => Settings.WithSmallLimits() with
             {
@@ -213,6 +216,7 @@ public sealed class WholeRun
         await StartClusterAsync();
         await (Settings switch
         {
+            { Zones: > 0 } => new FleetRun(this).RunAsync(),
             { HasSmallNodes: true } => new LimitRun(this).RunAsync(),
             { Transacts: true } => ServeTransactionsAsync(),
             _ => ServeMixedClientsAsync(),
@@ -227,7 +231,7 @@ public sealed class WholeRun
         Router = new HostPort($"{_router.Host.Address}", 3000);
         Supervisor = new Supervisor(this);
         _ = BeginAsync(Supervisor.RunAsync());
-        if (Settings.HasSmallNodes)
+        if (Settings.HasSmallNodes || Settings.Zones > 0)
         {
             await AwaitLevelAsync(FormatLevel.Newest);
         }
@@ -294,88 +298,4 @@ internal enum RunPhase
 
     /// <summary>The cluster has lost its majority, and the clients stop.</summary>
     Lost,
-}
-
-/// <summary>What a seed chooses before the run.</summary>
-/// <param name="Nodes">The number of first nodes.</param>
-/// <param name="Shards">The number of first shards.</param>
-/// <param name="Latency">The longest time of a packet.</param>
-/// <param name="SpreadsLeaders">As <see cref="NodeOptions.SpreadsLeaders"/>.</param>
-/// <param name="SnapshotLogBytes">The log between two snapshots. If it is short, nodes that return need a snapshot.</param>
-/// <param name="UsesQuorum">The operator also switches to mode quorum, in which many commands are refused.</param>
-/// <param name="RequestTimeout">If it is short, clients get errors during an election.</param>
-internal sealed record RunSettings(
-    int Nodes, int Shards, TimeSpan Latency, bool SpreadsLeaders, long SnapshotLogBytes, bool UsesQuorum, TimeSpan RequestTimeout)
-{
-    /// <summary>The most by which a wall clock is wrong.</summary>
-    public static readonly TimeSpan ClockError = TimeSpan.FromMilliseconds(100);
-
-    /// <summary>The cache of each replica. Half of the runs have most records on disk only.</summary>
-    public long CacheBytes { get; init; }
-
-    /// <summary>The nodes run with <c>--reads lease</c>.</summary>
-    public bool ReadsByLease { get; init; }
-
-    /// <summary>The clients send transactions, and faults strike at their steps.</summary>
-    public bool Transacts { get; init; }
-
-    /// <summary>Logs are cut early, transfers have many small steps, and faults strike at these.</summary>
-    public bool StrikesTransfers { get; init; }
-
-    /// <summary>Each shard counts as large, and so does a slot with a few records.</summary>
-    public bool HasLargeShards { get; init; }
-
-    /// <summary>The nodes have little memory, and take only short keys and values.</summary>
-    public bool HasSmallNodes { get; init; }
-
-    /// <summary>Each node has small limits of its own for commands, transactions and entries.</summary>
-    public bool HasSmallEntries { get; init; }
-
-    /// <summary>The operator also switches to mode async.</summary>
-    public bool UsesAsync { get; init; }
-
-    /// <summary>What the cluster loses after it has healed.</summary>
-    public Disaster Disaster { get; init; }
-
-    internal IReadOnlyList<ShardMode> Modes => this switch
-    {
-        { UsesQuorum: true } => [ShardMode.Raft, ShardMode.Quorum],
-        { UsesAsync: true } => [ShardMode.Raft, ShardMode.Async],
-        _ => [ShardMode.Raft, ShardMode.Sync, ShardMode.Chain],
-    };
-
-    public static RunSettings Draw(Random random) => new(
-        Nodes: 3 + random.Next(2), Shards: 1 + random.Next(3), TimeSpan.FromMilliseconds(random.Next(2) == 0 ? 0.5 : 10),
-        SpreadsLeaders: random.Next(2) == 0, SnapshotLogBytes: random.Next(2) == 0 ? 8 << 10 : 16 << 20, UsesQuorum: random.Next(6) == 0,
-        TimeSpan.FromSeconds(random.Next(2) == 0 ? 0.3 : 5));
-
-    public RunSettings WithSmallLimits() =>
-        this with { HasSmallNodes = true, HasSmallEntries = true, RequestTimeout = SmallLimits.RequestTimeout, UsesQuorum = false };
-
-    public RunSettings ForTransfers(ulong kind)
-    {
-        var settings = this with { StrikesTransfers = true, SnapshotLogBytes = 2 << 10, UsesQuorum = kind == 3 };
-        return kind switch
-        {
-            2 => settings with { Transacts = true, Shards = Shards + 1 },
-            4 => settings.WithSmallLimits() with { UsesAsync = true },
-            _ => settings,
-        };
-    }
-
-    public NodeOptions Apply(NodeOptions options) => options with
-    {
-        SpreadsLeaders = SpreadsLeaders,
-        RequestTimeout = RequestTimeout,
-        Replica = options.Replica with
-        {
-            SnapshotLogBytes = SnapshotLogBytes,
-            MaxCacheBytes = CacheBytes,
-            Moves = HasLargeShards ? options.Replica.Moves with { LargeShardBytes = 0, LargeSlotBytes = 300 } : options.Replica.Moves,
-            Raft = Apply(options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes, ReadsByLease = ReadsByLease }),
-        },
-    };
-
-    private RaftOptions Apply(RaftOptions options) =>
-        StrikesTransfers ? options with { LogTailBytes = 0, SnapshotChunkBytes = 500 } : options;
 }

@@ -1,0 +1,89 @@
+using Flotilla.Node.Network;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Drivers.Placement;
+using Flotilla.Shards.Hosting.Memory;
+using Flotilla.Topology.Gossip;
+
+namespace Flotilla.Node.Cluster;
+
+/// <summary>Tells <see cref="PlacementRule"/> what this process knows of nodes and shards. Any thread.</summary>
+/// <param name="cluster">The nodes and shards.</param>
+/// <param name="transport">The streams to the nodes.</param>
+/// <param name="goneAfter">The silence after which a node is gone; null for never.</param>
+internal sealed class FleetSurvey(ClusterState cluster, PeerTransport transport, TimeSpan? goneAfter)
+{
+    /// <summary>How long each node has been silent. The owner starts it.</summary>
+    public Silences Silences { get; } = new(cluster, goneAfter);
+
+    /// <summary>How many voters a shard should have; null if that is not known or not fixed.</summary>
+    public int? Replicas { get; set; }
+
+    /// <summary>Returns the bytes of the largest replica that fits at a node. A router knows no limit.</summary>
+    public Func<NodeId, long> RoomAt { get; init; } = static _ => long.MaxValue;
+
+    /// <summary>Whether an operator has paused healing and balancing.</summary>
+    public required Func<bool> IsPaused { get; init; }
+
+    /// <summary>Whether a node has the right to hold replicas.</summary>
+    public required Func<NodeId, bool> MayHoldReplicas { get; init; }
+
+    /// <summary>An operator wants this node empty.</summary>
+    public bool IsDrainedHere
+    {
+        get
+        {
+            var (self, shards) = (cluster.Self, cluster.Table.Shards);
+            return !shards.Any(route => route.Members.Contains(self))
+                && shards.Any(route => Of(route).HasRemoved(self, cluster.DirectoryOf(self)));
+        }
+    }
+
+    /// <summary>Whether a node is in no shard, and has been silent for a week.</summary>
+    public bool IsForgotten(NodeId node) =>
+        Silences.Of(node) >= TimeSpan.FromDays(7) && !cluster.Table.Shards.Any(route => route.Members.Contains(node));
+
+    /// <summary>All nodes, with their replicas by the routing table.</summary>
+    public Fleet Take() => new(
+        cluster.Nodes.Keys.Where(node => cluster.TraitsOf(node) is not null).Select(NodeOf), [.. cluster.Table.Shards.Select(Of)])
+    {
+        Replicas = Replicas ?? 0,
+        MovesUnasked = cluster.Level >= FormatLevel.Placement && cluster.Access.State.IsKnown && !IsPaused(),
+    };
+
+    /// <summary>A shard by the routing table.</summary>
+    public ShardMembership Of(ShardRoute route) => Of(route, route.Members, static _ => default);
+
+    /// <summary>A shard with these members, and with their data directories as far as they are known.</summary>
+    public ShardMembership Of(ShardRoute route, ShardMembers members, Func<NodeId, Incarnation> directoryOf)
+    {
+        NodeId[] silent = [.. members.Voters.Concat(members.Learners).Where(node => !Silences.Answers(node, directoryOf(node)))];
+        return new ShardMembership(route.Shard, members.Voters, members.Learners, members.Removed)
+        {
+            Moving = members.Moving,
+            Drained = members.Drained,
+            Silent = silent,
+            Gone = Array.FindAll(silent, node => Silences.IsGone(node, directoryOf(node))),
+            MovesSlots = route.Facts.Moves.Count > 0,
+        };
+    }
+
+    private FleetNode NodeOf(NodeId node)
+    {
+        var traits = cluster.TraitsOf(node) ?? default(NodeTraits);
+        return new FleetNode(node, cluster.DirectoryOf(node), traits.Zone)
+        {
+            TakesReplicas = IsWilling(node) && MayHoldReplicas(node),
+            IsCrowded = traits.IsCrowded,
+            Room = RoomAt(node),
+            SpareBytes = traits.Zone is null ? long.MaxValue : traits.SpareBytes,
+        };
+    }
+
+    private bool IsWilling(NodeId node) => node == cluster.Self
+        ? !cluster.IsReluctantHere && Replicas is not null
+        : transport.IsAlive(node)
+            && !cluster.IsReluctant(node)
+            && transport.LinkOf(node)?.Session is { MemoryPercent: < MemoryLevels.WarningPercent } session
+            && session.Remote is { Rpc: not null, OnlyShard: null };
+}

@@ -1,0 +1,64 @@
+using System.Collections.Immutable;
+using Flotilla.Raft;
+
+namespace Flotilla.Node.Cluster;
+
+/// <summary>Counts how long this process has not heard each node, and so which nodes are gone. Any thread may read it.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>Time counts only while this process runs, and hears some node. Otherwise it is the one that is away.</item>
+/// <item>If a node returns that was gone, the others of its zone begin anew. They are probably about to start too.</item>
+/// </list>
+/// </remarks>
+/// <param name="cluster">The nodes.</param>
+/// <param name="goneAfter">The silence after which a node is gone; null for never.</param>
+internal sealed class Silences(ClusterState cluster, TimeSpan? goneAfter) : PeriodicTask("the check for silent nodes")
+{
+    private const int PeriodMs = 1000;
+
+    private volatile ImmutableDictionary<NodeId, Silence> _nodes = ImmutableDictionary<NodeId, Silence>.Empty;
+    private Instant _lookedAt = NodeClock.Now;
+
+    /// <summary>How long a node has been silent; zero if it answers.</summary>
+    public TimeSpan Of(NodeId node) =>
+        cluster.IsAlive(node) ? TimeSpan.Zero : TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).Ms);
+
+    /// <summary>How much longer a node may be silent before it is gone; null if it never is.</summary>
+    public TimeSpan? TimeLeftOf(NodeId node) => goneAfter - Of(node);
+
+    /// <summary>Whether a data directory of a node answers. None stands for any.</summary>
+    public bool Answers(NodeId node, Incarnation directory) => cluster.IsAlive(node) && !IsReplaced(node, directory);
+
+    /// <summary>Whether a data directory of a node is gone. None stands for any.</summary>
+    public bool IsGone(NodeId node, Incarnation directory = default) =>
+        (IsReplaced(node, directory) ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).MsOfEarlier) : Of(node)) >= goneAfter;
+
+    /// <inheritdoc/>
+    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        var others = cluster.Nodes.Keys.Where(node => node != cluster.Self).ToList();
+        var ms = others.Exists(cluster.IsAlive) ? Math.Min(NodeClock.Now.MsSince(_lookedAt), 2 * PeriodMs) : 0;
+        _lookedAt = NodeClock.Now;
+        var returned = others
+            .Where(node => cluster.IsAlive(node) && _nodes.GetValueOrDefault(node).Ms >= goneAfter?.TotalMilliseconds)
+            .Select(cluster.ZoneOf)
+            .ToList();
+        _nodes = others.ToImmutableDictionary(static node => node, node =>
+        {
+            var (before, directory) = (_nodes.GetValueOrDefault(node), cluster.DirectoryOf(node));
+            return new Silence(
+                cluster.IsAlive(node) || returned.Contains(cluster.ZoneOf(node)) ? 0 : before.Ms + ms,
+                directory,
+                (directory == before.Directory ? before.MsOfEarlier : before.Ms) + ms);
+        });
+        return new(TimeSpan.FromMilliseconds(PeriodMs));
+    }
+
+    private bool IsReplaced(NodeId node, Incarnation directory) =>
+        !directory.IsNone && cluster.DirectoryOf(node) is { IsNone: false } present && present != directory;
+
+    /// <param name="Ms">How long the node has been silent.</param>
+    /// <param name="Directory">Its last known data directory.</param>
+    /// <param name="MsOfEarlier">How long any earlier directory of it has been silent.</param>
+    private readonly record struct Silence(double Ms, Incarnation Directory, double MsOfEarlier);
+}

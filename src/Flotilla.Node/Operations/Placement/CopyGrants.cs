@@ -1,0 +1,59 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Topology;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Placement;
+
+/// <summary>
+/// The last word on which copies this node takes. Leaders decide alone and on old counts, so without it they would all choose the emptiest
+/// node. Nothing but wasted copies depends on it. Thread-safe.
+/// </summary>
+/// <remarks>One shard has the grant at a time. Its leader renews it while the copy advances.</remarks>
+internal sealed class CopyGrants(ClusterState cluster)
+{
+    private const double LapsesAfterMs = 3000;
+
+    private readonly Lock _gate = new();
+    private readonly List<(ShardRoute Route, Instant At)> _recent = [];
+
+    /// <summary>Answers <see cref="ChangeKind.GrantCopy"/>: done, busy for now, or refused for this shard.</summary>
+    public async Task<ChangeCode> AnswerAsync(ShardId shard, ShardChange request, TimeSpan patience)
+    {
+        var (self, table) = (cluster.Self, cluster.Table);
+        if (request.Incarnation != cluster.DirectoryOf(self) || table.Of(shard) is not { } route || cluster.IsReluctantHere)
+        {
+            return ChangeCode.Busy;
+        }
+
+        // The leader would overwrite an old replica that stays for the operator, or find that it differs.
+        if (route.Hosted is { } old && !route.Members.Contains(self)
+            && await ChangeServer.ActAsync(old, (replica, _) => replica.MustStay(route.Leader.Term), otherwise: false, patience))
+        {
+            return ChangeCode.Refused;
+        }
+
+        var count = table.Shards.Count(other => other.Members.Learners.Contains(self)
+            || (other.Voters.Contains(self) && !other.Members.Moving.Contains(self)));
+        lock (_gate)
+        {
+            _recent.RemoveAll(static grant => NodeClock.Now.MsSince(grant.At) >= LapsesAfterMs);
+            var others = _recent.Select(static grant => grant.Route).Where(other => other != route).ToList();
+            var isTaken = others.Exists(other => !other.Voters.Contains(self));
+
+            // The leader does not know yet what the latest copies have taken of the spare room. The next may be as large.
+            var mayLackRoom = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
+                && 2 * others.Sum(static other => other.Hosted?.View.Bytes ?? 0) > traits.SpareBytes;
+            if (isTaken || mayLackRoom || (ulong)count > request.Index.Value)
+            {
+                return ChangeCode.Busy;
+            }
+
+            _recent.RemoveAll(grant => grant.Route == route);
+            _recent.Add((route, NodeClock.Now));
+            return ChangeCode.Done;
+        }
+    }
+}

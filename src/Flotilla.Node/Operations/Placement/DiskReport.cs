@@ -1,0 +1,115 @@
+using Flotilla.Contracts.Http;
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Topology.Gossip;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Operations.Placement;
+
+/// <summary>
+/// Publishes how full and how quick this node's disk is, and gives up leadership while it is much slower than others. Numbers are published
+/// only after a large change, since all nodes are told.
+/// </summary>
+/// <param name="cluster">Gets this node's <see cref="NodeTraits"/>.</param>
+/// <param name="replicas">The replicas and their disk.</param>
+/// <param name="removed">The replicas that will be deleted. They count as gone, or the node would shed ever more meanwhile.</param>
+/// <param name="log">The log.</param>
+internal sealed class DiskReport(ClusterState cluster, LocalReplicas replicas, RemovedReplicas removed, ILogger log)
+    : PeriodicTask("the report on the disk")
+{
+    /// <summary>A node is crowded if its records take more of their room than this.</summary>
+    public const int CrowdedPercent = 80;
+
+    /// <summary>Balance fills a node up to this, so that it does not become crowded by that.</summary>
+    public const int SparePercent = 70;
+
+    /// <summary>Merges of files and received snapshots take room for a while. That makes no node crowded.</summary>
+    private const double CrowdedAfterMs = 10_000;
+
+    private const int QuickMs = 5;
+    private const int SlowMs = 50;
+    private const int SlowFactor = 10;
+    private const double SlowAfterMs = 30_000;
+
+    private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
+
+    private Instant _hadRoomAt = NodeClock.Now;
+    private Instant _agreedAt = NodeClock.Now; // when the speed last agreed with _isSlow
+    private double _syncMs;
+    private volatile bool _isSlow;
+
+    /// <summary>A warning while the disk is slow. Any thread.</summary>
+    public IEnumerable<StatusProblem> Problems => !_isSlow ? [] :
+    [
+        new(StatusProblem.Warning, $"the disk of node {cluster.Self} is ten times slower than the others, so it does not lead. Check it"),
+    ];
+
+    /// <inheritdoc/>
+    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        _syncMs = replicas.SyncTimes.TakeMeanMs() is { } ms ? ((3 * _syncMs) + ms) / 4 : _syncMs;
+        var told = cluster.TraitsOf(cluster.Self) ?? default;
+        told = told with { SyncMs = (int)Steady(told.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
+        cluster.LearnTraits(cluster.Self, told.Zone is null ? told : WithRoom(told));
+        FollowSpeed();
+        return new(Period);
+    }
+
+    private static long Steady(long told, long now) => Math.Abs(now - told) > told / 8 ? now : told;
+
+    private NodeTraits WithRoom(NodeTraits told)
+    {
+        var (capacity, records) = (replicas.Disk.Capacity, replicas.Disk.RecordBytes);
+
+        // A copy also lengthens the log and the reserve for merges, each by its size at most.
+        var below = (capacity / 100 * SparePercent) - records;
+        var spare = Math.Max(below / 3, below - (2 * IRecordDisk.MergeBytes));
+        var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
+        _hadRoomAt = staying < capacity / 100 * CrowdedPercent ? NodeClock.Now : _hadRoomAt;
+        return told with
+        {
+            IsCrowded = NodeClock.Now.MsSince(_hadRoomAt) >= CrowdedAfterMs,
+            SpareBytes = Steady(told.SpareBytes, Math.Max(0, spare)),
+        };
+    }
+
+    private void FollowSpeed()
+    {
+        _agreedAt = LooksSlow() == _isSlow ? NodeClock.Now : _agreedAt;
+        if (NodeClock.Now.MsSince(_agreedAt) >= SlowAfterMs)
+        {
+            (_isSlow, _agreedAt) = (!_isSlow, NodeClock.Now);
+            cluster.SetReluctance(Reluctance.IsSlow, _isSlow);
+            if (_isSlow)
+            {
+                log.DiskIsSlow((int)_syncMs);
+            }
+            else
+            {
+                log.DiskIsQuickAgain();
+            }
+        }
+
+        if (_isSlow)
+        {
+            replicas.Handover.BeginWhereOthersAreWilling();
+        }
+    }
+
+    // The other voters of this node's shards get the same writes. Earlier releases don't say how long those take.
+    private bool LooksSlow()
+    {
+        if (_syncMs <= SlowMs || cluster.Level < FormatLevel.Placement)
+        {
+            return false;
+        }
+
+        var others = cluster.Table.Shards.Where(route => route.Voters.Contains(cluster.Self)).SelectMany(static route => route.Voters)
+            .Distinct().Where(node => node != cluster.Self && cluster.IsAlive(node))
+            .Select(node => cluster.TraitsOf(node)?.SyncMs ?? 0).Order().ToList();
+        return others.Count > 0 && _syncMs >= SlowFactor * others[(others.Count - 1) / 2];
+    }
+}

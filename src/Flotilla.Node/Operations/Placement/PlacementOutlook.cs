@@ -1,0 +1,174 @@
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Node.Access;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Raft.Quorum;
+using Flotilla.Shards.Drivers.Placement;
+using Flotilla.Topology.Descriptors;
+
+namespace Flotilla.Node.Operations.Placement;
+
+/// <summary>
+/// Tells operators what <see cref="PlacementRule"/> does next, or why it can't. It applies the rule to all shards, with what this process
+/// knows. The leaders know more, and may choose other nodes.
+/// </summary>
+internal sealed class PlacementOutlook
+{
+    private const int MaxSteps = 10;
+
+    private readonly ClusterState _cluster;
+    private readonly FleetSurvey _survey;
+    private readonly Fleet _fleet;
+    private readonly List<(ShardMembership Shard, bool IsAsync, PlacementStep? Step)> _shards;
+
+    private PlacementOutlook(ClusterState cluster, FleetSurvey survey)
+    {
+        (_cluster, _survey, _fleet) = (cluster, survey, survey.Take());
+
+        // The ring keeps shards similar.
+        var routes = cluster.Table.Shards.Where(static route => route.Voters.Count > 0).ToList();
+        var usualBytes = (long)(routes.Average(BytesOf) ?? 0);
+        _shards =
+        [
+            .. from route in routes
+               let shard = survey.Of(route) with { Bytes = BytesOf(route) ?? usualBytes }
+               let isAsync = route.Facts is { Mode: ShardMode.Async, IsOpen: true }
+               let isLeftAlone = (isAsync && shard.Silent.Count > 0) || SpareVotes(shard) < 0
+               select (shard, isAsync, isLeftAlone ? null : PlacementRule.Next(shard, _fleet)),
+        ];
+
+        static long? BytesOf(ShardRoute route) => route.ReadsHere && route.Local is { } local ? MemoryWatch.BytesOf(local.View) : null;
+    }
+
+    /// <summary>The outlook; null if no node has a zone, and none is being removed.</summary>
+    public static PlacementDocument? Of(ClusterState cluster, FleetSurvey survey)
+    {
+        var isOfInterest = cluster.Nodes.Keys.Any(node => cluster.ZoneOf(node) is not null)
+            || cluster.Table.Shards.Any(static route => route.Members.Drained.Count > 0)
+            || survey.IsPaused();
+        return isOfInterest && cluster.Table.Shards.Any(static route => route.Voters.Count > 0)
+            ? new PlacementOutlook(cluster, survey).Describe()
+            : null;
+    }
+
+    /// <summary>The reason of a step, to follow "since".</summary>
+    public static string Why(PlacementStep step, ClusterState cluster) => step.Reason switch
+    {
+        PlacementReason.Missing => "it lacks one",
+        PlacementReason.Drained => $"{step.From} is being removed",
+        PlacementReason.Zone => $"another voter is in zone {cluster.ZoneOf(step.From)} too",
+        PlacementReason.Gone => $"{step.From} is gone",
+        PlacementReason.Crowded => $"the disk of {step.From} is crowded",
+        _ => $"{step.From} has more replicas",
+    };
+
+    private static int SpareVotes(ShardMembership shard) => shard.Voters.Except(shard.Silent).Count() - Majority.Of(shard.Voters.Count);
+
+    private static string Names(IEnumerable<NodeId> nodes) => string.Join(", ", nodes.Order());
+
+    private PlacementDocument Describe() => new(
+        _survey.IsPaused(),
+        Math.Max(0, _shards.Min(static one => SpareVotes(one.Shard))),
+        _shards.TrueForAll(one => SurvivesZone(one.Shard)),
+        [.. Steps(), .. Waits()],
+        [.. UnfinishedUpgrade(), .. Unadmitted(), .. Unreplaced(), .. Unrelieved(), .. Surplus()]);
+
+    // A node without a zone may be in any.
+    private bool SurvivesZone(ShardMembership shard)
+    {
+        var zones = shard.Voters.Except(shard.Silent).Select(_cluster.ZoneOf).ToList();
+        var mostInOne = zones.OfType<string>().CountBy(static zone => zone).Select(static zone => zone.Value).DefaultIfEmpty().Max();
+        return mostInOne + zones.Count(static zone => zone is null) <= SpareVotes(shard);
+    }
+
+    private IEnumerable<string> Steps()
+    {
+        var underWay =
+            from one in _shards
+            from learner in one.Shard.Learners.Intersect(one.Shard.Moving)
+            let old = one.Shard.Moving.FirstOrDefault(member => member != learner)
+            select $"Shard {one.Shard.Shard} is being copied to {learner}{(old.IsNone ? "" : $", which then replaces {old}")}.";
+        var next = _shards.Select(static one => one.Step).OfType<PlacementStep>().OrderBy(static step => step.Reason).Select(step =>
+            $"Shard {step.Shard} gets a copy at {step.To}{(step.From.IsNone ? "" : $" in place of {step.From}")}, "
+                + $"since {Why(step, _cluster)}.");
+        var all = underWay.Concat(next).ToList();
+        return all.Count <= MaxSteps ? all : [.. all.Take(MaxSteps), $"{all.Count - MaxSteps} more shards may follow."];
+    }
+
+    private IEnumerable<string> Waits()
+    {
+        foreach (var node in _fleet.Nodes.OrderBy(static node => node.Id))
+        {
+            if (node.Zone is null && _cluster.IsAlive(node.Id) && _fleet.Nodes.Any(static other => other.Zone is not null))
+            {
+                yield return $"{node.Id} has no --zone, so replicas come and go there only on request.";
+            }
+            else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_cluster.IsAlive(node.Id) && _fleet.MovesUnasked
+                && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
+            {
+                yield return $"{node.Id} counts as gone if it stays silent for {Math.Ceiling(left.TotalMinutes)} min more.";
+            }
+        }
+    }
+
+    private IEnumerable<string> UnfinishedUpgrade() => _cluster.Level >= FormatLevel.Placement
+        ? []
+        : ["Zones have no effect before the upgrade is finished: flotilla upgrade finish"];
+
+    // A router does not know which nodes were the first ones.
+    private IEnumerable<string> Unadmitted() =>
+        from node in _fleet.Nodes
+        where node.Zone is not null && _cluster.FirstNodes.Count > 0 && _cluster.IsAlive(node.Id) && !_cluster.MayHoldReplicas(node.Id)
+        orderby node.Id
+        select $"{node.Id} gets no replicas before it is added: "
+            + ShellLine.Flotilla("add-node", node.Id.Value, _cluster.Nodes[node.Id].Rpc ?? "HOST:RPC");
+
+    private IEnumerable<string> Unreplaced()
+    {
+        var stuck =
+            from one in _shards
+            where _fleet.MovesUnasked && one is { Step: null, Shard.IsCopying: false } && SpareVotes(one.Shard) >= 0
+            from node in one.Shard.Gone
+            where _cluster.ZoneOf(node) is not null
+            group node by (Zone: _cluster.ZoneOf(node), one.IsAsync);
+        return stuck.Select(nodes => nodes.Key.IsAsync
+            ? $"The replicas of {Names(nodes.Distinct())} are not replaced in mode async, since they may have writes that no other has. "
+                + "To give those up: flotilla mode raft --force"
+            : $"No node can take the replicas of {Names(nodes.Distinct())}. {Need(nodes.Key.Zone!)}");
+    }
+
+    private IEnumerable<string> Unrelieved()
+    {
+        var relieved = _shards.SelectMany(static one => one.Shard.Moving.Append(one.Step?.From ?? default)).ToHashSet();
+        var unrelieved =
+            from node in _fleet.Nodes
+            where _fleet.MovesUnasked && node.IsCrowded && _cluster.IsAlive(node.Id) && _fleet.CountOf(node.Id) > 0
+            where !relieved.Contains(node.Id) && !_shards.Exists(one => one.Shard.Has(node.Id) && one.Shard.IsCopying)
+            select node;
+        return unrelieved.GroupBy(static node => node.Zone!, static node => node.Id, StringComparer.Ordinal)
+            .OrderBy(static zone => zone.Key, StringComparer.Ordinal)
+            .Select(zone => $"The records of {Names(zone)} take over {DiskReport.CrowdedPercent} % of their room, and no node can take a "
+                + $"replica from there. {Need(zone.Key)} Or enlarge the disks.");
+    }
+
+    // The rule never lowers the number of voters. Of four in three zones, two are in one.
+    private IEnumerable<string> Surplus() => (
+        from one in _shards
+        where _fleet.MovesUnasked && one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0 } }
+        where one.Shard.Voters.Count > _fleet.Replicas && !SurvivesZone(one.Shard)
+        let zones = one.Shard.Voters.GroupBy(_cluster.ZoneOf, StringComparer.Ordinal).ToList()
+        where zones.Count(static zone => zone.Key is not null) >= 3
+        let voter = zones.MaxBy(static zone => zone.Count())!.MaxBy(_fleet.CountOf)
+        select $"Shard {one.Shard.Shard} has more than {_fleet.Replicas} voters, and too many of them in one zone: "
+            + ShellLine.Flotilla($"remove-node --shard {one.Shard.Shard}", voter.Value)).Take(MaxSteps);
+
+    private string Need(string zone)
+    {
+        var mib = (_shards.Max(static one => one.Shard.Bytes) >> 20) + 1;
+        var others = _fleet.Nodes.Any(node => node.Zone != zone) ? " Nodes of other zones can't help if a shard would lose a zone." : "";
+        return $"Start another node with --zone {zone}, and with plenty of room: a replica has about {mib} MiB.{others}";
+    }
+}

@@ -1,0 +1,233 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Raft.Membership;
+using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Placement;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Peers;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Operations.Placement;
+
+/// <summary>
+/// Applies <see cref="PlacementRule"/> to the shards that this node leads (docs/internals/placement.md). It makes one copy at a time, so
+/// that clients keep most of the node. It remembers nothing that the next leader needs.
+/// </summary>
+/// <param name="cluster">The nodes and shards.</param>
+/// <param name="gossip">Tells whether they are up to date.</param>
+/// <param name="survey">What the rule needs of them.</param>
+/// <param name="changes">Asks other nodes, and the leaders here.</param>
+/// <param name="replaceAfter">The silence after which a node is gone; null for never.</param>
+/// <param name="log">The log.</param>
+internal sealed class Placer(
+    ClusterState cluster, Gossip gossip, FleetSurvey survey, ChangeSender changes, TimeSpan? replaceAfter, ILogger log)
+    : PeriodicTask("the placement of replicas")
+{
+    private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan PeriodWithWork = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan HeldBackPatience = TimeSpan.FromSeconds(5);
+
+    /// <summary>How long a copy may stand still, and how long a drained voter waits for a node that is away.</summary>
+    private readonly TimeSpan _patience = TimeSpan.FromSeconds(Math.Clamp(replaceAfter?.TotalSeconds ?? double.MaxValue, 5, 60));
+
+    private readonly Stillness<(LogIndex Configuration, NodeId Learner, (LogIndex, long, LogIndex) Progress)> _copies = new();
+    private readonly Stillness<(bool IsHeld, NodeId Learner)> _heldBack = new();
+    private readonly Stillness<NodeId> _withoutSuccessor = new();
+    private readonly Dictionary<(ShardId Shard, NodeId Node), Instant> _refusals = [];
+
+    /// <inheritdoc/>
+    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        var led = cluster.Table.Shards.Select(LedShardOf).OfType<LedShard>().ToList();
+        _copies.KeepOnly(led.Where(static shard => !shard.Configuration.Copy.IsNone).Select(static shard => shard.Route.Shard));
+        _withoutSuccessor.KeepOnly(led.Where(static shard => shard.WaitsForSuccessor).Select(static shard => shard.Route.Shard));
+        foreach (var (refusal, _) in _refusals.Where(one => NodeClock.Now.MsSince(one.Value) >= _patience.TotalMilliseconds).ToList())
+        {
+            _refusals.Remove(refusal);
+        }
+
+        if (led.Count == 0)
+        {
+            return Period;
+        }
+
+        var fleet = survey.Take();
+        var isCopying = false;
+        foreach (var shard in led)
+        {
+            isCopying |= await FollowCopyAsync(shard);
+            await FollowDrainAsync(shard, fleet);
+        }
+
+        var steps = led.Select(shard => (Shard: shard, Step: NextStep(shard, fleet))).Where(static next => next.Step is not null)
+            .OrderBy(static next => (next.Step!.Reason, next.Shard.Members.Voters.Count, next.Step.Shard)).ToList();
+        _heldBack.KeepOnly(steps.Select(static next => next.Step!.Shard));
+        foreach (var (shard, step) in isCopying ? [] : steps.DistinctBy(static next => next.Step!.To))
+        {
+            if (await TryBeginAsync(shard, step!, fleet))
+            {
+                break;
+            }
+        }
+
+        return isCopying || steps.Count > 0 ? PeriodWithWork : Period;
+    }
+
+    private LedShard? LedShardOf(ShardRoute route)
+    {
+        if (route.Hosted is not { View.Role: Role.Leader } local)
+        {
+            return null;
+        }
+
+        var (configuration, isCommitted) = local.Configuration;
+        var named = local.Members;
+        var members = survey.Of(route, ShardMembers.Of(default, configuration), node => named.Find(node)?.Incarnation ?? default) with
+        {
+            Bytes = MemoryWatch.BytesOf(local.View),
+            Refusing = [.. _refusals.Keys.Where(refusal => refusal.Shard == route.Shard).Select(static refusal => refusal.Node)],
+        };
+        return new LedShard(route, local, configuration, isCommitted && !configuration.IsJoint, members);
+    }
+
+    private PlacementStep? NextStep(LedShard shard, Fleet fleet)
+    {
+        // To end an epoch of async, the leader needs every voter. A swap would wait for the silent one.
+        var waitsForSilent = shard.Route.Facts is { Mode: ShardMode.Async, IsOpen: true } && shard.Members.Silent.Count > 0;
+        if (!shard.IsSettled || waitsForSilent || !shard.Configuration.Copy.IsNone)
+        {
+            return null;
+        }
+
+        var step = PlacementRule.Next(shard.Members, fleet);
+        var mayCopy = shard.HasSwaps && shard.Local.View.Divergence is null && KnowsCluster(shard);
+        return mayCopy || (!shard.HasSwaps && step is { Reason: PlacementReason.Missing }) ? step : null;
+    }
+
+    // Only a node with a replica confirms a table, and an only voter may have no such peer.
+    private bool KnowsCluster(LedShard shard) => gossip.IsCompared || shard.Members.Voters.Count == 1;
+
+    private async Task<bool> TryBeginAsync(LedShard shard, PlacementStep step, Fleet fleet)
+    {
+        var learner = new Member(step.To, Suffrage.Learner, fleet.Find(step.To)!.Directory, cluster.Nodes[step.To].Rpc ?? "");
+        if (shard.HasSwaps && await AskForGrantAsync(shard, learner, fleet.CountOf(step.To)) is not ChangeCode.Done and var refusal)
+        {
+            if (refusal == ChangeCode.Refused)
+            {
+                _refusals[(step.Shard, step.To)] = NodeClock.Now;
+            }
+
+            return false;
+        }
+
+        var outcome = await ChangeAsync(shard, (raft, now) => shard.HasSwaps
+            ? raft.BeginCopy(learner, step.From, now)
+            : raft.AddMember(learner.Id, learner.Incarnation, learner.Address, now));
+        if (outcome == ChangeOutcome.Accepted && step.From.IsNone)
+        {
+            log.AddsMember(step.Shard, step.To, fleet.Replicas);
+        }
+        else if (outcome == ChangeOutcome.Accepted)
+        {
+            var why = PlacementOutlook.Why(step, cluster);
+            log.SwapBegins(step.Shard, step.To, step.From, why);
+        }
+
+        // An epoch that does not end must not keep the grant, and the turn, from other shards.
+        var isHeld = outcome == ChangeOutcome.HeldBack;
+        if (_heldBack.Of(step.Shard, (isHeld, step.To)) >= HeldBackPatience && isHeld)
+        {
+            _refusals[(step.Shard, step.To)] = NodeClock.Now;
+            _heldBack.KeepOnly([]);
+        }
+
+        return isHeld || outcome == ChangeOutcome.Accepted;
+    }
+
+    /// <summary>Renews the grant of a copy that advances, and drops one that does not. Returns whether one advances.</summary>
+    private async Task<bool> FollowCopyAsync(LedShard shard)
+    {
+        if (shard.Configuration.Find(shard.Configuration.Copy) is not { } learner)
+        {
+            // Below the level of swaps, the learner of an addition has no mark.
+            return !shard.HasSwaps && shard.Members.Learners.Except(shard.Members.Silent).Any();
+        }
+
+        var state = await ChangeServer.ActAsync(
+            shard.Local,
+            (replica, _) => (replica.Raft.ConfigurationIndex, learner.Id, replica.Raft.ProgressOf(learner.Id)),
+            otherwise: default,
+            Period);
+        if (_copies.Of(shard.Route.Shard, state) < _patience)
+        {
+            var answers = !shard.Members.Silent.Contains(learner.Id);
+            _ = answers ? await AskForGrantAsync(shard, learner, believed: int.MaxValue) : default;
+            return answers;
+        }
+
+        if (await ChangeAsync(shard, static (raft, now) => raft.DropCopy(now)) == ChangeOutcome.Accepted)
+        {
+            _refusals[(shard.Route.Shard, learner.Id)] = NodeClock.Now;
+            log.CopyIsDropped(shard.Route.Shard, learner.Id);
+        }
+
+        return false;
+    }
+
+    /// <summary>Finishes an operator's removal of a voter that needs no successor after all, or finds none.</summary>
+    private async Task FollowDrainAsync(LedShard shard, Fleet fleet)
+    {
+        if (!shard.IsSettled || shard.Members.Drained is not [var drained, ..])
+        {
+            return;
+        }
+
+        var isUnneeded = !MemberRemoval.NeedsSuccessor(shard.Members, drained, fleet.Replicas);
+        if (isUnneeded || (shard.WaitsForSuccessor && FindsNoSuccessor(shard, drained, fleet)))
+        {
+            var directory = shard.Configuration.Find(drained)!.Value.Incarnation;
+            await changes.AskAsync(shard.Route, new ShardChange(ChangeKind.RemoveMember, drained, Incarnation: directory, Force: true));
+        }
+    }
+
+    private bool FindsNoSuccessor(LedShard shard, NodeId drained, Fleet fleet)
+    {
+        // A copy that has failed is no reason to give up a healthy one.
+        var hasTarget = !PlacementRule.BestAddition(shard.Members with { Refusing = [] }, fleet).IsNone;
+        var waited = _withoutSuccessor.Of(shard.Route.Shard, hasTarget ? default : drained);
+        var mayFindOne = !KnowsCluster(shard)
+            || cluster.Nodes.Keys.Any(node => !shard.Members.Has(node) && fleet.Find(node) is not { TakesReplicas: true });
+        return !hasTarget && (!mayFindOne || waited >= _patience);
+    }
+
+    private async Task<ChangeCode> AskForGrantAsync(LedShard shard, Member learner, int believed)
+    {
+        var request = new ShardChange(
+            ChangeKind.GrantCopy, learner.Id, Incarnation: learner.Incarnation, Index: new LogIndex((ulong)believed));
+        return (await changes.AskNodeAsync(shard.Route, learner.Id, request))?.Code ?? ChangeCode.Unreachable;
+    }
+
+    // The decision was made for this configuration only.
+    private static Task<ChangeOutcome> ChangeAsync(
+        LedShard shard, Func<Raft.Raft, Instant, ChangeOutcome> change) => ChangeServer.ActAsync(
+        shard.Local,
+        (replica, clock) => replica.Raft.Configuration.Equals(shard.Configuration)
+            ? replica.ChangeMembers(raft => change(raft, clock.Now))
+            : ChangeOutcome.ChangeUnderWay,
+        ChangeOutcome.NotLeader,
+        Period);
+
+    /// <summary>A shard that this node leads. It is settled if its configuration is committed, and not joint.</summary>
+    private sealed record LedShard(
+        ShardRoute Route, HostedReplica Local, Configuration Configuration, bool IsSettled, ShardMembership Members)
+    {
+        public bool HasSwaps => Configuration.Level >= FormatLevel.Placement;
+
+        public bool WaitsForSuccessor => Members is { Drained.Count: > 0, IsCopying: false };
+    }
+}

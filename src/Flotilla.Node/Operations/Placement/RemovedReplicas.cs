@@ -1,0 +1,114 @@
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Replicas;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Storage.Identity;
+using Flotilla.Topology;
+using Flotilla.Wire.Peers;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Operations.Placement;
+
+/// <summary>
+/// Deletes the replicas of shards that have gone on without this node. Gossip only says whom to ask: the shard's leader decides, and then
+/// the replica itself (<c>Raft.Tombstones.cs</c>).
+/// </summary>
+/// <param name="cluster">The members of the shards.</param>
+/// <param name="replicas">The replicas here.</param>
+/// <param name="changes">Asks the leaders.</param>
+/// <param name="deletedBefore">The deletions of earlier starts.</param>
+/// <param name="log">The log.</param>
+internal sealed class RemovedReplicas(
+    ClusterState cluster, LocalReplicas replicas, ChangeSender changes, IReadOnlyList<DeletedReplica> deletedBefore, ILogger log)
+    : PeriodicTask("the deletion of removed replicas")
+{
+    private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
+
+    /// <summary>Requests and watches that are under way at a replica may end first.</summary>
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+
+    private readonly Queue<DeletedReplica> _unfinished = new(deletedBefore.Where(static replica => !replica.IsErased));
+    private readonly Stillness<GroupId> _removed = new();
+    private readonly HashSet<HostedReplica> _staying = [];
+    private volatile ShardId[] _stayingShards = [];
+
+    /// <summary>About the bytes of the replicas that will be deleted soon. Any thread.</summary>
+    public long DoomedBytes { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
+    /// <summary>A warning if replicas stay at a node with a zone, since their shards can't return to it. Any thread.</summary>
+    public IEnumerable<StatusProblem> Problems => _stayingShards is not [_, ..] shards || cluster.ZoneOf(cluster.Self) is null ? [] :
+    [
+        new(
+            StatusProblem.Warning,
+            $"node {cluster.Self} keeps old replicas that may have writes which their shards lack, and takes no copies of these: "
+                + $"{string.Join(", ", shards)}. Once you need none of them, remove the node, and start it with an empty data directory",
+            ShellLine.Flotilla("remove-node", cluster.Self.Value)),
+    ];
+
+    /// <inheritdoc/>
+    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        while (_unfinished.TryDequeue(out var deleted))
+        {
+            await replicas.Eraser.FinishAsync(deleted, hosted: null, stop);
+        }
+
+        var removed = cluster.Table.Shards
+            .Where(route => route.Members.Level >= FormatLevel.Placement && !route.Members.Contains(cluster.Self))
+            .Select(static route => (Route: route, Hosted: route.Hosted!))
+            .Where(static one => one.Hosted is not null)
+            .ToList();
+        _staying.IntersectWith(removed.Select(static one => one.Hosted));
+        _stayingShards = [.. _staying.Select(static hosted => hosted.Genesis.Shard).Order()];
+        removed.RemoveAll(one => _staying.Contains(one.Hosted));
+        _removed.KeepOnly(removed.Select(static one => one.Route.Shard));
+        DoomedBytes = removed.Sum(static one => one.Hosted.View.Bytes);
+
+        var due = removed.FindAll(one => _removed.Of(one.Route.Shard, one.Route.Group) >= Patience);
+        var askedAt = NodeClock.Now;
+        var request = new ShardChange(ChangeKind.ConfirmRemoval, cluster.Self, Incarnation: cluster.DirectoryOf(cluster.Self));
+        var answers = await Task.WhenAll(due.Select(one => changes.AskNodeAsync(one.Route, one.Route.Leader.Leader, request)));
+        foreach (var ((_, hosted), answer) in due.Zip(answers))
+        {
+            await FollowAsync(hosted, answer, askedAt, stop);
+        }
+
+        return Period;
+    }
+
+    // Clusters that began with the same flags have the same groups. Only the data directories of their nodes differ.
+    private bool MayBeOfAnotherCluster(HostedReplica hosted)
+    {
+        var known = hosted.Members.Members
+            .Where(member => member.Id != cluster.Self && !member.Incarnation.IsNone && !cluster.DirectoryOf(member.Id).IsNone)
+            .ToList();
+        return known.Count > 0 && !known.Exists(member => member.Incarnation == cluster.DirectoryOf(member.Id));
+    }
+
+    private async Task FollowAsync(HostedReplica hosted, ChangeReply? answer, Instant askedAt, CancellationToken stop)
+    {
+        var stays = answer?.Code == ChangeCode.Refused || (answer?.Code == ChangeCode.Done && MayBeOfAnotherCluster(hosted));
+        if (!stays && answer is { Code: ChangeCode.Done, Term: var term, Index: var committed })
+        {
+            await replicas.Eraser.DeleteAsync(
+                hosted,
+                replica =>
+                {
+                    // A replica that has just started does not know the state of its registers yet.
+                    stays = !replica.IsBehind && replica.MustStay(term);
+                    return stays || replica.IsBehind ? null : replica.Raft.TombstoneAfter(term, committed, askedAt);
+                },
+                stop);
+        }
+
+        if (stays)
+        {
+            _staying.Add(hosted);
+            log.RemovedReplicaStays(hosted.Genesis.Shard);
+        }
+    }
+}

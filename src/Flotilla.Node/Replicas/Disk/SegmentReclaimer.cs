@@ -1,0 +1,127 @@
+using Flotilla.Raft;
+using Flotilla.Storage;
+using Flotilla.Storage.Segments;
+
+namespace Flotilla.Node.Replicas.Disk;
+
+/// <summary>
+/// Asks groups to free the oldest segment, one at a time as <see cref="LogUpkeep"/> decides. It only asks. Other threads
+/// take and write snapshots. The thread pool reads the entries that are appended again, for one group at a time.
+/// </summary>
+/// <param name="wal">The log.</param>
+/// <param name="upkeep">Decides which group frees old segments, and when.</param>
+/// <param name="submit">Gives the log's writer a batch.</param>
+/// <param name="fail">Ends the node, and the writes.</param>
+internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob> submit, Action<Exception> fail)
+{
+    private volatile bool _isTooLong;
+    private long _lookAt;
+    private volatile bool _isReadingAgain;
+
+    /// <summary>The log is longer than <see cref="LogUpkeep.TargetBytes"/>. Any thread.</summary>
+    public bool IsTooLong => _isTooLong;
+
+    /// <summary>Reports that a group can't free its entries yet. Any thread.</summary>
+    public void Refuse(GroupId group)
+    {
+        var job = WalJob.Rent();
+        job.Refusals.Add(group);
+        submit(job);
+    }
+
+    /// <summary>
+    /// Takes a step to bring the log down to its length. Usually writes drive that, but a node that lacks room has none. Any thread.
+    /// </summary>
+    public void Shorten()
+    {
+        var job = WalJob.Rent();
+        job.Shortens = true;
+        submit(job);
+    }
+
+    /// <summary>Asks the next group, if that is due. After a batch, on the thread that writes.</summary>
+    public void Relieve(WalRelief relief, bool shortens)
+    {
+        var (length, written, groups) = (wal.LengthBytes, wal.WrittenBytes, wal.GroupCount);
+        var isUrgent = shortens && length > upkeep.TargetBytes(groups);
+        if (written < _lookAt && !isUrgent)
+        {
+            return;
+        }
+
+        _lookAt = written + LogUpkeep.MinSpacingBytes;
+        _isTooLong = length > upkeep.TargetBytes(groups);
+        if (_isReadingAgain
+            || !(isUrgent || upkeep.IsDue(length, written, groups))
+            || upkeep.Next(
+                wal.OldestPins(),
+                upkeep.TargetBytes(groups) - length,
+                written,
+                relief.IsWriting(),
+                NodeClock.Now) is not { } next)
+        {
+            return;
+        }
+
+        var pin = next.Pin;
+        if (next.How == Relief.Rewrite && !isUrgent)
+        {
+            if (wal.Keep(pin.Group) is { } kept)
+            {
+                _isReadingAgain = true;
+                Machine.Current.Pool.Post(() => ReadAgain(kept));
+            }
+
+            return;
+        }
+
+        if (pin.Registers > 0)
+        {
+            relief.AskForCheckpoint(pin.Group);
+        }
+
+        if (pin.Through > LogIndex.Zero)
+        {
+            relief.LetGo(pin.Group, pin.Through, LogIndex.Max(pin.Through, wal.LastInOlderHalf(pin.Group)));
+        }
+    }
+
+    /// <summary>Takes its part of a batch, on the thread that writes.</summary>
+    public void KeepUp(WalJob job)
+    {
+        foreach (var kept in job.Rewrites)
+        {
+            _ = wal.Rewrite(kept); // If the group has written meanwhile, it gets another turn.
+        }
+
+        foreach (var group in job.Refusals)
+        {
+            upkeep.Refused(group);
+        }
+    }
+
+    private void ReadAgain(KeptEntries kept)
+    {
+        try
+        {
+            if (wal.Read(kept))
+            {
+                var job = WalJob.Rent();
+                job.Rewrites.Add(kept);
+                submit(job);
+            }
+        }
+        catch (ObjectDisposedException)
+        {
+            // The node is stopping.
+        }
+        catch (Exception e)
+        {
+            fail(new NodeFailedException($"Old entries could not be read back from the write-ahead log: {e.Message}", e));
+        }
+        finally
+        {
+            _isReadingAgain = false;
+        }
+    }
+}

@@ -1,0 +1,19 @@
+namespace Flotilla.Node.Replicas.Disk;
+
+/// <summary>Adds up how long the writes of the log take. Thread-safe.</summary>
+internal sealed class SyncTimes
+{
+    private long _count;
+    private long _sumUs;
+
+    /// <summary>A write with its sync has taken so many milliseconds.</summary>
+    public void Add(double ms)
+    {
+        Interlocked.Add(ref _sumUs, (long)(ms * 1000));
+        Interlocked.Increment(ref _count);
+    }
+
+    /// <summary>The mean since the last result, in milliseconds; null if nothing was written. For one caller.</summary>
+    public double? TakeMeanMs() =>
+        Interlocked.Exchange(ref _count, 0) is > 0 and var count ? Interlocked.Exchange(ref _sumUs, 0) / 1000.0 / count : null;
+}

@@ -1,0 +1,108 @@
+using Flotilla.Raft;
+using Flotilla.Storage.Identity;
+using Flotilla.Topology;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Replicas;
+
+/// <summary>
+/// What the data directory says about its replicas: which shards it hosts, has hosted and has deleted, and their format level. Each method
+/// that stores something returns false if the disk has failed, and the caller tries again. Thread-safe.
+/// </summary>
+internal sealed class HostingRecord(NodeState state, ILogger log)
+{
+    private const int PauseAfterFailureMs = 1000;
+
+    /// <summary>A failed write that nobody repeats for so long is not needed: the shard has found another node.</summary>
+    private const int AbandonedAfterMs = 5000;
+
+    private const string Storing = "storing which shards this node hosts";
+
+    private readonly Lock _gate = new();
+    private readonly HashSet<GroupId> _retired = [.. state.Retired.Select(static shard => shard.Group)];
+    private readonly Dictionary<GroupId, DeletedReplica> _deleted = state.Deleted.ToDictionary(static replica => replica.Group);
+    private int _level = state.Level;
+    private Instant _keepsNotBefore;
+
+    /// <summary>Whether the disk may have a replica of a group: not if the shard is retired, or while an old replica is erased.</summary>
+    public bool MayHost(GroupId group)
+    {
+        lock (_gate)
+        {
+            return !_retired.Contains(group) && _deleted.GetValueOrDefault(group) is null or { IsErased: true };
+        }
+    }
+
+    /// <summary>The last replica of a group that was deleted here; null if there was none.</summary>
+    public DeletedReplica? DeletedOf(GroupId group)
+    {
+        lock (_gate)
+        {
+            return _deleted.GetValueOrDefault(group);
+        }
+    }
+
+    /// <summary>Stores that this node hosts a shard which is not in genesis.</summary>
+    public bool TryAdd(LateShard shard) => TryKeep(() => state.KeepShard(shard));
+
+    /// <summary>Stores that this node never hosts a shard again.</summary>
+    public bool TryRetire(ShardId shard, GroupId group) => TryKeep(() =>
+    {
+        state.KeepRetired(new RetiredShard(shard, group));
+        _retired.Add(group);
+    });
+
+    /// <summary>Stores that a removed replica is being deleted, or has been.</summary>
+    public bool TryDelete(DeletedReplica replica) => TryKeep(() =>
+    {
+        state.KeepDeleted(replica);
+        _deleted[replica.Group] = replica;
+    });
+
+    /// <summary>Stores that a replica has reached a format level.</summary>
+    public bool TryKeepLevel(int level)
+    {
+        lock (_gate)
+        {
+            if (level > _level && TryKeep(() => state.KeepLevel(level)))
+            {
+                _level = level;
+                log.LevelIsReached(level);
+            }
+
+            return level <= _level;
+        }
+    }
+
+    /// <summary>Ends the warning about a failed write that is not needed any more.</summary>
+    public void ForgetAbandonedWrite()
+    {
+        lock (_gate)
+        {
+            if (NodeClock.Now.MsSince(_keepsNotBefore) >= AbandonedAfterMs)
+            {
+                state.Obstacles.Forget(Storing);
+            }
+        }
+    }
+
+    private bool TryKeep(Action write)
+    {
+        lock (_gate)
+        {
+            if (NodeClock.Now < _keepsNotBefore)
+            {
+                return false;
+            }
+
+            if (state.Obstacles.Try(Storing, write))
+            {
+                return true;
+            }
+
+            // The old file is intact, because the new one is written beside it.
+            _keepsNotBefore = NodeClock.Now.PlusMs(PauseAfterFailureMs);
+            return false;
+        }
+    }
+}

@@ -1,0 +1,76 @@
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Node.Replicas.Records;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Storage.Identity;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Replicas;
+
+/// <summary>Deletes replicas from the node's memory and disk. Thread-safe.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A deletion is stored durably before any data goes. After a crash the next start finishes it, and does not take the rest for a
+/// replica.</item>
+/// <item>A removed replica ends before its <see cref="Tombstone"/> is stored, so it promises nothing that the tombstone lacks.</item>
+/// <item>A shard returns only once the log, the files and the records have durably lost the old replica.</item>
+/// </list>
+/// </remarks>
+internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWorker snapshots, LocalRecords records, ILogger log)
+{
+    private static readonly TimeSpan PauseAfterFailure = TimeSpan.FromSeconds(1);
+
+    /// <summary>Deletes the replica of a retired shard for good. It does nothing if the disk fails before that is stored.</summary>
+    public async Task RetireAsync(HostedReplica hosted, CancellationToken stop)
+    {
+        var (shard, group) = (hosted.Genesis.Shard, hosted.Genesis.Group);
+        if (host.Record.TryRetire(shard, group) && await host.EndAsync(hosted, static _ => true).Until(stop))
+        {
+            log.RetiredShardIsRemoved(shard, group.Value);
+            await EraseAsync(group, hosted, stop);
+        }
+    }
+
+    /// <summary>
+    /// Deletes a removed replica, if <paramref name="tombstoneOf"/> returns what must remain of it. That runs on its loop.
+    /// </summary>
+    public async Task DeleteAsync(HostedReplica hosted, Func<Replica, Tombstone?> tombstoneOf, CancellationToken stop)
+    {
+        Tombstone? tombstone = null;
+        if (!await host.EndAsync(hosted, replica => (tombstone = tombstoneOf(replica)) is not null).Until(stop))
+        {
+            return;
+        }
+
+        var deleted = new DeletedReplica(hosted.Genesis.Shard, hosted.Genesis.Group, tombstone!.Value, IsErased: false);
+        await RepeatAsync(() => Task.FromResult(host.Record.TryDelete(deleted)), stop);
+        log.RemovedReplicaIsDeleted(deleted.Shard, hosted.View.Bytes);
+        await FinishAsync(deleted, hosted, stop);
+    }
+
+    /// <summary>Finishes a deletion that is stored. <paramref name="hosted"/> is null if it began before this start.</summary>
+    public async Task FinishAsync(DeletedReplica deleted, HostedReplica? hosted, CancellationToken stop)
+    {
+        await EraseAsync(deleted.Group, hosted, stop);
+        await RepeatAsync(() => Task.FromResult(host.Record.TryDelete(deleted with { IsErased = true })), stop);
+        host.AllowReturn(deleted.Group);
+    }
+
+    private static async Task RepeatAsync(Func<Task<bool>> step, CancellationToken stop)
+    {
+        while (!await step().Until(stop))
+        {
+            await Machine.Current.Delay(PauseAfterFailure, stop);
+        }
+    }
+
+    // The log comes first, since it may still hand over a checkpoint of the registers.
+    private async Task EraseAsync(GroupId group, HostedReplica? hosted, CancellationToken stop)
+    {
+        await wal.ForgetAsync(group).Until(stop);
+        wal.Reclaimer.Shorten();
+        await RepeatAsync(() => records.TryRemoveAsync(group, hosted), stop);
+        await RepeatAsync(() => snapshots.TryRemoveAsync(group), stop);
+    }
+}

@@ -1,0 +1,68 @@
+using Flotilla.Primitives;
+using Flotilla.Raft.Membership;
+using Flotilla.Raft.Progress;
+
+namespace Flotilla.Raft;
+
+/// <content>
+/// The swap: a new member takes the place of a voter, and has its copy first (docs/internals/placement.md). One entry adds it as a learner,
+/// and marks both as moving. So the next leader finishes the swap. One joint configuration then promotes the one and removes the other.
+/// <list type="number">
+/// <item>A group has one such copy under way at a time.</item>
+/// <item>The old voter goes only once the learner has applied the entry that added it, with the leader's checksum.</item>
+/// <item>The learner answers and has room then, so as many voters as before answer, and as many are in sync.</item>
+/// <item>While replicas differ, no swap begins or ends. It could remove the only replica that is right.</item>
+/// </list>
+/// </content>
+public sealed partial class Raft
+{
+    /// <summary>Adds a learner that takes the place of a voter, or of none if one is missing.</summary>
+    /// <param name="learner">The node, its data directory and its address.</param>
+    /// <param name="replaced">The voter, or none.</param>
+    /// <param name="now">The time.</param>
+    public ChangeOutcome BeginCopy(Member learner, NodeId replaced, Instant now)
+    {
+        Invariant.Require(Level >= FormatLevel.Placement, "earlier releases can't read a moving member");
+        Invariant.Require(replaced.IsNone || Configuration.IsVoter(replaced), "a copy replaces a voter");
+        return ReplicasDiffer || !Configuration.Copy.IsNone
+            ? ChangeOutcome.ChangeUnderWay
+            : AddLearner(learner.Id, learner.Incarnation, learner.Address, now, added => added.Moving(learner.Id, replaced));
+    }
+
+    /// <summary>Gives up the copy under way. The voter that it would have replaced stays.</summary>
+    public ChangeOutcome DropCopy(Instant now) => ChangeMarks(static present => present.WithoutCopy(), now);
+
+    /// <summary>Notes that an operator removes a voter, which needs a successor first.</summary>
+    public ChangeOutcome Drain(NodeId voter, Instant now) => ChangeMarks(present => present.Draining(voter), now);
+
+    /// <summary>Notes that an operator wants a node again, which was drained or removed.</summary>
+    public ChangeOutcome Welcome(NodeId id, Instant now) => ChangeMarks(present => present.Welcoming(id), now);
+
+    /// <summary>Notes that an operator removes a node that is no member, so that it does not become one.</summary>
+    public ChangeOutcome Exclude(RemovedMember directory, Instant now) => ChangeMarks(present => present.Excluding(directory), now);
+
+    /// <summary>How far this leader has brought a member. It changes as long as the member makes progress.</summary>
+    public (LogIndex Stored, long StreamedBytes, LogIndex Compared) ProgressOf(NodeId member) =>
+        FollowerOf(member) is { } follower ? (follower.Match, follower.Transfer?.Offset ?? 0, follower.Comparison.Index) : default;
+
+    private ChangeOutcome ChangeMarks(Func<Configuration, Configuration> change, Instant now)
+    {
+        _now = now;
+        Invariant.Require(Level >= FormatLevel.Placement, "earlier releases can't read these marks");
+        if (MayChange() is not ChangeOutcome.Accepted and var refused)
+        {
+            return refused;
+        }
+
+        var wished = change(Configuration);
+        var isSame = wished.Members.SequenceEqual(Configuration.Members) && wished.Removed.SequenceEqual(Configuration.Removed);
+        return isSame ? ChangeOutcome.AlreadyDone : Change(wished);
+    }
+
+    /// <summary>Invariants 2 to 4, for a learner that has caught up.</summary>
+    private bool IsCopyReady(Follower learner) =>
+        IsEqualNow(learner)
+        && !ReplicasDiffer
+        && !learner.HasNoRoom
+        && _now.MsSince(HeardFrom(Configuration.Promoting(learner.Id).Voters)) < ElectionTimeoutMs;
+}

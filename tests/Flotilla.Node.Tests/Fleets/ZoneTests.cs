@@ -1,0 +1,178 @@
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Topology;
+using Flotilla.Topology.Descriptors;
+using static Flotilla.Node.Tests.Fleets.FleetSteps;
+using static Flotilla.Simulation.WholeNodes.Fleet.PlacementChecks;
+
+namespace Flotilla.Node.Tests.Fleets;
+
+/// <summary>A cluster with zones heals and balances itself, and otherwise copies nothing.</summary>
+public sealed class ZoneTests
+{
+    private const int Keys = 200;
+    private static readonly string Value = new('v', 500);
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "97")]
+    public async Task Nine_nodes_survive_a_zone_replace_a_node_and_give_three_new_ones_their_share()
+    {
+        var cluster = await StartAsync("aaabbbccc", shards: 9);
+        await cluster[0].Gateway.WriteKeysAsync(Keys, Value);
+        var load = await CheckedLoad.StartAsync(cluster, keys: 30, pause: 0.1);
+        await cluster.RestsAsync(30);
+        Assert.Equal("the loss of any zone", cluster[0].Placement().Survives);
+
+        await cluster.CopiesNothingAsync(async () =>
+        {
+            await cluster.InTurnAsync(static node => node.KillAsync(losesPower: true), 0, 1, 2);
+            await Claim.PassAsync(2 * ReplaceAfter);
+            Assert.True(await cluster[3].Gateway.HasKeysAsync(Keys, Value));
+            await cluster[8].Gateway.WriteKeysAsync(Keys, Value);
+            Assert.Equal("no further loss", cluster[3].Placement().Survives);
+            Assert.Contains("Start another node with --zone a", Assert.Single(cluster[3].Placement().Obstacles), StringComparison.Ordinal);
+            await cluster.InTurnAsync(static node => node.StartAsync(), 0, 1, 2);
+            await Claim.PassAsync(ReplaceAfter);
+        });
+
+        await cluster[4].KillAsync(losesPower: true);
+        await cluster.RestsAsync(ReplaceAfter + 10);
+        Assert.DoesNotContain(cluster[0].Gateway.View.Nodes, static node => !node.Alive);
+
+        foreach (var zone in "abc")
+        {
+            await cluster.JoinInAsync(zone);
+        }
+
+        await cluster.RestsAsync(20);
+        Assert.All(cluster[0].Gateway.View.Shards, static shard => Assert.Equal(3, shard.Voters.Count));
+        Assert.True(await cluster[11].Gateway.HasKeysAsync(Keys, Value));
+        await load.CheckAsync();
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "97")]
+    public async Task A_rolling_restart_copies_nothing()
+    {
+        var cluster = await StartAsync("aaabbbccc", shards: 9);
+        await cluster.RestsAsync(30);
+        await cluster.CopiesNothingAsync(() => cluster.InTurnAsync(static async node =>
+        {
+            await node.StopAsync();
+            await Claim.PassAsync(1.5);
+            await node.StartAsync();
+            await Claim.PassAsync(1.5);
+        }));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_pause_outlasts_restarts_and_nobody_is_replaced_before_its_end()
+    {
+        var cluster = await StartAsync("aaaa", shards: 4);
+        await cluster.RestsAsync(10);
+        await cluster[0].Changes.PausePlacementAsync(true, MembershipSteps.Patience).IsDoneAsync();
+        await cluster.CopiesNothingAsync(async () =>
+        {
+            await cluster.InTurnAsync(static node => node.KillAsync());
+            await Task.WhenAll(cluster[0].StartAsync(), cluster[1].StartAsync(), cluster[2].StartAsync());
+            await Claim.PassAsync(2 * ReplaceAfter);
+        });
+        Assert.Contains("flotilla placement resume", (await cluster[1].HttpGetAsync("/status")).Text, StringComparison.Ordinal);
+        await cluster[1].Changes.PausePlacementAsync(false, MembershipSteps.Patience).IsDoneAsync();
+        await cluster.RestsAsync(10);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_node_that_stays_dead_after_a_power_cut_is_replaced_and_gets_nothing_back_once_it_is_removed()
+    {
+        var cluster = await StartAsync("aaaa", shards: 4);
+        await cluster.RestsAsync(10);
+        await Claim.PassAsync(10);
+        await cluster.InTurnAsync(static node => node.KillAsync(losesPower: true));
+        await Task.WhenAll(cluster[0].StartAsync(), cluster[1].StartAsync(), cluster[2].StartAsync());
+        await cluster.RestsAsync(ReplaceAfter + 10);
+
+        await cluster[0].DrainAsync(cluster[3]).IsDoneAsync();
+        await cluster.CopiesNothingAsync(async () =>
+        {
+            await cluster[3].StartAsync();
+            await Claim.PassAsync(Deletion);
+        });
+        Assert.Empty(cluster[3].Gateway.View.Local);
+        await cluster[0].AddAsync(cluster[3]).IsDoneAsync();
+        await cluster.RestsAsync(10);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task The_status_names_a_fourth_voter_that_would_take_its_shard_down_with_a_zone()
+    {
+        var cluster = await StartAsync("abc", shards: 1);
+        var fourth = await cluster.JoinInAsync('a');
+        await cluster[0].Changes.AddNodeAsync(fourth.Options.NodeId, fourth.Rpc, ShardChoice.One(new ShardId(1)), MembershipSteps.Patience)
+            .IsDoneAsync();
+        await Claim.PassAsync(1);
+        Assert.Matches("remove-node --shard 1 n[14]$", Assert.Single(cluster[1].Placement().Obstacles));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Nodes_without_a_zone_neither_lose_nor_get_replicas_unasked()
+    {
+        var cluster = await StartAsync("...", shards: 3);
+        await cluster.CopiesNothingAsync(async () =>
+        {
+            var zoned = await cluster.JoinInAsync('a');
+            await cluster[0].KillAsync();
+            await Claim.PassAsync(2 * ReplaceAfter);
+            Assert.Empty(zoned.Gateway.View.Local);
+            Assert.Contains(
+                "n2 has no --zone, so replicas come and go there only on request.", zoned.Placement().Next, StringComparer.Ordinal);
+        });
+    }
+
+    [SimulatedFact, Trait("Hazard", "97")]
+    public async Task Copies_end_although_leaders_disagree_on_who_is_gone()
+    {
+        var cluster = await StartAsync("aaaaa", shards: 5);
+        await cluster.RestsAsync(10);
+        var load = await CheckedLoad.StartAsync(cluster, pause: 0.1);
+        cluster.World.Network.Hold(cluster[0].Host, cluster[1].Host);
+        await Claim.PassAsync(8 * ReplaceAfter);
+        await cluster.CopiesNothingAsync(() => Claim.PassAsync(4 * ReplaceAfter));
+        cluster.World.Network.MendAll();
+        await cluster.RestsAsync(15);
+        await load.CheckAsync();
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "96")]
+    public async Task A_silent_voter_in_mode_async_is_not_replaced_and_its_writes_arrive_later()
+    {
+        var cluster = await StartAsync("aaa", shards: 1);
+        await cluster[0].SwitchAsync(ShardMode.Async);
+        await cluster.JoinInAsync('a');
+        var (leader, silent, _) = cluster.Roles();
+        await cluster.CopiesNothingAsync(async () =>
+        {
+            cluster.CutOff(Array.IndexOf(cluster.Nodes(), silent));
+            await silent.Gateway.WriteAsync("k", "only here");
+            await Claim.PassAsync(2 * ReplaceAfter);
+        });
+        Assert.Contains("are not replaced in mode async", Assert.Single(leader.Placement().Obstacles), StringComparison.Ordinal);
+        cluster.World.Network.MendAll();
+        await Claim.WithinAsync(5, async () => await leader.Gateway.ReadAsync("k") == "only here", "the write arrives");
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_node_with_a_slow_disk_gives_up_its_leaderships_until_the_disk_is_quick_again()
+    {
+        var cluster = await StartAsync("...", shards: 3);
+        var slow = cluster[cluster.LeaderOf(new ShardId(1))];
+        await using var writers = new Writers(slow.Gateway) { Pause = TimeSpan.FromSeconds(1) };
+        slow.Host.DiskTime = TimeSpan.FromMilliseconds(200);
+        await Claim.PassAsync(25);
+        Assert.True(Leads(), "a short time decides nothing");
+        await Claim.WithinAsync(15, () => !Leads(), "it hands over");
+        Assert.True(slow.Warns("ten times slower"));
+        slow.Host.DiskTime = TimeSpan.FromMilliseconds(1);
+        await Claim.WithinAsync(50, () => Leads() && !slow.Warns(), "it leads again");
+        await writers.CheckAsync(slow.Gateway);
+
+        bool Leads() => slow.Gateway.View.Shards.Any(shard => shard.Leader == slow.Options.NodeId);
+    }
+}

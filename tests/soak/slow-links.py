@@ -1,0 +1,51 @@
+#!/usr/bin/python3
+"""slow-links.py ZONES MS: connects the devices zone0 (clients), zone1, … which have the addresses 10.0.0.100, 10.0.0.101, ….
+
+A packet between two zones takes MS milliseconds. SIGUSR1 cuts zone1 off, and SIGUSR2 connects it again. Not every kernel has netem.
+"""
+
+import collections
+import fcntl
+import os
+import select
+import signal
+import struct
+import sys
+import time
+
+TUNSETIFF = 0x400454CA
+TUN_WITHOUT_HEADER = 0x1001
+FIRST_ADDRESS = 100
+DESTINATION = 19  # The last byte of the address in an IPv4 header.
+
+
+def open_device(name: str) -> int:
+    device = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", name.encode(), TUN_WITHOUT_HEADER))
+    return device
+
+
+def main() -> None:
+    devices = [open_device(f"zone{zone}") for zone in range(int(sys.argv[1]) + 1)]
+    delay = float(sys.argv[2]) / 1000
+    dark: set[int] = set()
+    signal.signal(signal.SIGUSR1, lambda *_: dark.add(1))
+    signal.signal(signal.SIGUSR2, lambda *_: dark.clear())
+    under_way: collections.deque[tuple[float, int, bytes]] = collections.deque()
+    while True:
+        wait = max(0.0, under_way[0][0] - time.monotonic()) if under_way else None
+        for device in select.select(devices, [], [], wait)[0]:
+            packet = os.read(device, 1 << 16)
+            source, target = devices.index(device), packet[DESTINATION] - FIRST_ADDRESS
+            if packet[0] >> 4 != 4 or not 0 <= target < len(devices) or dark & {source, target}:
+                continue
+            if 0 in (source, target):
+                os.write(devices[target], packet)
+            else:
+                under_way.append((time.monotonic() + delay, devices[target], packet))
+        while under_way and under_way[0][0] <= time.monotonic():
+            _, device, packet = under_way.popleft()
+            os.write(device, packet)
+
+
+main()

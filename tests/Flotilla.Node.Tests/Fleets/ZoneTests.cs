@@ -101,6 +101,18 @@ public sealed class ZoneTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task The_addition_of_a_node_ends_only_once_shards_that_lacked_a_copy_may_lose_another_node()
+    {
+        var cluster = await StartAsync("aaa", shards: 3);
+        await cluster[2].KillAsync();
+        await cluster[0].DrainAsync(cluster[2]).IsDoneAsync();
+        var added = await cluster.JoinInAsync('a');
+        await cluster[0].Changes.AddNodeAsync(added.Options.NodeId, added.Rpc, ShardChoice.All, TimeSpan.FromSeconds(10)).IsDoneAsync();
+        await cluster[1].KillAsync();
+        await added.Gateway.WriteKeysAsync(20, Value);
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task The_status_names_a_fourth_voter_that_would_take_its_shard_down_with_a_zone()
     {
         var cluster = await StartAsync("abc", shards: 1);

@@ -73,6 +73,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         var mayAdmit = shards.Only is null && cluster.Level >= FormatLevel.Placement;
         var change = new ShardChange(mayAdmit ? ChangeKind.AdmitNode : ChangeKind.AddMember, node, address?.ToString());
         var choice = mayAdmit && cluster.PlacesReplicasAt(node) ? ShardChoice.All : shards;
+        var end = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
         var answer = await ForEachAsync(choice, patience, (route, deadline) => FollowAsync(route, change, deadline));
         if (answer.Code != ChangeCode.Done || !mayAdmit || !cluster.PlacesReplicasAt(node))
         {
@@ -80,7 +81,27 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         }
 
         var admitted = cluster.ChecksRights ? await _document.AdmitAsync(node.Value, AdmissionPatience) : answer;
-        return admitted with { Shards = [], IsAdmitted = true };
+        return (admitted.Code == ChangeCode.Done ? await FillsShardsAsync(node, end) : admitted) with { IsAdmitted = true };
+    }
+
+    // Whoever adds a node to shards that lack a copy may take another node away next.
+    private async Task<ChangeAnswer> FillsShardsAsync(NodeId node, Instant end)
+    {
+        while (true)
+        {
+            ShardProgress[] lacking =
+            [
+                .. from route in cluster.Table.Shards
+                   where route.Voters.Count < views.Survey.Replicas && !route.Voters.Contains(node)
+                   select new ShardProgress(route.Shard, ChangeCode.UnderWay, "it lacks a copy, and waits for one"),
+            ];
+            if (lacking is [] || NodeClock.Now >= end)
+            {
+                return new ChangeAnswer(lacking is [] ? ChangeCode.Done : ChangeCode.UnderWay, lacking, null);
+            }
+
+            await Machine.Current.Delay((int)PollMs);
+        }
     }
 
     /// <inheritdoc/>

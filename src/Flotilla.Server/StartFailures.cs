@@ -1,30 +1,10 @@
-using System.Net;
-using Flotilla.Contracts;
-using Flotilla.Contracts.Http;
 using Flotilla.Machines.Disk;
-using Flotilla.Machines.Sockets;
 using Flotilla.Node;
-using Flotilla.Node.Access;
-using Flotilla.Node.Cluster;
-using Flotilla.Node.Gateways;
-using Flotilla.Node.Gateways.Watching;
-using Flotilla.Node.Operations.Joining;
-using Flotilla.Node.Operations.Meters;
-using Flotilla.Node.Replicas.Memory;
-using Flotilla.Raft;
-using Flotilla.Server.Grpc;
-using Flotilla.Server.Http;
-using Flotilla.Server.Redis;
 using Flotilla.Shards;
 using Flotilla.Storage;
 using Flotilla.Storage.Checkpoints;
 using Flotilla.Storage.Identity;
 using Flotilla.Storage.Snapshots;
-using Flotilla.Topology.Gossip;
-using Flotilla.Wire.Peers;
-using Flotilla.Wire.Protos;
-using Flotilla.Wire.Rpc;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;
 

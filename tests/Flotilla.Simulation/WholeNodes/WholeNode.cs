@@ -20,6 +20,7 @@ namespace Flotilla.Simulation.WholeNodes;
 public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLog log)
 {
     private Task<NodeHost>? _start;
+    private Task _stop = Task.CompletedTask;
     private CancellationTokenSource _cancelStart = new();
 
     /// <summary>Its host, with the disk and the clock.</summary>
@@ -105,7 +106,7 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
             return;
         }
 
-        var stop = process.Pool.Run(Running.StopAsync);
+        var stop = _stop = process.Pool.Run(Running.StopAsync);
         await stop.Quietly();
         var wasKilled = process.IsDead;
         process.Kill();
@@ -131,7 +132,7 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
             replica.Cache!.Validate();
         }
 
-        var (process, cancelStart) = (Process, _cancelStart);
+        var (process, cancelStart, stop) = (Process, _cancelStart, _stop);
         host.World.Say($"{host} {(losesPower ? "loses power" : "is killed")}");
         (losesPower ? host.LosePower : (Action)process.Kill)();
         _start = null;
@@ -140,6 +141,7 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
             await process.CancelAsync(cancelStart);
             await start.Quietly();
             await (start.IsCompletedSuccessfully ? (await start).AbortAsync() : Task.CompletedTask);
+            await stop.Quietly(); // A stop under way still ends the loops.
         });
         CheckSlabs(process);
     }

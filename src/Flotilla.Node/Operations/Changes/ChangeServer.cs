@@ -94,7 +94,7 @@ internal sealed class ChangeServer(
         Act act = change.Kind switch
         {
             // These two also work without a leader.
-            ChangeKind.Survey => static (replica, _) => Recovery.Survey(replica),
+            ChangeKind.Survey => (replica, _) => Recovery.Survey(replica, cluster),
             ChangeKind.Recover => (replica, clock) => Recovery.Begin(replica, cluster, clock),
             ChangeKind.AddMember or ChangeKind.AdmitNode => IfLeader(await AddAsync(local, change)),
             ChangeKind.RemoveMember => IfLeader(await _removal.RemoveAsync(local, change, patience)),

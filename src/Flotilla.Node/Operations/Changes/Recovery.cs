@@ -84,7 +84,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
         }
 
         NodeId[] voters = [.. survivors.Select(static s => s.Node).Where(route.Voters.Contains).Order()];
-        if (voters.Length >= Majority.Of(route.Voters.Count))
+        if (voters.Length >= Majority.Of(route.Voters.Count) && !Array.Exists(survivors, static s => s.LacksOldMajority))
         {
             return new ShardProgress(
                 route.Shard,
@@ -127,14 +127,18 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             : new ShardProgress(route.Shard, ChangeCode.UnderWay, $"the recovery has begun, and {best.Node} does not lead yet: {words}");
     }
 
-    /// <summary>Returns the end of a replica's log. The code is Busy if it has a leader, and Unreachable while it starts.</summary>
-    public static (ChangeReply Reply, string? Detail) Survey(Replica replica)
+    /// <summary>
+    /// Returns the end of a replica's log. The code is Busy if it has a leader, Unreachable while it starts, and UnderWay if a change of
+    /// members has lost the majority of the old voters.
+    /// </summary>
+    public static (ChangeReply Reply, string? Detail) Survey(Replica replica, ClusterState cluster)
     {
         var raft = replica.Raft;
         var code = !raft.MayRecover ? ChangeCode.Refused
             : raft.IsListening ? ChangeCode.Unreachable
-            : raft.Leader.IsNone ? ChangeCode.Done
-            : ChangeCode.Busy;
+            : !raft.Leader.IsNone ? ChangeCode.Busy
+            : raft.Level >= FormatLevel.Placement && LacksOldMajority(raft.Configuration, cluster) ? ChangeCode.UnderWay
+            : ChangeCode.Done;
         return (
             new ChangeReply(code, Index: raft.Log.LastIndex, Term: raft.Log.LastTerm),
             raft.Level >= FormatLevel.Recovery
@@ -150,6 +154,10 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             : (
                 new ChangeReply(ChangeCode.Refused),
                 "it has a leader or may have one, or the replica has no part in it any more: nothing was changed");
+
+    // The routing table has only the new half of a joint configuration, but an election needs both.
+    private static bool LacksOldMajority(Raft.Membership.Configuration configuration, ClusterState cluster) =>
+        configuration.IsJoint && configuration.OldVoters.Count(cluster.IsAlive) < Majority.Of(configuration.OldVoters.Count);
 
     private static bool HasLeader(Survivor survivor) => survivor.Reply.Code == ChangeCode.Busy;
 
@@ -176,7 +184,8 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             }
 
             var (reply, detail) = await AskAsync(route, node, new ShardChange(ChangeKind.Survey, default));
-            return new Survivor(node, reply, detail);
+            var lacksOldMajority = reply.Code == ChangeCode.UnderWay;
+            return new Survivor(node, lacksOldMajority ? reply with { Code = ChangeCode.Done } : reply, detail, lacksOldMajority);
         });
         return [.. (await Task.WhenAll(asked)).OfType<Survivor>()];
     }
@@ -200,5 +209,5 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
         return outcome == ForwardOutcome.Answered && answered.Change is { } said ? (said, answered.Detail) : nobody;
     }
 
-    private sealed record Survivor(NodeId Node, ChangeReply Reply, string? Detail);
+    private sealed record Survivor(NodeId Node, ChangeReply Reply, string? Detail, bool LacksOldMajority);
 }

@@ -92,6 +92,7 @@ internal sealed class FleetRun(WholeRun run)
         run.Supervisor.PutBack.Add(node);
         await run.PauseAsync(3);
         run.Supervisor.Held.Remove(node);
+        await Claim.PassAsync(3); // Until it has noticed, and begun anew, it looks healthy.
         await run.HealAsync(Task.CompletedTask, Task.CompletedTask);
     }
 

@@ -76,7 +76,7 @@ internal sealed class ClusterOperator(WholeRun run)
     }
 
     public Task LeaveAsync(WholeNode node) =>
-        RepeatAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
+        ForAllShardsAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
 
     private Task AddShardAsync()
     {
@@ -86,18 +86,29 @@ internal sealed class ClusterOperator(WholeRun run)
 
     private Task RemoveShardAsync()
     {
+        // A shard that finds itself the last active one stays. With zones, new shards wait long for their replicas.
+        var isSettled = Nodes.TrueForAll(node => !node.Runs || node.Gateway.View.Shards
+            .Where(static shard => shard.State == "active").Select(static shard => shard.Shard.Value).SequenceEqual(Shards));
+        if (run.Settings.Zones > 0 && !isSettled)
+        {
+            return Task.CompletedTask;
+        }
+
         var shard = run.Pick(Shards);
         Shards.Remove(shard);
         return RepeatAsync("remove shard", HttpMethod.Post, $"/removeshard?shardID={shard}");
     }
 
+    private Task SwitchAsync(string mode) =>
+        ForAllShardsAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
+
     // A node that has not heard of a new shard yet leaves it out, as its answer shows.
-    private async Task SwitchAsync(string mode)
+    private async Task ForAllShardsAsync(string change, HttpMethod method, string path, string? body = null)
     {
         HttpReply reply;
         do
         {
-            reply = await RepeatAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
+            reply = await RepeatAsync(change, method, path, body);
         }
         while (Shards.Except(reply.Json["shards"]!.AsArray().Select(static shard => (int)shard!["shard"]!)).Any());
     }

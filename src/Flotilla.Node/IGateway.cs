@@ -220,7 +220,7 @@ public sealed record NodeView(NodeId Node, string? Http, string Rpc, string? Res
     /// <summary>Its address for clients of a Redis Cluster.</summary>
     public string? RespCluster { get; init; }
 
-    /// <summary>Its zone; null if it has none.</summary>
+    /// <summary>The node's zone; null if it has none.</summary>
     public string? Zone { get; init; }
 
     /// <summary>Its release; null while it is not connected.</summary>
@@ -283,7 +283,7 @@ public enum Standing
     /// <summary>It receives the log, or is about to, and does not vote yet.</summary>
     Learner = 1,
 
-    /// <summary>It was removed, and is deleted soon, unless it stays for the operator.</summary>
+    /// <summary>The replica was removed, and is deleted soon, unless it stays for the operator.</summary>
     Removed = 2,
 }
 

@@ -74,7 +74,8 @@ for i in 1 2 3 4 5 6; do start_node $i --initial-cluster "$first" --shards $shar
 echo "== the start"
 began=$SECONDS copies_before=0
 until_status "$at_rest"
-"${bench[@]}" --op-timeout 30s --mix get --duration 1s --history /dev/null > /dev/null 2> "$work/fill.log" || fail "the records were not written"
+"${bench[@]}" --op-timeout 30s --mix get --duration 1s --history /dev/null > /dev/null 2> "$work/fill.log" ||
+    fail "the records were not written"
 
 begin_event "nothing happens"
 sleep 10

@@ -68,7 +68,8 @@ internal sealed class DevCommand : CliCommand
         var shell = invocation.Shell;
         var mode = NodeFlags.ModeOf(invocation);
         NodeFlags.CheckTuning(invocation);
-        var (zones, shards) = (invocation.Get(Zones), invocation.Get(NodeFlags.Shards));
+        var zones = invocation.Get(Zones);
+        var shards = invocation.Get(NodeFlags.Shards);
         var nodes = zones is null || invocation.Has(Nodes) ? invocation.Get(Nodes) : Math.Clamp(2 * zones.Value, 4, MaxNodes);
         if (zones > nodes)
         {

@@ -108,7 +108,7 @@ internal static class DevPlan
         }
     }
 
-    /// <summary>The same node in one of the zones a, b, c …, which take turns. Null stands for no zones.</summary>
+    /// <summary>Gives a node one of the zones a, b, c …, by its number. Without a count of zones it gets none.</summary>
     public static DevProcess InZone(DevProcess node, int? zones) => zones is { } count
         ? node with { Arguments = node.Arguments.AddRange("--zone", $"{(char)('a' + ((NumberOf(node) - 1) % count))}") }
         : node;

@@ -162,7 +162,7 @@ internal sealed record NodeOverview(
     /// <summary>Its release; null if the node that was asked does not know it.</summary>
     public string? Release { get; init; }
 
-    /// <summary>Its zone; null if it has none.</summary>
+    /// <summary>The node's zone; null if it has none.</summary>
     public string? Zone { get; init; }
 }
 

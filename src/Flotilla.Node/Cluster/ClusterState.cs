@@ -29,7 +29,7 @@ internal enum Reluctance
     /// <summary>The node makes no progress.</summary>
     IsStalled = 8,
 
-    /// <summary>Its disk is much slower than those of its peers.</summary>
+    /// <summary>The node's disk is much slower than those of its peers.</summary>
     IsSlow = 16,
 }
 

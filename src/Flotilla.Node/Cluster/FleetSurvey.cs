@@ -33,7 +33,8 @@ internal sealed class FleetSurvey(ClusterState cluster, PeerTransport transport,
     {
         get
         {
-            var (self, shards) = (cluster.Self, cluster.Table.Shards);
+            var self = cluster.Self;
+            var shards = cluster.Table.Shards;
             return !shards.Any(route => route.Members.Contains(self))
                 && shards.Any(route => Of(route).HasRemoved(self, cluster.DirectoryOf(self)));
         }

@@ -45,7 +45,8 @@ internal sealed class Silences(ClusterState cluster, TimeSpan? goneAfter) : Peri
             .ToList();
         _nodes = others.ToImmutableDictionary(static node => node, node =>
         {
-            var (before, directory) = (_nodes.GetValueOrDefault(node), cluster.DirectoryOf(node));
+            var before = _nodes.GetValueOrDefault(node);
+            var directory = cluster.DirectoryOf(node);
             return new Silence(
                 cluster.IsAlive(node) || returned.Contains(cluster.ZoneOf(node)) ? 0 : before.Ms + ms,
                 directory,

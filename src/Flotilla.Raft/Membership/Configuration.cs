@@ -88,7 +88,7 @@ public sealed class Configuration : IEquatable<Configuration>
     /// </summary>
     private static readonly NodeId ShutOutName = new("=");
 
-    /// <summary>The same for removed replicas that must not be deleted (<see cref="IsKept"/>).</summary>
+    /// <summary>A name that no node can have. It marks removed replicas that must not be deleted (<see cref="IsKept"/>).</summary>
     private static readonly NodeId KeptName = new("!");
 
     /// <summary>A configuration of these members. Throws <see cref="ArgumentException"/> if they break an invariant.</summary>

@@ -128,7 +128,8 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     // The last argument has the data directories that earlier rounds have removed.
     private async Task<ChangeAnswer> RemoveInRoundsAsync(ShardChange change, ShardChoice shards, TimeSpan patience, Incarnation[] earlier)
     {
-        var (node, directory) = (change.Node, change.Incarnation);
+        var node = change.Node;
+        var directory = change.Incarnation;
         var (began, removed) = (NodeClock.Now, new ConcurrentQueue<Incarnation>());
         var answer = await ForEachAsync(shards with { HostedOnly = false }, patience, async (route, deadline) =>
         {

@@ -125,7 +125,8 @@ internal sealed class MemberRemoval(ClusterState cluster, FleetSurvey survey)
     // A swap leaves no note. Without one, balance would give replicas to a removed node that has a zone.
     private (ChangeReply Reply, string? Detail) Exclude(Replica replica, ShardChange change, ClockReading clock)
     {
-        var (id, directory) = (change.Node, change.Incarnation);
+        var id = change.Node;
+        var directory = change.Incarnation;
         var needsNote = replica.Raft.Level >= FormatLevel.Placement && cluster.ZoneOf(id) is not null
             && directory == cluster.DirectoryOf(id) && !directory.IsNone
             && !replica.Raft.CommittedConfiguration.Configuration.Removed.Contains(new RemovedMember(id, directory));

@@ -22,7 +22,8 @@ internal sealed class CopyGrants(ClusterState cluster)
     /// <summary>Answers <see cref="ChangeKind.GrantCopy"/>: done, busy for now, or refused for this shard.</summary>
     public async Task<ChangeCode> AnswerAsync(ShardId shard, ShardChange request, TimeSpan patience)
     {
-        var (self, table) = (cluster.Self, cluster.Table);
+        var self = cluster.Self;
+        var table = cluster.Table;
         if (request.Incarnation != cluster.DirectoryOf(self) || table.Of(shard) is not { } route || cluster.IsReluctantHere)
         {
             return ChangeCode.Busy;

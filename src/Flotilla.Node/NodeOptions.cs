@@ -133,13 +133,10 @@ public sealed record NodeOptions
     /// <summary>The node's zone, which hands its replicas to the cluster. Null, the default, for none: they move only on request.</summary>
     public string? Zone { get; init; }
 
-    /// <summary>The default of <see cref="ReplaceAfter"/>.</summary>
-    public static TimeSpan UsualReplaceAfter { get; } = TimeSpan.FromMinutes(10);
-
     /// <summary>
     /// The time after which this node, as a leader, replaces a silent voter that has a zone; null for never (<c>off</c>).
     /// </summary>
-    public TimeSpan? ReplaceAfter { get; init; } = UsualReplaceAfter;
+    public TimeSpan? ReplaceAfter { get; init; } = TimeSpan.FromMinutes(10);
 
     /// <summary>Leaders are always spread over the nodes. Default false: they are together until their node is busy.</summary>
     public bool SpreadsLeaders { get; init; }

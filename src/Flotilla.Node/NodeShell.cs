@@ -91,7 +91,7 @@ public sealed partial class NodeShell : IAsyncDisposable
             ChecksRights = options.Gate.Mode == AuthMode.On,
             FirstNodes = [.. state.Genesis.Members.Select(static member => member.Node)],
         };
-        _cluster.LearnTraits(options.NodeId, new NodeTraits(options.Zone));
+        _cluster.LearnTraits(options.NodeId, options.Zone is null ? default : new(options.Zone) { ReplaceAfter = options.ReplaceAfter });
         _cluster.LearnDirectory(options.NodeId, state.Incarnation);
         foreach (var member in state.Genesis.Members.Concat(state.Known))
         {
@@ -105,7 +105,7 @@ public sealed partial class NodeShell : IAsyncDisposable
 
         _replicas = new LocalReplicas(options, state, loops, _transport, _cluster, _gossip, Fail, _log);
 
-        var survey = new FleetSurvey(_cluster, _transport, options.ReplaceAfter)
+        var survey = new FleetSurvey(_cluster, _transport, _ => options.ReplaceAfter)
         {
             Replicas = options.Single is null ? state.Flags.Replicas : null,
             RoomAt = _replicas.Memory.RoomAt,

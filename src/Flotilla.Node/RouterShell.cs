@@ -70,7 +70,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         Obstacles.Ask("connecting to nodes", () => _transport.Refusal);
         _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksRights = options.Gate.Mode == AuthMode.On };
         _gossip = new Gossip(_cluster, _transport, new GossipOptions(0, null, 0, 0), GossipTable.Empty, saver: null, _log);
-        var survey = new FleetSurvey(_cluster, _transport, NodeOptions.UsualReplaceAfter)
+        var survey = new FleetSurvey(_cluster, _transport, node => _cluster.TraitsOf(node)?.ReplaceAfter)
         {
             IsPaused = _cluster.IsPlacementPaused,
             MayHoldReplicas = _cluster.MayHoldReplicas,
@@ -89,7 +89,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         Watches = new Watches(
             _cluster, new WatchSources(_cluster, _transport, here: null), options.MaxWatches, options.RequestTimeout, _log);
         _access = new ClusterAccess(_cluster, new ChangeSender(_cluster, _transport, here: null));
-        Changes = new ClusterChanges(_cluster, _transport, _views, _access, here: null);
+        Changes = new ClusterChanges(_cluster, _transport, _gossip.Comparisons, _views, _access, here: null);
         BackupViews = new ViewCoordinator(_cluster, new ViewPeers(_cluster, _transport), here: null, options.RequestTimeout);
         Obstacles.Add(() => SecurityWarnings.Of($"router {_self}", options.Credentials, options.Gate, _access));
         _meters = new NodeMeters(

@@ -14,10 +14,8 @@ public sealed class SurplusShardTests
         await cluster[0].StoreKeysAsync(50);
 
         // Neither side can know which shard the other creates.
-        cluster.CutOff(0);
-        var answers = await Task.WhenAll(
-            Enumerable.Range(0, 2).Select(i => cluster[i].Changes.AddShardAsync(new ShardId(2), cluster[i].Http)));
-        Assert.All(answers, static answer => Assert.Equal(ChangeCode.Done, answer.Code));
+        await AddAndCutOffAsync(cluster, 0);
+        Assert.Equal(ChangeCode.Done, (await cluster[1].Changes.AddShardAsync(new ShardId(2), cluster[1].Http)).Code);
         cluster.World.Network.MendAll();
         await Claim.WithinAsync(0.1, () => cluster.Log.Has(2400, "number 2:"), "both are reported");
         await Claim.WithinAsync(4, () => cluster.Log.Has(2409, "Shard 2:"), "one says that it goes");
@@ -31,16 +29,25 @@ public sealed class SurplusShardTests
     public async Task A_node_that_has_missed_the_whole_life_of_a_shard_does_not_bring_its_number_back()
     {
         var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
-        cluster.CutOff(3);
+        await AddAndCutOffAsync(cluster, 3);
         await Claim.PassAsync(3); // Now it counts as down, and gets no replica.
         Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(new ShardId(2), cluster[0].Http)).Code);
         await Claim.WithinAsync(SlotShares.Growing, () => cluster[0].ViewOf(2).SlotCount() > 0, "it gets slots");
         await cluster[0].RemoveShardAsync(2);
         await Claim.WithinAsync(SlotShares.Shrinking, () => cluster[0].ViewOf(2) is null, "it retires");
 
-        Assert.Equal(ChangeCode.Done, (await cluster[3].Changes.AddShardAsync(new ShardId(2), cluster[3].Http)).Code);
         cluster.World.Network.MendAll();
         await Claim.ThroughoutAsync(6, () => cluster[0].ViewOf(2) is null or { State: "joining" }, "the second group gets no slots");
         await cluster.HaveSharesAsync(0, 1);
+    }
+
+    /// <summary>A node is cut off after it has asked the others, and before it creates shard 2.</summary>
+    private static async Task AddAndCutOffAsync(SimulatedCluster cluster, int node)
+    {
+        await Claim.PassAsync(1);
+        var adding = cluster[node].Changes.AddShardAsync(new ShardId(2), cluster[node].Http);
+        await Claim.PassAsync(0.004);
+        cluster.CutOff(node);
+        Assert.Equal(ChangeCode.Done, (await adding).Code);
     }
 }

@@ -137,6 +137,9 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>This node would rather not lead.</summary>
     public bool IsReluctantHere => Volatile.Read(ref _ownReluctance) != 0;
 
+    /// <summary>This node makes no progress.</summary>
+    public bool IsStalledHere => (Volatile.Read(ref _ownReluctance) & (int)Reluctance.IsStalled) != 0;
+
     /// <summary>Adds or removes a reason of this node. Other nodes hear of it within a second.</summary>
     public void SetReluctance(Reluctance why, bool isSo)
     {

@@ -10,8 +10,8 @@ namespace Flotilla.Node.Cluster;
 /// <summary>Tells <see cref="PlacementRule"/> what this process knows of nodes and shards. Any thread.</summary>
 /// <param name="cluster">The nodes and shards.</param>
 /// <param name="transport">The streams to the nodes.</param>
-/// <param name="goneAfter">The silence after which a node is gone; null for never.</param>
-internal sealed class FleetSurvey(ClusterState cluster, PeerTransport transport, TimeSpan? goneAfter)
+/// <param name="goneAfter">Returns the silence after which a node is gone; null for never.</param>
+internal sealed class FleetSurvey(ClusterState cluster, PeerTransport transport, Func<NodeId, TimeSpan?> goneAfter)
 {
     /// <summary>How long each node has been silent. The owner starts it.</summary>
     public Silences Silences { get; } = new(cluster, goneAfter);

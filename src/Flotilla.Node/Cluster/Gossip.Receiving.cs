@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using Flotilla.Raft;
 using Flotilla.Topology.Gossip;
 using Flotilla.Wire.Peers;
 
@@ -11,12 +10,10 @@ internal sealed partial class Gossip
     private const int MaxArrivedBytes = 16 << 20;
 
     private readonly ConcurrentQueue<(Hello From, ReadOnlyMemory<byte> Bytes)> _arrived = new();
-    private readonly ConcurrentDictionary<NodeId, Instant> _compared = [];
     private long _arrivedBytes;
 
-    /// <summary>The nodes with which an exchange has brought no news within this time. <see cref="View"/> has all that they knew.</summary>
-    public NodeId[] ComparedWithin(double ms) =>
-        [.. _compared.Where(node => NodeClock.Now.MsSince(node.Value) < ms).Select(static node => node.Key)];
+    /// <summary>The exchanges that have brought no news.</summary>
+    public Comparisons Comparisons { get; }
 
     /// <summary>A message has arrived. If too many wait, it is dropped; later exchanges replace it. Never waits.</summary>
     public void Receive(Hello from, ReadOnlyMemory<byte> bytes)
@@ -83,7 +80,7 @@ internal sealed partial class Gossip
                     Volatile.Write(ref _isCompared, true);
                     if (!from.IsRouter)
                     {
-                        _compared[from.Node] = NodeClock.Now;
+                        Comparisons.Note(from.Node);
                     }
                 }
             }

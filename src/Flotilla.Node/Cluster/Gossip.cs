@@ -68,6 +68,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         _topology = new Topology(cluster);
         _gossiper = new Gossiper(options, GossipTable.Empty.Merge(table.Nodes, out _));
         _unconfirmed = new UnconfirmedShards(table);
+        Comparisons = new Comparisons(network, Greet);
         _work = new PeriodicCheck("the exchange of shards and nodes with other nodes", Work);
         cluster.RememberTraits(table);
     }

@@ -8,30 +8,34 @@ namespace Flotilla.Node.Cluster;
 /// <list type="number">
 /// <item>Time counts only while this process runs, and hears some node. Otherwise it is the one that is away.</item>
 /// <item>If a node returns that was gone, the others of its zone begin anew. They are probably about to start too.</item>
+/// <item>A node that says that it makes no progress counts as silent. It still answers, until it is gone.</item>
 /// </list>
 /// </remarks>
 /// <param name="cluster">The nodes.</param>
-/// <param name="goneAfter">The silence after which a node is gone; null for never.</param>
-internal sealed class Silences(ClusterState cluster, TimeSpan? goneAfter) : PeriodicTask("the check for silent nodes")
+/// <param name="goneAfter">Returns the silence after which a node is gone; null for never.</param>
+internal sealed class Silences(ClusterState cluster, Func<NodeId, TimeSpan?> goneAfter) : PeriodicTask("the check for silent nodes")
 {
     private const int PeriodMs = 1000;
 
     private volatile ImmutableDictionary<NodeId, Silence> _nodes = ImmutableDictionary<NodeId, Silence>.Empty;
     private Instant _lookedAt = NodeClock.Now;
 
-    /// <summary>How long a node has been silent; zero if it answers.</summary>
-    public TimeSpan Of(NodeId node) =>
-        cluster.IsAlive(node) ? TimeSpan.Zero : TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).Ms);
+    /// <summary>Whether a node answers, and does not say that it makes no progress.</summary>
+    public bool Works(NodeId node) => cluster.IsAlive(node) && cluster.TraitsOf(node) is not { IsStalled: true };
+
+    /// <summary>How long a node has been silent; zero if it works.</summary>
+    public TimeSpan Of(NodeId node) => Works(node) ? TimeSpan.Zero : TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).Ms);
 
     /// <summary>How much longer a node may be silent before it is gone; null if it never is.</summary>
-    public TimeSpan? TimeLeftOf(NodeId node) => goneAfter - Of(node);
+    public TimeSpan? TimeLeftOf(NodeId node) => goneAfter(node) - Of(node);
 
     /// <summary>Whether a data directory of a node answers. None stands for any.</summary>
-    public bool Answers(NodeId node, Incarnation directory) => cluster.IsAlive(node) && !IsReplaced(node, directory);
+    public bool Answers(NodeId node, Incarnation directory) => cluster.IsAlive(node) && !IsReplaced(node, directory) && !IsGone(node);
 
     /// <summary>Whether a data directory of a node is gone. None stands for any.</summary>
     public bool IsGone(NodeId node, Incarnation directory = default) =>
-        (IsReplaced(node, directory) ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).MsOfEarlier) : Of(node)) >= goneAfter;
+        (IsReplaced(node, directory) ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).MsOfEarlier) : Of(node))
+            >= goneAfter(node);
 
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
@@ -40,7 +44,7 @@ internal sealed class Silences(ClusterState cluster, TimeSpan? goneAfter) : Peri
         var ms = others.Exists(cluster.IsAlive) ? Math.Min(NodeClock.Now.MsSince(_lookedAt), 2 * PeriodMs) : 0;
         _lookedAt = NodeClock.Now;
         var returned = others
-            .Where(node => cluster.IsAlive(node) && _nodes.GetValueOrDefault(node).Ms >= goneAfter?.TotalMilliseconds)
+            .Where(node => Works(node) && _nodes.GetValueOrDefault(node).Ms >= goneAfter(node)?.TotalMilliseconds)
             .Select(cluster.ZoneOf)
             .ToList();
         _nodes = others.ToImmutableDictionary(static node => node, node =>
@@ -48,7 +52,7 @@ internal sealed class Silences(ClusterState cluster, TimeSpan? goneAfter) : Peri
             var before = _nodes.GetValueOrDefault(node);
             var directory = cluster.DirectoryOf(node);
             return new Silence(
-                cluster.IsAlive(node) || returned.Contains(cluster.ZoneOf(node)) ? 0 : before.Ms + ms,
+                Works(node) || returned.Contains(cluster.ZoneOf(node)) ? 0 : before.Ms + ms,
                 directory,
                 (directory == before.Directory ? before.MsOfEarlier : before.Ms) + ms);
         });

@@ -31,7 +31,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         Changes = new ChangeServer(cluster, transport, gossip, replicas, inviter, views.Survey, options.Single?.Shard);
         var sender = new ChangeSender(cluster, transport, Changes);
         var access = new ClusterAccess(cluster, sender);
-        var changes = new ClusterChanges(cluster, transport, views, access, Changes);
+        var changes = new ClusterChanges(cluster, transport, gossip.Comparisons, views, access, Changes);
         (ClusterChanges, Access) = (changes, access);
         _rollback = new RollbackWatch(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
         var directory = new DirectorySize(state.UsedBytes);

@@ -29,6 +29,12 @@ public readonly record struct NodeTraits(string? Zone, bool IsCrowded = false, l
 {
     /// <summary>The longest name of a zone, in characters.</summary>
     public const int MaxZone = 63;
+
+    /// <summary>The node makes no progress. Only with a zone.</summary>
+    public bool IsStalled { get; init; }
+
+    /// <summary>The node's <c>--replace-after</c>, for routers; null for never. Only with a zone.</summary>
+    public TimeSpan? ReplaceAfter { get; init; }
 }
 
 /// <summary>The published state of a node. Only the node itself writes it.</summary>
@@ -93,6 +99,8 @@ public sealed class NodeItem : GossipItem
             to.Byte(record.Traits.IsCrowded ? (byte)1 : (byte)0);
             to.Varint((ulong)record.Traits.SpareBytes);
             to.Varint((ulong)record.Traits.SyncMs);
+            to.Byte(record.Traits.IsStalled ? (byte)1 : (byte)0);
+            to.Varint((ulong)(record.Traits.ReplaceAfter?.TotalMilliseconds ?? 0));
         }
 
         return new NodeItem(record, Seal.Close(Kind, to.Written.Span));
@@ -155,5 +163,9 @@ public sealed class NodeItem : GossipItem
     }
 
     private static NodeTraits ReadTraits(ref EncodedReader<MalformedBodyException> from) =>
-        new(from.Text(NodeTraits.MaxZone), from.Byte() != 0, (long)from.Varint(long.MaxValue), (int)from.Varint(int.MaxValue));
+        new(from.Text(NodeTraits.MaxZone), from.Byte() != 0, (long)from.Varint(long.MaxValue), (int)from.Varint(int.MaxValue))
+        {
+            IsStalled = from.Byte() != 0,
+            ReplaceAfter = from.Varint(int.MaxValue) is > 0 and var ms ? TimeSpan.FromMilliseconds(ms) : null,
+        };
 }

@@ -92,6 +92,32 @@ public sealed class SwapTests
         Assert.Equal(0, cluster.Log.Count(SwapBegins));
     }
 
+    [SimulatedFact]
+    public async Task Recover_continues_a_swap_that_has_lost_the_majority_of_its_old_voters()
+    {
+        var cluster = await StartAsync("...", shards: 1);
+        await cluster[0].Gateway.WriteAsync("k", "v");
+        var (leader, old, survivor) = cluster.Roles();
+        var successor = await cluster.JoinInAsync('.');
+        await Claim.PassAsync(1);
+        cluster.World.Stepped += CutInJointConfiguration;
+        await leader.DrainAsync(old, seconds: 3).EndsAsync(ChangeCode.NotLeader);
+        await Task.WhenAll(leader.KillAsync(), old.KillAsync());
+        await Claim.ThroughoutAsync(3, () => cluster.LeaderOf(Shard) < 0, "two of the three new voters elect nobody");
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        Assert.Equal("v", await successor.Gateway.ReadAsync("k"));
+
+        void CutInJointConfiguration(object? sender, EventArgs args)
+        {
+            if (successor.Gateway.View.Local is [{ Standing: Standing.Voter }])
+            {
+                cluster.CutOff(Array.IndexOf(cluster.Nodes(), leader));
+                cluster.CutOff(Array.IndexOf(cluster.Nodes(), old));
+                cluster.World.Stepped -= CutInJointConfiguration;
+            }
+        }
+    }
+
     /// <summary>A follower is being removed, and the disk of its successor hangs from the moment of its addition.</summary>
     private static async Task<(SimulatedCluster Cluster, WholeNode Successor, WholeNode Old)> BeginStalledSwapAsync()
     {

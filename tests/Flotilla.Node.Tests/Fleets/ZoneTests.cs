@@ -171,6 +171,35 @@ public sealed class ZoneTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task A_node_whose_disk_hangs_is_replaced_and_gives_its_old_replica_back_once_it_works()
+    {
+        var cluster = await StartAsync("aaa", shards: 1);
+        var spare = await cluster.JoinInAsync('a');
+        var (stalled, other, _) = cluster.Roles();
+        await using var writers = new Writers(other.Gateway) { Pause = TimeSpan.FromSeconds(1) };
+        stalled.Host.DiskHangs = true;
+        await Claim.WithinAsync(10, () => other.Placement().Next is [var next] && next.Contains("makes no progress"), "the status says so");
+        await Claim.WithinAsync(2 * ReplaceAfter, () => !other.Voters().Contains(stalled.Options.NodeId.Value), "it is replaced");
+        Assert.Contains(spare.Options.NodeId.Value, other.Voters(), StringComparison.Ordinal);
+        stalled.Host.DiskHangs = false;
+        await stalled.IsEmptiedAsync();
+        await writers.CheckAsync(stalled.Gateway);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_router_knows_after_what_time_a_node_is_gone()
+    {
+        var cluster = await StartAsync("aaa", shards: 1);
+        var (process, router) = await cluster.StartRouterAsync();
+        await Claim.PassAsync(2);
+        await cluster[2].KillAsync();
+        await Claim.WithinAsync(
+            2 * ReplaceAfter,
+            () => process.Enter(router.Gateway.View.Placement)!.Obstacles.Any(static text => text.Contains("the replicas of n3")),
+            "it says that no node can take them");
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task A_node_with_a_slow_disk_gives_up_its_leaderships_until_the_disk_is_quick_again()
     {
         var cluster = await StartAsync("...", shards: 3);

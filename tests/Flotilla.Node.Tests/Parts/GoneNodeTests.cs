@@ -19,7 +19,11 @@ public sealed class GoneNodeTests
         }
 
         await using var network = new PeerTransport(new TransportOptions(), NullLogger.Instance);
-        var survey = new FleetSurvey(cluster, network, null) { IsPaused = static () => false, MayHoldReplicas = static _ => true };
+        var survey = new FleetSurvey(cluster, network, goneAfter: static _ => null)
+        {
+            IsPaused = static () => false,
+            MayHoldReplicas = static _ => true,
+        };
         var views = new ClusterViews(cluster, network, survey)
         { AgeMs = static () => 0, Problems = static () => [], Placement = static () => null };
         cluster.LearnReluctance(new NodeId("n3"), isReluctant: true);

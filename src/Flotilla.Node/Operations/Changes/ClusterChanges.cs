@@ -19,10 +19,12 @@ namespace Flotilla.Node.Operations.Changes;
 /// </summary>
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="transport">The streams to the leaders.</param>
+/// <param name="comparisons">Brings the routing table up to date.</param>
 /// <param name="views">What users see of the cluster.</param>
 /// <param name="access">The document that says which nodes are admitted, and whether placement is paused.</param>
 /// <param name="here">Executes changes at replicas of this process; null for a router.</param>
-internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transport, ClusterViews views, IAccess access, ChangeServer? here)
+internal sealed class ClusterChanges(
+    ClusterState cluster, PeerTransport transport, Comparisons comparisons, ClusterViews views, IAccess access, ChangeServer? here)
     : IClusterChanges
 {
     /// <summary>How many shards are changed at the same time. There are few, because each new replica copies a shard.</summary>
@@ -40,7 +42,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
     private static readonly TimeSpan AdmissionPatience = TimeSpan.FromSeconds(1);
 
     private readonly Recovery _recovery = new(cluster, transport, here);
-    private readonly ShardCreation _creation = new(cluster, transport, views.Survey, here);
+    private readonly ShardCreation _creation = new(cluster, transport, comparisons, views.Survey, here);
     private readonly ChangeSender _sender = new(cluster, transport, here);
     private readonly UserChanges _document = new(access);
 
@@ -310,11 +312,7 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         TimeSpan patience,
         Func<ShardRoute, Instant, Task<(Asked Asked, string? Detail)>> what)
     {
-        var table = cluster.Table;
-        ShardRoute[] routes = choice.Only is { } one ? [.. table.Shards.Where(r => r.Shard == one)]
-            : choice.HostedOnly && table.Shards.Any(static r => r.Local is not null)
-                ? [.. table.Shards.Where(static r => r.Local is not null)]
-            : [.. table.Shards];
+        var routes = RoutesOf(choice);
         if (routes.Length == 0)
         {
             return choice.Only is { } missing
@@ -323,16 +321,19 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         }
 
         var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
-        var progress = new ShardProgress[routes.Length];
-        var taken = -1;
-        await Task.WhenAll(Enumerable.Range(0, AtOnce).Select(_ => Machine.Current.Pool.Run(async () =>
+        ShardProgress[] progress = [];
+        while (routes.Length > 0)
         {
-            for (int i; (i = Interlocked.Increment(ref taken)) < routes.Length;)
+            progress = [.. progress, .. await ChangeAsync(routes, route => what(route, deadline))];
+            if (choice.Only is not null || !progress.All(static p => p.Code is ChangeCode.Done or ChangeCode.OtherShard))
             {
-                var (asked, detail) = await what(routes[i], deadline);
-                progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail) { Plan = asked.Plan, IsInDoubt = asked.IsInDoubt };
+                break;
             }
-        })));
+
+            // "Done" must not leave out a shard that was added while this process was cut off.
+            await comparisons.CatchUpAsync();
+            routes = [.. RoutesOf(choice).ExceptBy(progress.Select(static p => p.Shard), static route => route.Shard)];
+        }
 
         if (choice.Only is null && progress.Any(static p => p.Code != ChangeCode.OtherShard))
         {
@@ -344,6 +345,29 @@ internal sealed class ClusterChanges(ClusterState cluster, PeerTransport transpo
         return refused is not null
             ? new ChangeAnswer(refused.Code, progress, $"Shard {refused.Shard}: {refused.Detail ?? refused.Code.ToString()}.")
             : new ChangeAnswer(progress.All(static p => p.Code == ChangeCode.Done) ? ChangeCode.Done : ChangeCode.UnderWay, progress, null);
+    }
+
+    private ShardRoute[] RoutesOf(ShardChoice choice)
+    {
+        var all = cluster.Table.Shards;
+        return choice.Only is { } one ? [.. all.Where(r => r.Shard == one)]
+            : choice.HostedOnly && all.Any(static r => r.Local is not null) ? [.. all.Where(static r => r.Local is not null)]
+            : [.. all];
+    }
+
+    private static async Task<ShardProgress[]> ChangeAsync(ShardRoute[] routes, Func<ShardRoute, Task<(Asked Asked, string? Detail)>> what)
+    {
+        var progress = new ShardProgress[routes.Length];
+        var taken = -1;
+        await Task.WhenAll(Enumerable.Range(0, AtOnce).Select(_ => Machine.Current.Pool.Run(async () =>
+        {
+            for (int i; (i = Interlocked.Increment(ref taken)) < routes.Length;)
+            {
+                var (asked, detail) = await what(routes[i]);
+                progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail) { Plan = asked.Plan, IsInDoubt = asked.IsInDoubt };
+            }
+        })));
+        return progress;
     }
 
     /// <summary>

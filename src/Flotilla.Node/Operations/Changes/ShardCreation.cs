@@ -2,6 +2,7 @@ using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
+using Flotilla.Raft.Quorum;
 using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -12,9 +13,11 @@ namespace Flotilla.Node.Operations.Changes;
 /// <summary>Adds shards, from any process. It asks a node to create the shard, whose leader then does the rest. Thread-safe.</summary>
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="transport">The streams to the nodes.</param>
+/// <param name="comparisons">Brings the routing table up to date.</param>
 /// <param name="survey">What placement knows of them.</param>
 /// <param name="here">Creates a shard in this process; null for a router.</param>
-internal sealed class ShardCreation(ClusterState cluster, PeerTransport transport, FleetSurvey survey, ChangeServer? here)
+internal sealed class ShardCreation(
+    ClusterState cluster, PeerTransport transport, Comparisons comparisons, FleetSurvey survey, ChangeServer? here)
 {
     private const int PollMs = 50;
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
@@ -56,6 +59,7 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
     /// <summary>Chooses the node that creates the shard. If there is none, or the shard exists, it returns the answer instead.</summary>
     private async Task<(NodeId Node, ShardAnswer? Answer)> ChooseAsync(ShardId shard, HostPort? address)
     {
+        NodeId[] heard = [cluster.Self, .. await comparisons.CatchUpAsync()];
         var table = cluster.Table;
         if (!table.IsComplete)
         {
@@ -81,6 +85,12 @@ internal sealed class ShardCreation(ClusterState cluster, PeerTransport transpor
         {
             return (default, Refused(
                 shard, ChangeCode.Refused, $"Shard {shard} was removed, and a number is not used twice. Give the new one another number."));
+        }
+
+        // A shard that only a cut-off minority knows would miss commands for all shards, and its number could be given twice.
+        if (!table.Shards.Any(route => !route.Slots.IsEmpty && route.Voters.Intersect(heard).Count() >= Majority.Of(route.Voters.Count)))
+        {
+            return (default, Refused(shard, ChangeCode.NotReady, "This process reaches no majority of any shard. Ask another one."));
         }
 
         var node = address is { } at ? FindAt(at) : PlacementRule.BestAddition(new ShardMembership(shard, [], [], []), survey.Take());

@@ -53,7 +53,7 @@ internal sealed class DiskReport(ClusterState cluster, LocalReplicas replicas, R
         _syncMs = replicas.SyncTimes.TakeMeanMs() is { } ms ? ((3 * _syncMs) + ms) / 4 : _syncMs;
         var told = cluster.TraitsOf(cluster.Self) ?? default;
         told = told with { SyncMs = (int)Steady(told.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
-        cluster.LearnTraits(cluster.Self, told.Zone is null ? told : WithRoom(told));
+        cluster.LearnTraits(cluster.Self, told.Zone is null ? told : WithRoom(told) with { IsStalled = cluster.IsStalledHere });
         FollowSpeed();
         return new(Period);
     }

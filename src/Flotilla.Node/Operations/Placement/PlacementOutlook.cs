@@ -106,10 +106,11 @@ internal sealed class PlacementOutlook
             {
                 yield return $"{node.Id} has no --zone, so replicas come and go there only on request.";
             }
-            else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_cluster.IsAlive(node.Id) && _fleet.MovesUnasked
+            else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_survey.Silences.Works(node.Id) && _fleet.MovesUnasked
                 && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
             {
-                yield return $"{node.Id} counts as gone if it stays silent for {Math.Ceiling(left.TotalMinutes)} min more.";
+                var how = _cluster.IsAlive(node.Id) ? "makes no progress" : "stays silent";
+                yield return $"{node.Id} counts as gone if it {how} for {Math.Ceiling(left.TotalMinutes)} min more.";
             }
         }
     }

@@ -75,7 +75,7 @@ internal sealed class ShardController(
     /// <summary>Returns true if every shard led here has its slots.</summary>
     private bool Look()
     {
-        var compared = gossip.ComparedWithin(MissedMoves.PatienceMs); // First, so that the view has what these nodes have told.
+        var compared = gossip.Comparisons.Within(MissedMoves.PatienceMs); // First, so that the view has what these nodes have told.
         var view = gossip.View;
         var hosted = replicas.Host.Replicas;
         TellRing(view, hosted);

@@ -76,7 +76,7 @@ internal sealed class ClusterOperator(WholeRun run)
     }
 
     public Task LeaveAsync(WholeNode node) =>
-        ForAllShardsAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
+        RepeatAsync("remove node", HttpMethod.Post, $"/raft/leave?nodeid={node.Options.NodeId}&waitSeconds=1");
 
     private Task AddShardAsync()
     {
@@ -100,18 +100,7 @@ internal sealed class ClusterOperator(WholeRun run)
     }
 
     private Task SwitchAsync(string mode) =>
-        ForAllShardsAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
-
-    // A node that has not heard of a new shard yet leaves it out, as its answer shows.
-    private async Task ForAllShardsAsync(string change, HttpMethod method, string path, string? body = null)
-    {
-        HttpReply reply;
-        do
-        {
-            reply = await RepeatAsync(change, method, path, body);
-        }
-        while (Shards.Except(reply.Json["shards"]!.AsArray().Select(static shard => (int)shard!["shard"]!)).Any());
-    }
+        RepeatAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
 
     private async Task TryAsync(string change, string path)
     {

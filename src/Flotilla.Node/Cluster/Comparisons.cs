@@ -1,0 +1,56 @@
+using System.Collections.Concurrent;
+using Flotilla.Node.Network;
+using Flotilla.Raft;
+
+namespace Flotilla.Node.Cluster;
+
+/// <summary>
+/// Remembers when an exchange of gossip with each node last brought no news. The routing table then had all that the node knew.
+/// Thread-safe.
+/// </summary>
+/// <param name="transport">The streams to the nodes.</param>
+/// <param name="exchange">Begins an exchange on a stream.</param>
+internal sealed class Comparisons(PeerTransport transport, Action<PeerSession> exchange)
+{
+    private const int PollMs = 5;
+    private const int PollsPerExchange = 10;
+    private const int PatienceMs = 500;
+
+    private readonly ConcurrentDictionary<NodeId, Instant> _comparedAt = [];
+
+    /// <summary>An exchange with a node has brought no news.</summary>
+    public void Note(NodeId node) => _comparedAt[node] = NodeClock.Now;
+
+    /// <summary>The nodes that were compared within this time.</summary>
+    public NodeId[] Within(double ms) =>
+        [.. _comparedAt.Where(node => NodeClock.Now.MsSince(node.Value) < ms).Select(static node => node.Key)];
+
+    /// <summary>Learns what all nodes in reach know now, and returns those that have answered in time.</summary>
+    public async Task<NodeId[]> CatchUpAsync()
+    {
+        var began = NodeClock.Now;
+        for (var polls = 0; NodeClock.Now.MsSince(began) < PatienceMs; polls++)
+        {
+            var open = transport.Links
+                .Where(link => !link.IsRouter && transport.IsAlive(link.Peer) && !IsCompared(link.Peer))
+                .Select(static link => link.Session)
+                .OfType<PeerSession>()
+                .ToList();
+            if (open.Count == 0)
+            {
+                break;
+            }
+
+            if (polls % PollsPerExchange == 0)
+            {
+                open.ForEach(exchange);
+            }
+
+            await Machine.Current.Delay(PollMs);
+        }
+
+        return [.. _comparedAt.Keys.Where(IsCompared)];
+
+        bool IsCompared(NodeId node) => _comparedAt.TryGetValue(node, out var at) && at > began;
+    }
+}

@@ -6,7 +6,7 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Cluster;
 
-/// <summary>The members of a shard by one committed configuration. The configuration with the highest index is the newest.</summary>
+/// <summary>The members of a shard by one committed configuration.</summary>
 /// <param name="Index">The index of its log entry; 0 for the first members.</param>
 /// <param name="Voters">The voters; in a joint configuration those of the new half. Empty if unknown.</param>
 /// <param name="Learners">The members without a vote.</param>
@@ -19,6 +19,9 @@ internal sealed record ShardMembers(
 {
     /// <summary>The format level of the shard's log.</summary>
     public int Level { get; init; } = FormatLevel.First;
+
+    /// <summary>The term of a committed entry at which the configuration was in force; zero if unknown.</summary>
+    public Term Term { get; init; }
 
     /// <summary>The members of a swap under way (<see cref="Member.IsMoving"/>).</summary>
     public IReadOnlyList<NodeId> Moving { get; init; } = [];
@@ -44,9 +47,14 @@ internal sealed record ShardMembers(
         [.. descriptor.Former.Select(static member => new RemovedMember(new NodeId(member.Node), new Incarnation(member.Incarnation)))])
     {
         Level = descriptor.FormatLevel,
+        Term = new Term(descriptor.Version.Term),
         Moving = [.. descriptor.Moving.Select(static node => new NodeId(node))],
         Drained = [.. descriptor.Drained.Select(static node => new NodeId(node))],
     };
+
+    /// <summary>The higher index is the newer one, unless a recovery lies between the two. That may have cut the log.</summary>
+    public bool IsNewerThan(ShardMembers other) =>
+        Raft.Raft.RecoveredAtMs(other.Term, Term) is not null || (Raft.Raft.RecoveredAtMs(Term, other.Term) is null && Index > other.Index);
 
     /// <summary>The node is a voter or a learner.</summary>
     public bool Contains(NodeId node) => Voters.Contains(node) || Learners.Contains(node);

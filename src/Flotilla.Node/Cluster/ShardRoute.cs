@@ -156,7 +156,7 @@ internal sealed class ShardRoute : IRoute
         while (true)
         {
             var seen = Members;
-            if (members.Index <= seen.Index || members.Voters.Count == 0)
+            if (!members.IsNewerThan(seen) || members.Voters.Count == 0)
             {
                 return false;
             }

@@ -328,9 +328,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
         _gossip.ConnectAll();
         var (index, configuration) = raft.CommittedConfiguration;
-        if (_cluster.Table.Of(hosted.Genesis.Shard) is { } route
-            && route.Group == hosted.Genesis.Group
-            && route.Merge(ShardMembers.Of(index, configuration)))
+        var members = ShardMembers.Of(index, configuration) with { Term = raft.Log.TermAt(raft.CommitIndex) ?? raft.Log.Base.Term };
+        if (_cluster.Table.Of(hosted.Genesis.Shard) is { } route && route.Group == hosted.Genesis.Group && route.Merge(members))
         {
             _log.MembersChanged(hosted.Genesis.Shard, configuration);
             _network.LevelIsRaised();

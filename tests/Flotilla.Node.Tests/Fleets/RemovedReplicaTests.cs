@@ -105,6 +105,42 @@ public sealed class RemovedReplicaTests
         Assert.True(first.Warns("keeps old replicas"));
     }
 
+    [SimulatedFact, Trait("Hazard", "96")]
+    public async Task A_replica_stays_of_which_the_survivor_of_a_recovery_never_knew()
+    {
+        var cluster = await StartAsync("...", shards: 1);
+        var (first, second, survivor) = cluster.Roles();
+        var unknown = await cluster.JoinInAsync('.');
+        await Claim.PassAsync(2);
+        await survivor.KillAsync();
+        await first.AddAsync(unknown).IsDoneAsync();
+        await first.Gateway.WriteAsync("k", "only the lost ones have it");
+        await Task.WhenAll(first.KillAsync(), second.KillAsync(), unknown.KillAsync());
+        await survivor.StartAsync();
+        await Claim.PassAsync(2);
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        await unknown.StartAsync();
+        await Claim.WithinAsync(2, () => unknown.Voters() == survivor.Voters(), "the recovery overrules its later configuration");
+        Assert.Null(await unknown.Gateway.ReadAsync("k"));
+        await StayAsync(cluster, unknown);
+    }
+
+    [SimulatedFact, Trait("Hazard", "96")]
+    public async Task A_replica_that_was_removed_just_before_a_recovery_stays()
+    {
+        var cluster = await StartAsync("...", shards: 1);
+        var (leader, removed, survivor) = cluster.Roles();
+        var fourth = await cluster.JoinInAsync('.');
+        await leader.DrainAsync(removed).IsDoneAsync();
+        await survivor.KillAsync();
+        await leader.Gateway.WriteAsync("k", "the survivor lacks it");
+        await Task.WhenAll(leader.KillAsync(), fourth.KillAsync());
+        await survivor.StartAsync();
+        await Claim.PassAsync(2);
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        await StayAsync(cluster, removed);
+    }
+
     [SimulatedFact]
     public async Task A_shard_that_was_recovered_from_a_log_before_a_deletion_returns_with_a_vote_that_counts()
     {

@@ -112,9 +112,10 @@ internal sealed class FleetRun(WholeRun run)
     private async Task RecoverAsync(List<WholeNode> lost)
     {
         await Claim.PassAsync(3);
+        var shutOut = new List<WholeNode>();
         while (run.Shards.FindAll(shard => run.Cluster.LeaderOf(new ShardId(shard)) < 0) is [var shard, ..])
         {
-            await _operator.TryRecoverAsync(shard);
+            shutOut.AddRange(await _operator.TryRecoverAsync(shard));
             await Claim.PassAsync(0.5);
         }
 
@@ -124,10 +125,10 @@ internal sealed class FleetRun(WholeRun run)
             await _operator.AddNodeAsync();
         }
 
-        // Nodes that live may keep replicas from before the recovery, such as a learner that it has shut out. They ask to be replaced.
+        // As the manual says: nodes that it has shut out, or that keep replicas from before it, need an empty data directory.
         await Claim.PassAsync(5);
         var keeping = run.Cluster.Log.Lines.FindAll(static line => line.Id.Id == PlacementChecks.ReplicaStays);
-        foreach (var node in Nodes.FindAll(node => keeping.Exists(line => line.Host == node.Host)))
+        foreach (var node in Nodes.FindAll(node => shutOut.Contains(node) || keeping.Exists(line => line.Host == node.Host)))
         {
             await _operator.AddNodeAsync();
             await _operator.RemoveNodeAsync(node);

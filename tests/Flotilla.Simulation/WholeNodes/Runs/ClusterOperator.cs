@@ -57,8 +57,13 @@ internal sealed class ClusterOperator(WholeRun run)
         await AddNodeAsync();
     }
 
-    /// <summary>Asks once to continue a shard without its lost majority.</summary>
-    public Task TryRecoverAsync(int shard) => TryAsync("recover", $"/raft/recover?shard={shard}&confirm=true");
+    /// <summary>Asks once to continue a shard without its lost majority. Returns the nodes that the answer calls shut out.</summary>
+    public async Task<List<WholeNode>> TryRecoverAsync(int shard)
+    {
+        var answer = (await TryAsync("recover", $"/raft/recover?shard={shard}&confirm=true")).Body;
+        var sentence = Array.Find(answer.Split(". "), static one => one.Contains("shut out for good", StringComparison.Ordinal)) ?? "";
+        return Nodes.FindAll(node => sentence.Split(' ', ',').Contains(node.Options.NodeId.Value));
+    }
 
     public async Task AddNodeAsync()
     {
@@ -102,16 +107,19 @@ internal sealed class ClusterOperator(WholeRun run)
     private Task SwitchAsync(string mode) =>
         RepeatAsync($"switch to {mode}", HttpMethod.Put, "/config/mode?waitSeconds=1", $$"""{"mode":"{{mode}}"}""");
 
-    private async Task TryAsync(string change, string path)
+    private async Task<HttpReply> TryAsync(string change, string path)
     {
-        if ((await AskAsync(HttpMethod.Post, $"{path}&waitSeconds=1", body: null)).Status == 200)
+        var reply = await AskAsync(HttpMethod.Post, $"{path}&waitSeconds=1", body: null);
+        if (reply.Status == 200)
         {
             run.Count(change);
         }
+
+        return reply;
     }
 
     /// <summary>To a repeated request, an error with the text <paramref name="doneBefore"/> says that an earlier one has worked.</summary>
-    private async Task<HttpReply> RepeatAsync(string change, HttpMethod method, string path, string? body = null, string? doneBefore = null)
+    private async Task RepeatAsync(string change, HttpMethod method, string path, string? body = null, string? doneBefore = null)
     {
         HttpReply reply;
         for (var isRepeated = false; (reply = await AskAsync(method, path, body)).Status != 200; isRepeated = true)
@@ -125,7 +133,6 @@ internal sealed class ClusterOperator(WholeRun run)
         }
 
         run.Count(change);
-        return reply;
     }
 
     private async Task<HttpReply> AskAsync(HttpMethod method, string path, string? body)

@@ -33,6 +33,11 @@ internal sealed class Sandbox
         State.OpenDebugLibrary();
         var metatable = State.DoStringAsync("return debug.getmetatable('')").AsTask().Result[0].Read<LuaTable>();
         metatable["__index"] = StringFunctions.All.Content;
+        foreach (var (name, method) in Operators.OfStrings)
+        {
+            metatable[name] = method;
+        }
+
         State.Environment.Clear();
         State.LoadedModules.Clear();
 

@@ -60,6 +60,34 @@ internal static class Tables
         }
     }
 
+    /// <summary>
+    /// The same content with no room behind its last item, if there is a nil before that. <see cref="Length"/> then counts up to that
+    /// item, as Lua 5.1 does for <c>{...}</c>.
+    /// </summary>
+    public static LuaTable Fitted(this LuaTable table)
+    {
+        var items = table.GetArraySpan();
+        Budget.Current.Spend(items.Length);
+        var count = items.Length;
+        while (count > 0 && items[count - 1].IsNil())
+        {
+            count--;
+        }
+
+        if (table.Length() == count)
+        {
+            return table;
+        }
+
+        var fitted = NewList(count);
+        foreach (var (key, value) in table.Pairs())
+        {
+            fitted.Set(key, value);
+        }
+
+        return fitted;
+    }
+
     /// <summary>The operator <c>#</c>: an index with a value, behind which there is none.</summary>
     public static int Length(this LuaTable table)
     {

@@ -13,9 +13,7 @@ internal static class Operators
     public static LuaValue Length { get; } = new LuaFunction(static (call, _) => new(call.Return(
         call.At(0).AsString()?.Length ?? call.At(0).AsTable()?.Length() ?? throw Refusal(call, "get length of", 0, call.At(0)))));
 
-    public static LuaValue Modulo { get; } = new LuaFunction(static async (call, _) => call.Return(
-        (call.At(0).AsNumber(), call.At(1).AsNumber()) is ({ } a, { } b) ? a - (Math.Floor(a / b) * b)
-        : await ByMetamethodAsync(call, "__mod", 0, call.At(1), isLeftWrong: call.At(0).AsNumber() is null)));
+    public static LuaValue Modulo { get; } = Arithmetic("__mod", static (a, b) => a - (Math.Floor(a / b) * b)).Method;
 
     public static LuaValue Equal { get; } = new LuaFunction(static async (call, _) => call.Return(call.At(0) == call.At(1)
         || (call.At(0).Metamethod("__eq") is { Type: not LuaValueType.Nil } method && method == call.At(1).Metamethod("__eq")
@@ -34,7 +32,39 @@ internal static class Operators
 
     public static LuaValue Nothing { get; } = new LuaFunction(static (call, _) => new(call.Return()));
 
-    public static LuaValue[] All { get; } = [Concat, Length, Modulo, Equal, MakeRoom, Nothing];
+    /// <summary>Follows a constructor that ends with all results of a call, or with <c>...</c>.</summary>
+    public static LuaValue Fit { get; } = new LuaFunction(static (call, _) => new(call.Return(call.Table(0).Fitted())));
+
+    public static LuaValue[] All { get; } = [Concat, Length, Modulo, Equal, MakeRoom, Nothing, Fit];
+
+    /// <summary>Metamethods of strings. LuaCSharp calls them for a numeral that it can't read, such as the score "inf".</summary>
+    public static (string Name, LuaValue Method)[] OfStrings { get; } =
+    [
+        Arithmetic("__add", static (a, b) => a + b),
+        Arithmetic("__sub", static (a, b) => a - b),
+        Arithmetic("__mul", static (a, b) => a * b),
+        Arithmetic("__div", static (a, b) => a / b),
+        Arithmetic("__pow", Math.Pow),
+        ("__unm", new LuaFunction(static (call, _) => new(call.Return(
+            -call.At(0).AsNumber() ?? throw Refusal(call, "perform arithmetic on", 0, call.At(0)))))),
+    ];
+
+    private static (string Name, LuaValue Method) Arithmetic(string name, Func<double, double, double> operation)
+    {
+        return (name, new LuaFunction((call, _) =>
+        {
+            if ((call.At(0).AsNumber(), call.At(1).AsNumber()) is ({ } a, { } b))
+            {
+                return new(call.Return(operation(a, b)));
+            }
+
+            // LuaCSharp overlooks the error of a metamethod whose task has already failed.
+            var result = ReturnAsync(call, ByMetamethodAsync(call, name, 0, call.At(1), isLeftWrong: call.At(0).AsNumber() is null));
+            return result.IsCompleted ? new(result.Result) : result;
+        }));
+
+        static async ValueTask<int> ReturnAsync(Call call, ValueTask<LuaValue> value) => call.Return(await value);
+    }
 
     private static string? Join(params ReadOnlySpan<LuaValue> values)
     {
@@ -76,7 +106,9 @@ internal static class Operators
     {
         var frames = call.State.GetCallStackFrames();
         var (code, at) = (((LuaClosure)frames[^2].Function).Proto, frames[^1].CallerInstructionIndex);
-        return ScriptError.Of(ScriptError.Attempted(verb, NameOf(code, at, code.Code[at].A + 1 + operand), value.TypeName()));
+        var step = code.Code[at];
+        var register = step.OpCode == OpCode.Call ? step.A + 1 + operand : operand == 0 ? step.B : step.C;
+        return ScriptError.Of(ScriptError.Attempted(verb, NameOf(code, at, register), value.TypeName()));
     }
 
     // Walks back to where the value of a register came from.

@@ -90,6 +90,10 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
             case OpCode.VarArg when old.B == 0:
                 AddCall(Operators.Nothing, old.A, null); // It lowers the top of the stack, or stale registers would count as values.
                 break;
+            case OpCode.SetList when old is { B: 0, C: > 0 }:
+                _code.Add(old);
+                AddCall(Operators.Fit, spare, old.A, old.A);
+                return;
             case OpCode.Self:
                 AddCopy(old.A + 1, old.B); // LuaCSharp forgets the object if __index is a function.
                 break;

@@ -10,12 +10,14 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     private const string Text = "T_STRING", Number = "T_NUMBER", Boolean = "T_BOOLEAN", Null = "T_NULL";
     private const string Colon = "T_COLON", Comma = "T_COMMA", End = "T_END";
 
+    private readonly Stack<OpenTable> _open = new();
     private string _token = End; // or what is wrong with it
     private LuaValue _value;
     private int _start;
     private int _at;
 
-    public LuaValue Decode()
+    /// <summary>Reads the value. It pauses between two items when the script's turn is over.</summary>
+    public async ValueTask<LuaValue> DecodeAsync()
     {
         if (json is ['\0', _, ..] or [_, '\0', ..])
         {
@@ -23,7 +25,16 @@ internal sealed class JsonReader(JsonSettings settings, string json)
         }
 
         Advance();
-        var value = TakeValue(1);
+        var value = TakeValue();
+        while (_open.TryPeek(out var innermost))
+        {
+            ReadNextOf(innermost);
+            if (Budget.Current.MustPause)
+            {
+                await ScriptRun.Current.PauseAsync();
+            }
+        }
+
         Take(End, "the end");
         return value;
     }
@@ -38,33 +49,41 @@ internal sealed class JsonReader(JsonSettings settings, string json)
         return value;
     }
 
-    private LuaValue TakeValue(int depth)
+    // A table is returned empty, and filled while it is the innermost open one.
+    private LuaValue TakeValue()
     {
         if (_token is not (ObjectBegin or ArrayBegin))
         {
             return Take(_token is Number or Boolean or Null ? _token : Text, "value");
         }
 
+        var depth = _open.Count + 1;
         if (depth > settings.DecodeDepth)
         {
             throw ScriptError.Of($"Found too many nested data structures ({depth}) at character {_at}");
         }
 
         Sandbox.CheckDepth(depth, JsonSettings.MaxDepth);
-        var (table, isArray) = (new LuaTable(0, 0), _token == ArrayBegin);
+        _open.Push(new OpenTable(new LuaTable(0, 0), IsArray: _token == ArrayBegin));
         Advance();
-        for (var index = 1; _token != (isArray ? ArrayEnd : ObjectEnd); index++)
-        {
-            if (index > 1)
-            {
-                Take(Comma, isArray ? "comma or array end" : "comma or object end");
-            }
+        return _open.Peek().Table;
+    }
 
-            table.Set(isArray ? index : TakeKey(), TakeValue(depth + 1));
+    private void ReadNextOf(OpenTable open)
+    {
+        if (_token == (open.IsArray ? ArrayEnd : ObjectEnd))
+        {
+            _open.Pop();
+            Advance();
+            return;
         }
 
-        Advance();
-        return table;
+        if (++open.Count > 1)
+        {
+            Take(Comma, open.IsArray ? "comma or array end" : "comma or object end");
+        }
+
+        open.Table.Set(open.IsArray ? open.Count : TakeKey(), TakeValue());
     }
 
     private LuaValue TakeKey()
@@ -152,5 +171,10 @@ internal sealed class JsonReader(JsonSettings settings, string json)
         text.Add(Values.TextOf(bytes[..rune.EncodeToUtf8(bytes)]));
         _at += 6 * rune.Utf16SequenceLength;
         return true;
+    }
+
+    private sealed record OpenTable(LuaTable Table, bool IsArray)
+    {
+        public int Count { get; set; }
     }
 }

@@ -29,7 +29,7 @@ internal sealed class JsonSettings
     {
         { "_NAME", "cjson" }, { "_VERSION", "2.1.0" }, { "null", Null },
         { "encode", call => new JsonWriter(settings()).Encode(WithOneArgument(call).At(0)) },
-        { "decode", call => new JsonReader(settings(), WithOneArgument(call).Text(0)).Decode() },
+        { "decode", async call => call.Return(await new JsonReader(settings(), WithOneArgument(call).Text(0)).DecodeAsync()) },
         { "encode_max_depth", call => settings().EncodeDepth = Integer(call, 0, settings().EncodeDepth, 1) },
         { "decode_max_depth", call => settings().DecodeDepth = Integer(call, 0, settings().DecodeDepth, 1) },
         { "encode_number_precision", call => settings().Precision = Integer(call, 0, settings().Precision, 1, 14) },

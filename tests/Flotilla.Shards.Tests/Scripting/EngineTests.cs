@@ -50,7 +50,17 @@ public sealed class EngineTests
             ClockMs = () => ++looks * 9,
             ThreadTime = () => (TimeSpan.FromMilliseconds(looks * runningMs), TimeSpan.FromMilliseconds(looks * collectingMs)),
         });
-        Assert.Contains(reply, shard.Run("return #cjson.decode('[' .. ('1,'):rep(19999) .. '1]')"), StringComparison.Ordinal);
+        Assert.Contains(reply, shard.Run(@"return #cmsgpack.unpack('\220\78\32' .. ('\1'):rep(20000))"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void The_decoding_of_JSON_may_take_all_the_time_of_its_script()
+    {
+        var looks = 0;
+        var shard = new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 20_000, ClockMs = () => ++looks / 4.0 });
+        var reply = shard.Run("return #cjson.decode('[' .. ('[1],'):rep(19999) .. '1]')");
+        Assert.True(reply == ":20000|", reply);
+        Assert.InRange(looks / 4, 300, 20_000);
     }
 
     [Theory]

@@ -106,11 +106,14 @@ internal sealed class Listing
 
     /// <summary>Reads all pages, or until <paramref name="isEnough"/>. Returns the first error.</summary>
     public async ValueTask<string?> ForEachPageAsync(
-        Func<IReadOnlyList<Record>, ValueTask<string?>> take, Func<bool>? isEnough = null, ReadOnlyMemory<byte> first = default)
+        Func<IReadOnlyList<Record>, ValueTask<string?>> take,
+        Func<bool>? isEnough = null,
+        ReadOnlyMemory<byte> first = default,
+        int pageRecords = PageRecords)
     {
         for (ReadOnlyMemory<byte>? next = first; next is { } from && isEnough?.Invoke() != true;)
         {
-            var page = await ReadAsync(from, PageRecords);
+            var page = await ReadAsync(from, pageRecords);
             if (page.Code != ResultCode.Ok)
             {
                 return RedisErrors.Of(page);

@@ -20,7 +20,7 @@ internal static class ListingCommands
         new("scan", -2, ["readonly"], ScanAsync) { IsListing = true },
         new("keys", 2, ["readonly"], KeysAsync) { IsListing = true },
         new("dbsize", 1, ["readonly", "fast"], static (client, _) => CountAsync(client, new Listing(client))) { IsListing = true },
-        new("randomkey", 1, ["readonly"], RandomKeyAsync) { IsListing = true },
+        new("randomkey", 1, ["readonly"], RandomKey.RunAsync) { IsListing = true },
         new("flushdb", -1, ["write"], DeleteAllAsync) { IsListing = true },
         new("flushall", -1, ["write"], DeleteAllAsync) { IsListing = true },
     ];
@@ -145,28 +145,6 @@ internal static class ListingCommands
             return default;
         });
         await (problem is null ? client.ReplyWith(count) : client.Fail(problem));
-    }
-
-    /// <summary>Any record of the page behind a random place in the order of keys, or else of the first page.</summary>
-    private static async ValueTask RandomKeyAsync(RedisClient client, RespCommand command)
-    {
-        var listing = new Listing(client);
-        ReadOnlyMemory<byte>? key = null;
-        var problem = await listing.ForEachPageAsync(Choose, () => key is not null, listing.RecordKeyOf(Machine.Current.Secret(8)))
-            ?? await listing.ForEachPageAsync(Choose, () => key is not null);
-        if (problem is null && key is null)
-        {
-            client.Reply.WriteNull();
-            return;
-        }
-
-        await (problem is null ? client.ReplyWith(key!.Value) : client.Fail(problem));
-
-        ValueTask<string?> Choose(IReadOnlyList<Record> records)
-        {
-            key = listing.KeyOf(records[Machine.Current.Random.Next(records.Count)]);
-            return default;
-        }
     }
 
     private static async ValueTask DeleteAllAsync(RedisClient client, RespCommand command)

@@ -1,0 +1,32 @@
+namespace Flotilla.Node.Tests.Redis;
+
+public sealed class RandomKeyTests
+{
+    [SimulatedTheory(Seeds = "1"), InlineData(0), InlineData(1)]
+    public async Task Picks_come_from_all_branches_of_the_keys(int database)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, replicas: 1);
+        using var client = await cluster.RedisToAsync(0);
+        await client.AskAsync("SELECT", $"{database}");
+        Assert.Equal("_", await client.AskAsync("RANDOMKEY"));
+
+        var shared = new string('p', 300);
+        string[] keys = [shared, .. Enumerable.Range(0, 1500).Select(i => $"{shared}:{(i % 3 == 0 ? "cache" : "session")}:{i}")];
+        foreach (var some in keys.Chunk(100))
+        {
+            Assert.Equal("+OK", await client.AskAsync(["MSET", .. some.SelectMany(static key => new[] { key, "v" })]));
+        }
+
+        var picks = new HashSet<string>(StringComparer.Ordinal);
+        for (var i = 0; i < 120; i++)
+        {
+            picks.Add((await client.AskAsync("RANDOMKEY"))![1..]);
+        }
+
+        Assert.Subset(keys.ToHashSet(StringComparer.Ordinal), picks);
+        Assert.Contains(shared, picks);
+        Assert.Contains(picks, static key => key.Contains("cache:", StringComparison.Ordinal));
+        Assert.Contains(picks, static key => key.Contains("session:9", StringComparison.Ordinal));
+        Assert.InRange(picks.Count, 40, 120);
+    }
+}

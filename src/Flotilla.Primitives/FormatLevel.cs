@@ -110,6 +110,9 @@ public static class FormatLevel
     /// <summary>From this level on, a new member can take the place of a voter in one change, and removed replicas are deleted.</summary>
     public const int Placement = 9;
 
+    /// <summary>From this level on, a log may hold the Redis commands for HyperLogLogs.</summary>
+    public const int HyperLogLogs = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = EntryLimits;
 

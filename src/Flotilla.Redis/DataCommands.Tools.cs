@@ -1,11 +1,12 @@
 using Flotilla.Redis.Bitmaps;
+using Flotilla.Redis.HyperLogLogs;
 using Flotilla.Redis.Keys;
 using Flotilla.Redis.Sorting;
 using static Flotilla.Redis.DataFlags;
 
 namespace Flotilla.Redis;
 
-/// <content>Bitmaps, and commands for keys of several types.</content>
+/// <content>Bitmaps, HyperLogLogs, and commands for keys of several types.</content>
 internal static partial class DataCommands
 {
     private static DataCommand[] BitmapRows =>
@@ -20,6 +21,13 @@ internal static partial class DataCommands
             FindDestination = static arguments => arguments.Skip(2).Any(BitFieldCommand.IsWritingVerb) ? 1 : 0,
         },
         new("bitfield_ro", -2, Fast, OneKey, static call => BitFieldCommand.Run(call, mayWrite: false)),
+    ];
+
+    private static DataCommand[] HyperLogLogRows =>
+    [
+        new("pfadd", -2, Write | Grows | Fast, OneKey, HyperLogLogCommands.Add),
+        new("pfcount", -2, None, AllKeys, HyperLogLogCommands.Count),
+        StoresAt(1, new("pfmerge", -2, Write | Grows, AllKeys, HyperLogLogCommands.Merge)),
     ];
 
     private static DataCommand[] ToolRows =>

@@ -30,6 +30,7 @@ internal static partial class DataCommands
         .. In("set", SetRows, FormatLevel.Collections),
         .. In("sortedset", SortedSetRows, FormatLevel.Collections),
         .. In("bitmap", BitmapRows, FormatLevel.Collections),
+        .. In("hyperloglog", HyperLogLogRows, FormatLevel.HyperLogLogs),
         .. In("keyspace", ToolRows, FormatLevel.Collections),
     ];
 

@@ -59,7 +59,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         var hashes = new List<(byte[] Key, ReadOnlyMemory<byte>[] Names)>();
         foreach (var key in keys)
         {
-            if ((key.Refusal ?? (IsHyperLogLog(key.Value) ? "HyperLogLog, of which only the bytes are copied" : null)) is { } loss)
+            if ((key.Refusal ?? (IsGarnetHyperLogLog(key.Value) ? "HyperLogLog in the format of Garnet" : null)) is { } loss)
             {
                 losses.Add((loss, key.Key));
             }
@@ -122,10 +122,9 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         return false;
     }
 
-    // The headers of Redis and of Garnet. TYPE calls both a string.
-    private static bool IsHyperLogLog(byte[] value) => value.Length >= 16 && value
-        is [(byte)'H', (byte)'Y', (byte)'L', (byte)'L', 0 or 1, 0, 0, 0, ..]
-        or [0, 0, 0, 0 or 1, (byte)'L', (byte)'L', (byte)'Y', (byte)'H', ..];
+    // TYPE calls it a string. Its bytes are copied, but PFADD and PFCOUNT know only the format of Redis.
+    private static bool IsGarnetHyperLogLog(byte[] value) =>
+        value is { Length: >= 16 } and [0, 0, 0, 0 or 1, (byte)'L', (byte)'L', (byte)'Y', (byte)'H', ..];
 
     // Only a group of one key may weigh more than the limit.
     private static IEnumerable<List<Measured>> Groups(List<Measured> keys, Func<Measured, long> weightOf, long limit)

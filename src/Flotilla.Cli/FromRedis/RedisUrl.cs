@@ -32,7 +32,9 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
         var parts = Parts().Match(text).Groups;
         if (!HostPort.TryParse($"{parts["host"]}:{(parts["port"].Success ? parts["port"] : "6379")}", out var address, out _))
         {
-            throw new UsageException($"the URL must be {Form}");
+            throw new UsageException(text.EndsWith(".rdb", StringComparison.OrdinalIgnoreCase)
+                ? $"this is no URL: {RdbFile.Advice}"
+                : $"the URL must be {Form}");
         }
 
         var (user, inUrl) = parts["login"].Value.Split(':', 2) switch

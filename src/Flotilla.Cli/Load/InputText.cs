@@ -3,6 +3,7 @@ using System.IO.Compression;
 using System.IO.Pipelines;
 using System.Text;
 using System.Text.Unicode;
+using Flotilla.Cli.FromRedis;
 using Flotilla.Server;
 
 namespace Flotilla.Cli.Load;
@@ -78,8 +79,9 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         }
         else if (IsBinary(head))
         {
-            throw new IOException(
-                "the input is no text. Unpack an archive first, save a workbook as CSV; "
+            throw new IOException(RdbFile.Begins(head)
+                ? $"the input is no text: {RdbFile.Advice}"
+                : "the input is no text. Unpack an archive first, save a workbook as CSV; "
                     + "to store bytes as they stand, say --encoding bytes");
         }
 

@@ -200,7 +200,7 @@ internal sealed partial class RedisClient
         ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadRefusal(entry)
         ?? Subscriptions.Refusal(entry)
         ?? (Ends.IsCluster && !IsLoading ? ClusterPortRefusal(entry) ?? ClusterCommands.Refusal(this, entry, command) : null)
-        ?? Patterns.Refusal(this, entry, command) ?? CopyRefusal(entry, command);
+        ?? Patterns.Refusal(this, entry, command) ?? DataRefusals.Of(this, entry, command);
 
     private string? SignInRefusal(RedisCommand entry)
     {

@@ -88,17 +88,4 @@ internal sealed partial class RedisClient
 
         return command.Positions.Count > 0 && data.FindPrefixes is null;
     }
-
-    private string? CopyRefusal(RedisCommand entry, RespCommand command)
-    {
-        for (var i = 4; entry.Name == "copy" && Database is not null && i < command.Count; i++)
-        {
-            if (ConnectionCommands.Is(command[i - 1], "db") && RespInteger.TryParse(command[i].Span, out var to) && to != DatabaseNumber)
-            {
-                return "ERR COPY stays within its database";
-            }
-        }
-
-        return null;
-    }
 }

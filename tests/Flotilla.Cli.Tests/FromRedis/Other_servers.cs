@@ -1,3 +1,5 @@
+using Flotilla.Cli.Tests.Fakes;
+
 namespace Flotilla.Cli.Tests.FromRedis;
 
 /// <summary><c>flotilla copy-redis</c> with servers that lack commands, or answer otherwise than Redis.</summary>
@@ -57,6 +59,18 @@ public sealed class Other_servers : CopyTest
         Assert.Equal("1\n", (await FlotillaAsync("get {redis:2}other")).Out);
     }
 
+    [Theory]
+    [InlineData("load"), InlineData("restore"), InlineData("copy-redis")]
+    public async Task A_snapshot_of_Redis_is_named_with_the_commands_that_bring_it_in(string command)
+    {
+        byte[] empty = [.. "REDIS0011"u8, 0xFE, 0, 0xFF, .. new byte[8]];
+        await File.WriteAllBytesAsync(PathOf("dump.rdb"), empty, TestContext.Current.CancellationToken);
+        var result = await Terminal.RunAsync([command, PathOf("dump.rdb")], Env);
+        Assert.NotEqual(0, result.Exit);
+        Says("redis-server --port 6390", result);
+        Says("flotilla copy-redis redis://127.0.0.1:6390", result);
+    }
+
     [Fact]
     public async Task Strings_that_programs_cannot_use_in_Flotilla_are_copied_and_reported()
     {
@@ -64,7 +78,7 @@ public sealed class Other_servers : CopyTest
         await Redis.DoAsync("SET name HYLLESTAD-KOMMUNE", "SETBIT seen 7 1");
         await Redis.LuaAsync(@"r('SET', 'garnet', '\0\0\0\0LLYH\0\0\0\0\0\0\0\128\132\0')");
         var copy = await CopyAsync(8, Redis.Url);
-        Assert.Equal(["HyperLogLog, of which only the bytes are copied: 3 dense garnet sparse"], Lines(ReportOf(copy).NotCopied));
+        Assert.Equal(["HyperLogLog in the format of Garnet: 1 garnet"], Lines(ReportOf(copy).NotCopied));
         Assert.Equal(5, ReportOf(copy).Copied);
     }
 }

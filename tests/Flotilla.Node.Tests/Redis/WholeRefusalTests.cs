@@ -38,7 +38,7 @@ public sealed class WholeRefusalTests
         }
 
         await AssertStoppedAsync(client, "redis.pcall(unpack(ARGV))", "DBSIZE");
-        await AssertStoppedAsync(client, "redis.call('pfadd', '{a}seen', 'x')");
+        await AssertStoppedAsync(client, "redis.call('geoadd', '{a}seen', 1, 1, 'x')");
         await AssertStoppedAsync(client, "redis.pcall('set', KEYS[1], string.rep('x', 5000))");
         await AssertStoppedAsync(client, "redis.pcall('set', string.rep('{a}', 2000), 'v')");
         await AssertStoppedAsync(client, "pcall(loadstring, string.rep(' ', 300000))");

@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using System.Text.Json;
 using Flotilla.Cli.Backup.Stores;
+using Flotilla.Cli.FromRedis;
 using Flotilla.Topology;
 using Flotilla.Wire.Backups;
 
@@ -218,6 +219,11 @@ internal sealed class StoredBackup : IDisposable
         await using var start = new RangeStream(_file, 0, Math.Min(Bytes, 1024));
         var magic = new byte[BackupFormat.Magic.Length];
         var got = await start.ReadAtLeastAsync(magic, magic.Length, throwOnEndOfStream: false, stop);
+        if (RdbFile.Begins(magic))
+        {
+            throw new IOException($"this is no backup of Flotilla: {RdbFile.Advice}");
+        }
+
         Require(BackupFormat.Magic.StartsWith(magic.AsSpan(0, got)), "it is not a Flotilla backup, or its beginning is damaged", 0);
         var frame = await new BackupFrameReader(start, Crc32C.Compute(0, magic), got).ReadAsync(stop);
         Require(frame is not null, "it is cut here", got);

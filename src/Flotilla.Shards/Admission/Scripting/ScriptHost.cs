@@ -129,6 +129,11 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     // Why a command can't run, although a single Redis would run it. That stops the script.
     private string? LimitOf(DataCommand command, ReadOnlyMemory<byte>[] arguments)
     {
+        if (command.Level > records.Level)
+        {
+            return $"{command.Name.ToUpperInvariant()} needs format level {command.Level}: flotilla upgrade finish";
+        }
+
         if (command.IsOfDatabase && !records.IsDatabase)
         {
             return "in a script this command needs a database: SELECT 1, or --resp-database";

@@ -26,8 +26,8 @@ internal static class ScriptCommands
     private static readonly string[] Missing =
     [
         "cluster", "command", "dump", "flushall", "geoadd", "geodist", "geohash", "geopos", "georadius", "georadius_ro",
-        "georadiusbymember", "georadiusbymember_ro", "geosearch", "geosearchstore", "info", "lastsave", "migrate", "move", "pfadd",
-        "pfcount", "pfmerge", "pubsub", "randomkey", "restore", "select", "slowlog", "spublish", "swapdb", "wait",
+        "georadiusbymember", "georadiusbymember_ro", "geosearch", "geosearchstore", "info", "lastsave", "migrate", "move",
+        "pubsub", "randomkey", "restore", "select", "slowlog", "spublish", "swapdb", "wait",
     ];
 
     /// <summary>Whether Redis would run a command that <see cref="Find"/> does not know.</summary>

@@ -16,9 +16,9 @@ public sealed class RightsComparisonTests
         var replicas = new TwoReplicas();
         var different = new SortedSet<string>(StringComparer.Ordinal);
 
-        // Redis 7.0 has no WITHSCORE.
+        // Redis 7.0 has no WITHSCORE, and overlooks the key of a PFMERGE without sources.
         var lines = Enumerable.Range(0, 3000).Select(_ => grammar.Next().Words);
-        foreach (var words in lines.Where(static words => words.Length < 12 && words[^1] != "WITHSCORE"))
+        foreach (var words in lines.Where(static words => words.Length < 12 && words[^1] != "WITHSCORE" && words is not ["PFMERGE", _]))
         {
             var arguments = Batches.ArgumentsOf(string.Join(' ', words));
             var command = DataCommand.Find(arguments[0].Span)!;

@@ -9,6 +9,9 @@ namespace Flotilla.Shards.Tests.Redis.Comparison;
 /// <summary>Gives each command to a real Redis and to <see cref="TwoReplicas"/>. What may differ is listed in the manual.</summary>
 internal sealed class SideBySide : IDisposable
 {
+    /// <summary>Values are short, so that hashes change their form often.</summary>
+    private const int ShortValueBytes = 3000;
+
     private readonly TcpClient _client = new() { NoDelay = true, ReceiveTimeout = 60_000 };
     private readonly BufferedStream _replies;
     private readonly bool _isBefore72;
@@ -22,8 +25,7 @@ internal sealed class SideBySide : IDisposable
         Replicas.Head = Replicas.Head with { IsResp2 = protocol == 2 };
     }
 
-    /// <summary>Their values are short, so that hashes change their form often.</summary>
-    public TwoReplicas Replicas { get; } = new() { MaxValueBytes = 3000 };
+    public TwoReplicas Replicas { get; } = new();
 
     /// <summary>Both replies, without what may differ. Null if the command was not for both.</summary>
     public (string Theirs, string Ours)? Run(string[] tags, string[] words)
@@ -36,8 +38,10 @@ internal sealed class SideBySide : IDisposable
         }
 
         Replicas.NowMs++;
+        Replicas.MaxValueBytes = words[0].StartsWith("PF", StringComparison.Ordinal) ? 16 << 10 : ShortValueBytes;
         var ours = isScan ? ScanAll(Ours, words) : Ours(words);
-        if (ours.Line.StartsWith("ERR string exceeds", StringComparison.Ordinal) && words[0] is "APPEND" or "SETRANGE" or "BITFIELD"
+        if ((ours.Line.StartsWith("ERR string exceeds", StringComparison.Ordinal)
+                && words[0] is "APPEND" or "SETRANGE" or "BITFIELD" or "BITOP")
             || (ours.Line.StartsWith("ERR Unbalanced", StringComparison.Ordinal) && _isBefore72)
             || (ours.Line.StartsWith("ERR a command may", StringComparison.Ordinal) && tags.Contains("pick") && hasHugeNumber))
         {
@@ -49,7 +53,8 @@ internal sealed class SideBySide : IDisposable
             : tags.Contains("pick") && ours.Leaves.Any() ? (PickAlike(words, ours).Shape, ours.Shape)
             : tags.Contains("unordered") ? (Theirs(words).Sorted(WidthOf(words)), ours.Sorted(WidthOf(words)))
             : (StreamReplies.Comparable(words[0], Theirs(words)), StreamReplies.Comparable(words[0], ours));
-        return ($"{(words[0] is ['Z', ..] or ['B', 'Z', ..] ? WithOurScores(theirs, ours, isScan) : theirs)}", $"{ours}");
+        theirs = words[0] is ['Z', ..] or ['B', 'Z', ..] ? WithOurScores(theirs, ours, isScan) : theirs;
+        return ($"{WithoutStoredCount(theirs)}", $"{WithoutStoredCount(ours)}");
     }
 
     /// <summary>Commands that read all that Redis has, and then delete it.</summary>
@@ -75,6 +80,10 @@ internal sealed class SideBySide : IDisposable
         _replies.Dispose();
         _client.Dispose();
     }
+
+    // Only Redis stores the result of PFCOUNT in the head of a HyperLogLog.
+    private static Reply WithoutStoredCount(Reply reply) =>
+        reply.Kind == '$' && reply.Text.StartsWith("HYLL", StringComparison.Ordinal) ? reply.With(reply.Text.Remove(8, 8)) : reply;
 
     private static int WidthOf(string[] words) => words[0] is "HGETALL" or "HSCAN" or "ZSCAN" ? 2 : 1;
 

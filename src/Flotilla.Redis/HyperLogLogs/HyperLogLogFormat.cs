@@ -1,0 +1,140 @@
+namespace Flotilla.Redis.HyperLogLogs;
+
+/// <summary>The string in which Redis stores the registers of a <see cref="HyperLogLog"/>.</summary>
+/// <remarks>
+/// <code>
+/// value  = "HYLL"  isSparse:u8  3 zeros  count:u64   dense | sparse    the count's highest bit says that it is out of date
+/// dense  = 6 bits for each register, the lowest bit first
+/// sparse = run …                                                       their lengths add up to all registers
+/// run    = 00nnnnnn | 01nnnnnn nnnnnnnn | 1rrrrrnn                     n + 1 registers that are empty, or have the rank r + 1
+/// </code>
+/// </remarks>
+internal static class HyperLogLogFormat
+{
+    private const int HeadBytes = 16;
+    private const int SparseAt = 4;
+    private const int DenseBytes = HeadBytes + (HyperLogLog.Size / 4 * 3);
+
+    /// <summary>The default of Redis's <c>hll-sparse-max-bytes</c>.</summary>
+    private const int MaxSparseBytes = 3000;
+
+    private const int MaxSparseRank = 32;
+    private const int MaxRankRun = 4;
+    private const int MaxShortRun = 64;
+    private const byte LongRun = 0x40;
+    private const byte RankRun = 0x80;
+    private const byte CountIsStale = 0x80;
+
+    /// <summary>Whether a string has the head of this format, and if it is dense the length.</summary>
+    public static bool Has(ReadOnlySpan<byte> value) =>
+        value.Length >= HeadBytes && value.StartsWith("HYLL"u8) && (value[SparseAt] == 1 || (IsDense(value) && value.Length == DenseBytes));
+
+    public static bool IsDense(ReadOnlySpan<byte> value) => value[SparseAt] == 0;
+
+    /// <summary>Raises registers to those of a value. False if the value is corrupt.</summary>
+    public static bool TryMerge(ReadOnlySpan<byte> value, Span<byte> registers)
+    {
+        if (!IsDense(value))
+        {
+            return TryMergeSparse(value[HeadBytes..], registers);
+        }
+
+        for (int at = HeadBytes, index = 0; at < value.Length; at += 3)
+        {
+            var four = value[at] | (value[at + 1] << 8) | (value[at + 2] << 16);
+            for (var shift = 0; shift < 24; shift += 6, index++)
+            {
+                registers[index] = Math.Max(registers[index], (byte)((four >> shift) & 63));
+            }
+        }
+
+        return true;
+    }
+
+    /// <summary>The value for some registers. It is sparse if that is allowed, and short enough.</summary>
+    public static byte[] Write(ReadOnlySpan<byte> registers, bool mustBeDense)
+    {
+        var value = (mustBeDense ? null : WriteSparse(registers)) ?? WriteDense(registers);
+        "HYLL"u8.CopyTo(value);
+        value[HeadBytes - 1] = CountIsStale;
+        return value;
+    }
+
+    private static bool TryMergeSparse(ReadOnlySpan<byte> runs, Span<byte> registers)
+    {
+        while (!runs.IsEmpty)
+        {
+            var (rank, length, bytes) = runs switch
+            {
+                [>= RankRun and var code, ..] => (((code >> 2) & 31) + 1, (code & 3) + 1, 1),
+                [>= LongRun and var high, var low, ..] => (0, (((high & 63) << 8) | low) + 1, 2),
+                [< LongRun and var code, ..] => (0, code + 1, 1),
+                _ => (0, int.MaxValue, 1),
+            };
+            if (length > registers.Length)
+            {
+                return false;
+            }
+
+            foreach (ref var register in registers[..(rank == 0 ? 0 : length)])
+            {
+                register = Math.Max(register, (byte)rank);
+            }
+
+            registers = registers[length..];
+            runs = runs[bytes..];
+        }
+
+        return registers.IsEmpty;
+    }
+
+    // Null if the registers need the dense form.
+    private static byte[]? WriteSparse(ReadOnlySpan<byte> registers)
+    {
+        Span<byte> value = stackalloc byte[MaxSparseBytes + 2];
+        value[SparseAt] = 1;
+        var end = HeadBytes;
+        while (!registers.IsEmpty)
+        {
+            var rank = registers[0];
+            var equal = registers.IndexOfAnyExcept(rank) is >= 0 and var other ? other : registers.Length;
+            var length = rank == 0 ? equal : Math.Min(equal, MaxRankRun);
+            if (rank > 0)
+            {
+                value[end++] = (byte)(RankRun | ((rank - 1) << 2) | (length - 1));
+            }
+            else if (length > MaxShortRun)
+            {
+                value[end++] = (byte)(LongRun | ((length - 1) >> 8));
+                value[end++] = (byte)(length - 1);
+            }
+            else
+            {
+                value[end++] = (byte)(length - 1);
+            }
+
+            if (rank > MaxSparseRank || end > MaxSparseBytes)
+            {
+                return null;
+            }
+
+            registers = registers[length..];
+        }
+
+        return value[..end].ToArray();
+    }
+
+    private static byte[] WriteDense(ReadOnlySpan<byte> registers)
+    {
+        var value = new byte[DenseBytes];
+        for (var at = HeadBytes; !registers.IsEmpty; at += 3, registers = registers[4..])
+        {
+            var four = registers[0] | (registers[1] << 6) | (registers[2] << 12) | (registers[3] << 18);
+            value[at] = (byte)four;
+            value[at + 1] = (byte)(four >> 8);
+            value[at + 2] = (byte)(four >> 16);
+        }
+
+        return value;
+    }
+}

@@ -1,0 +1,36 @@
+using Flotilla.Primitives;
+
+namespace Flotilla.Node.Tests.Redis;
+
+/// <summary>What the random comparison with Redis does not reach.</summary>
+public sealed class HyperLogLogTests
+{
+    [SimulatedFact(Seeds = "1")]
+    public async Task Before_the_upgrade_is_finished_no_log_gets_the_commands()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static o => o with { Level = FormatLevel.HyperLogLogs - 1 });
+        using var client = await cluster.RedisToAsync(0);
+        string[][] commands = [["PFADD", "k", "a"], ["PFCOUNT", "k"], ["EVAL", "redis.pcall('pfadd', KEYS[1], 'a')", "1", "k"]];
+        foreach (var command in commands)
+        {
+            Assert.Contains("flotilla upgrade finish", await client.AskAsync(command), StringComparison.Ordinal);
+        }
+
+        Assert.Equal(":0", await client.AskAsync("EXISTS", "k"));
+    }
+
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("\u007f")] // Half a run.
+    [InlineData("\u0001")] // Too few registers.
+    [InlineData("\u007f\u007f\u007f\u007f")] // Too many.
+    public async Task A_corrupt_value_is_refused_and_stays(string runs)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
+        using var client = await cluster.RedisToAsync(0);
+        var value = $"HYLL\u0001{new string('\0', 11)}{runs}";
+        await client.AskAsync("SET", "k", value);
+        Assert.StartsWith("-INVALIDOBJ", await client.AskAsync("PFADD", "k", "a"), StringComparison.Ordinal);
+        Assert.StartsWith("-INVALIDOBJ", await client.AskAsync("PFCOUNT", "k"), StringComparison.Ordinal);
+        Assert.Equal($":{value.Length}", await client.AskAsync("STRLEN", "k"));
+    }
+}

@@ -32,6 +32,9 @@ public sealed record NodeOptions
     /// <summary>The address for clients of a Redis Cluster; null, the default, for none.</summary>
     public HostPort? RespCluster { get; init; }
 
+    /// <summary>The address for clients of Redis Sentinel, beside <see cref="Resp"/>; null, the default, for none.</summary>
+    public HostPort? RespSentinel { get; init; }
+
     /// <summary>If another process uses one of these two ports, the node runs without it. Default false: it does not start.</summary>
     public bool RespIfFree { get; init; }
 

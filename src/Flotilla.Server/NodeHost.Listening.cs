@@ -173,6 +173,7 @@ public sealed partial class NodeHost
             {
                 Listen = _options.Resp,
                 ListenAsCluster = _options.RespCluster,
+                ListenAsSentinel = _options.RespSentinel,
                 Database = _options.RespDatabase,
                 Scripts = _options.Replica.Scripts,
                 IfFree = _options.RespIfFree,

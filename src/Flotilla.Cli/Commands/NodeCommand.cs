@@ -23,6 +23,9 @@ internal sealed class NodeCommand : CliCommand
         "--resp", "HOST:PORT|off", "Address for Redis clients", Readers.OrOff<HostPort>(Readers.Address), "off");
     private static readonly Flag<HostPort?> RespCluster = new(
         "--resp-cluster", "HOST:PORT|off", "Address for clients of a Redis Cluster", Readers.OrOff<HostPort>(Readers.Address), "off");
+    private static readonly Flag<HostPort?> RespSentinel = new(
+        "--resp-sentinel", "HOST:PORT|off", "With --resp: address at which clients of Redis Sentinel find the master 'flotilla'",
+        Readers.OrOff<HostPort>(Readers.Address), "off");
     internal static readonly Flag<RedisDatabase?> RespDatabase = new(
         "--resp-database", "NAME",
         "The Redis database that clients get as number 0, except on the cluster port; the same on each node. 0 is the sharded one",
@@ -104,7 +107,7 @@ internal sealed class NodeCommand : CliCommand
             NodeName, Http, Rpc, DataDir, InitialCluster, Token, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode, Forward, HealAfter,
             NodeFlags.Insecure);
         Use(GrpcPort, HttpPort, Host, GrpcPeers, HttpPeers);
-        Use(Resp, RespCluster, RespDatabase, RespIfFree, ShardsPerNode, Join, AcceptRollback, ExitWithInput);
+        Use(Resp, RespCluster, RespSentinel, RespDatabase, RespIfFree, ShardsPerNode, Join, AcceptRollback, ExitWithInput);
         Use(JoinToken, Zone, ReplaceAfter);
         Use(SecurityFlags.All);
         Use(NodeFlags.Tuning);
@@ -176,6 +179,10 @@ internal sealed class NodeCommand : CliCommand
         if (invocation.Get(Resp) is null)
         {
             invocation.WarnOfUnused([RespDatabase], "--resp HOST:PORT");
+            if (invocation.Get(RespSentinel) is not null)
+            {
+                throw new UsageException($"{RespSentinel.Name} names the address of {Resp.Name} to clients, so it needs that flag too");
+            }
         }
 
         Secrets.Check(invocation.Shell, invocation.TryGet(JoinToken, out var secret) ? secret : null, "token", always: true);
@@ -184,7 +191,7 @@ internal sealed class NodeCommand : CliCommand
             [
                 (ported is null ? "--http" : "--host", options.Http),
                 (ported is null ? "--rpc" : "--host", options.Rpc),
-                .. new[] { Resp, RespCluster }
+                .. new[] { Resp, RespCluster, RespSentinel }
                     .Where(flag => invocation.Get(flag) is not null).Select(flag => (flag.Name, invocation.Get(flag)!.Value)),
             ]);
         if (perNode * options.InitialCluster.Count > Genesis.MaxShards)
@@ -198,6 +205,7 @@ internal sealed class NodeCommand : CliCommand
         {
             Resp = invocation.Get(Resp),
             RespCluster = invocation.Get(RespCluster),
+            RespSentinel = invocation.Get(RespSentinel),
             RespDatabase = invocation.Get(RespDatabase),
             RespIfFree = invocation.Get(RespIfFree),
             ShardsPerNode = perNode,

@@ -31,7 +31,10 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
         }
 
         (string Flag, HostPort? Address)[] listeners =
-            [(node.HttpFlag, node.Http), (node.RpcFlag, node.Rpc), ("--resp", node.Resp), ("--resp-cluster", node.RespCluster)];
+        [
+            (node.HttpFlag, node.Http), (node.RpcFlag, node.Rpc),
+            ("--resp", node.Resp), ("--resp-cluster", node.RespCluster), ("--resp-sentinel", node.RespSentinel),
+        ];
         var ports = Task.WhenAll(
             listeners.Where(static one => one.Address is not null).Select(one => BindAsync(one.Flag, one.Address!.Value)));
 

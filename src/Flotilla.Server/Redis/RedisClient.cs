@@ -41,7 +41,7 @@ internal sealed partial class RedisClient : IDisposable
     public ClientEnds Ends { get; }
 
     /// <summary>What its port looks like, in the words of Redis.</summary>
-    public string Mode => Ends.IsCluster ? "cluster" : "standalone";
+    public string Mode => Ends.IsCluster ? "cluster" : _server.Sentinel is null ? "standalone" : "sentinel";
 
     /// <summary>The present masters. Only for clients of the cluster port.</summary>
     public MasterMap Masters => _server.Masters.Get(Served.Gateway, KnownMasters.FreshMs);
@@ -319,7 +319,7 @@ internal sealed partial class RedisClient : IDisposable
     private async ValueTask RunAsync(RespCommand command)
     {
         var isSkipped = Silence == ReplySilence.Next;
-        var entry = RedisCommand.Find(command, out var refusal);
+        var entry = RedisCommand.Find(command, out var refusal, isOfSentinel: _server.Sentinel is not null);
         NoteCommand(entry);
         if (entry is not null && NeedsNode(entry, command) && !await AwaitNodeAsync())
         {

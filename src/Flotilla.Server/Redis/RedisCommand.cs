@@ -98,9 +98,10 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>Finds what a client has sent. Null if there is no such command, or if it has too few or too many arguments.</summary>
     /// <param name="command">The command.</param>
     /// <param name="refusal">The error in the words of Redis; null if there is none.</param>
-    public static RedisCommand? Find(RespCommand command, out string? refusal)
+    /// <param name="isOfSentinel">It was sent to the port of the <see cref="Sentinel"/>.</param>
+    public static RedisCommand? Find(RespCommand command, out string? refusal, bool isOfSentinel = false)
     {
-        var found = Find(command[0].Span);
+        var found = (isOfSentinel ? SentinelCommands.Table : Table).Find(command[0].Span);
         refusal = found is null ? RedisErrors.Unknown(command) : found.Accepts(command.Count) ? null : DataErrors.WrongCount(found.Name);
         if (refusal is null && found!.Subcommands.Count > 0 && command.Count > 1)
         {

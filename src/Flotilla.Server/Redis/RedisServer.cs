@@ -17,6 +17,8 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 public sealed partial class RedisServer : IAsyncDisposable
 {
+    private const string ClusterFlag = "--resp-cluster";
+
     private readonly BulkPlaces _bulk;
     private readonly ILogger _log;
     private readonly TlsConnections? _tls;
@@ -24,25 +26,27 @@ public sealed partial class RedisServer : IAsyncDisposable
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
     private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _open = new();
     private readonly Lazy<long> _firstTicket = new(static () => (long)Machine.Current.UniqueNumber() << 32);
+    private RedisServer? _sentinelPort; // It has clients and subscribers of its own.
     private volatile Served _served;
     private volatile bool _isLoading = true;
     private volatile bool _isStopping;
     private long _lastId;
     private long _lastTicket;
 
-    private RedisServer(RedisServerOptions options, ILoggerFactory loggers)
+    private RedisServer(RedisServerOptions options, ILoggerFactory loggers, RedisServer? ofData = null)
     {
         Options = options;
         _bulk = new BulkPlaces(options.Memory);
         Intake = new Intake(options);
         Scripts = new KnownScripts(options.Scripts);
         _log = loggers.CreateLogger<RedisServer>();
-        Connections = new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
+        Connections = ofData?.Connections ?? new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
         Metrics = new RedisMetrics(options.MetricsScope ?? this, () => Clients.Values, Connections.Most);
         _served = new Served(new NoCluster(), loggers: loggers);
         Subscribers = new Subscribers(options.Memory.MaxBytes, _log);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
         _loops = options.Loops ?? Machine.Current.SharedLoops;
+        Sentinel = ofData is null ? null : new Sentinel(this, ofData);
     }
 
     /// <summary>The limit on its connections.</summary>
@@ -53,6 +57,9 @@ public sealed partial class RedisServer : IAsyncDisposable
 
     /// <summary>The same for the address that speaks Redis Cluster.</summary>
     public HostPort? ClusterAddress { get; private set; }
+
+    /// <summary>Names the master if this is the listener for clients of Redis Sentinel; else null.</summary>
+    internal Sentinel? Sentinel { get; }
 
     /// <summary>What the process serves: nothing while it loads.</summary>
     internal Served Served => _served;
@@ -101,8 +108,14 @@ public sealed partial class RedisServer : IAsyncDisposable
         var server = new RedisServer(options, loggers);
         try
         {
-            server.Address = await server.ListenAsync(options.Listen, isCluster: false, cancellation);
-            server.ClusterAddress = await server.ListenAsync(options.ListenAsCluster, isCluster: true, cancellation);
+            server.Address = await server.ListenAsync(options.Listen, "--resp", cancellation);
+            server.ClusterAddress = await server.ListenAsync(options.ListenAsCluster, ClusterFlag, cancellation);
+            if (options.ListenAsSentinel is not null)
+            {
+                server._sentinelPort = new RedisServer(options with { MetricsScope = null }, loggers, ofData: server);
+                _ = await server._sentinelPort.ListenAsync(options.ListenAsSentinel, "--resp-sentinel", cancellation);
+            }
+
             return server;
         }
         catch
@@ -122,12 +135,19 @@ public sealed partial class RedisServer : IAsyncDisposable
         served.Broadcast?.Serve(Subscribers, Cursors.Hear);
         _served = served;
         _isLoading = false;
+        if (_sentinelPort is { } port)
+        {
+            port._served = served;
+            port._isLoading = false;
+            _ = Machine.Current.Pool.Run(port.Sentinel!.FollowAsync);
+        }
     }
 
     /// <summary>Stops listening. Commands under way may end until the token is cancelled; then their connections are closed.</summary>
     public async Task StopAsync(CancellationToken cancellation)
     {
         _isStopping = true;
+        await (_sentinelPort?.StopAsync(cancellation) ?? Task.CompletedTask);
         foreach (var (acceptor, accepting) in _listeners)
         {
             acceptor.Dispose();
@@ -151,9 +171,10 @@ public sealed partial class RedisServer : IAsyncDisposable
     {
         await StopAsync(new CancellationToken(canceled: true));
         Metrics.Dispose();
+        _sentinelPort?.Metrics.Dispose();
     }
 
-    private async Task<HostPort?> ListenAsync(HostPort? wanted, bool isCluster, CancellationToken cancellation)
+    private async Task<HostPort?> ListenAsync(HostPort? wanted, string flag, CancellationToken cancellation)
     {
         if (wanted is not { } address)
         {
@@ -180,8 +201,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         catch (SocketException e)
         {
             opened.ForEach(static acceptor => acceptor.Dispose());
-            var why = $"Redis clients can't be served on {address}: "
-                + Ports.DescribeFailure(address, isCluster ? "--resp-cluster HOST:PORT" : "--resp HOST:PORT", e);
+            var why = $"Redis clients can't be served on {address}: " + Ports.DescribeFailure(address, $"{flag} HOST:PORT", e);
             if (!Options.IfFree || e.SocketErrorCode != SocketError.AddressAlreadyInUse)
             {
                 throw new NodeFailedException(why, e);
@@ -191,7 +211,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             return null;
         }
 
-        _listeners.AddRange(opened.Select(acceptor => (acceptor, AcceptAllAsync(acceptor, isCluster))));
+        _listeners.AddRange(opened.Select(acceptor => (acceptor, AcceptAllAsync(acceptor, isCluster: flag == ClusterFlag))));
         return address;
     }
 

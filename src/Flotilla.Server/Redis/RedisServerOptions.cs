@@ -20,6 +20,9 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>The address that speaks Redis Cluster; null for none.</summary>
     public HostPort? ListenAsCluster { get; init; }
 
+    /// <summary>The address that answers as Redis Sentinel; null for none.</summary>
+    public HostPort? ListenAsSentinel { get; init; }
+
     /// <summary>Database 0 at <see cref="Listen"/>, unless a user has its own. Null, the default, for the sharded key space.</summary>
     public RedisDatabase? Database { get; init; }
 

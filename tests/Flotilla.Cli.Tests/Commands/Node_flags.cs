@@ -136,6 +136,7 @@ public sealed class Node_flags
     [InlineData("can't be used together", "--join", "127.0.0.1:50052", "--mode", "sync")]
     [InlineData("one of raft", "--mode", "paxos")]
     [InlineData("--resp-cluster", "--resp-cluster", "0.0.0.0:7101")]
+    [InlineData("needs that flag too", "--resp-sentinel", "127.0.0.1:26379")]
     [InlineData("can't be used together", "--join", "127.0.0.1:50052", "--shards", "4")]
     [InlineData("can't be used together", "--join", "wait", "--initial-cluster", "A=127.0.0.1:50051")]
     [InlineData("(or wait, or off)", "--join", "somewhere")]

@@ -359,7 +359,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         }
 
         var flags = FirstRing.FlagsOf(_options);
-        directory.BeginCluster(flags.Compute().ClusterId, flags);
+        directory.BeginCluster(flags.ComputeId(), flags);
     }
 
     private void Keep(DataDirectory directory, JoinAnswer answer)

@@ -51,11 +51,9 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
         IReadOnlyList<ClusterMember> members, int shards, int replicas, ulong nonce = 0,
         ShardMode mode = ShardMode.Raft, int ring = Ring.First, int level = FormatLevel.First)
     {
-        ArgumentNullException.ThrowIfNull(members);
-        Check(members, shards, replicas);
+        var clusterId = ComputeId(members, shards, replicas, nonce, mode, ring, level);
         ClusterMember[] sorted = [.. members.OrderBy(m => m.Node)];
         level = LevelOf(ring, level);
-        var clusterId = ClusterIdOf(sorted, shards, replicas, nonce, mode, ring, level);
         var slots = SlotsByShard(
             new Ring([.. Enumerable.Range(1, shards).Select(s => new ShardId(s))], ring), shards);
         var made = new ShardGenesis[shards];
@@ -71,6 +69,16 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
         }
 
         return new Genesis(clusterId, sorted, made);
+    }
+
+    /// <summary>The cluster id that <see cref="Compute"/> gives. It needs no ring, which takes long for many shards.</summary>
+    /// <exception cref="GenesisException">The flags are invalid.</exception>
+    public static ulong ComputeId(
+        IReadOnlyList<ClusterMember> members, int shards, int replicas, ulong nonce, ShardMode mode, int ring, int level)
+    {
+        ArgumentNullException.ThrowIfNull(members);
+        Check(members, shards, replicas);
+        return ClusterIdOf([.. members.OrderBy(m => m.Node)], shards, replicas, nonce, mode, ring, LevelOf(ring, level));
     }
 
     /// <summary>

@@ -286,7 +286,7 @@ public sealed class DataDirectory : IDisposable
     {
         ArgumentNullException.ThrowIfNull(wal);
         ArgumentNullException.ThrowIfNull(genesis);
-        Change(Identity with { ClusterId = genesis.Compute().ClusterId, Genesis = genesis, Level = genesis.Level });
+        Change(Identity with { ClusterId = genesis.ComputeId(), Genesis = genesis, Level = genesis.Level });
         foreach (var group in wal.Groups.ToArray())
         {
             wal.Forget(group);

@@ -14,8 +14,9 @@ public sealed class SlotSet : IEquatable<SlotSet>
 
     private readonly ulong[] _bits;
 
-    // The number of slots before each word. Created on first use: two threads may both create it, with the same result.
-    private ushort[]? _below;
+    // Created on first use: two threads may both create one, with the same result.
+    private ushort[]? _below; // The number of slots before each word.
+    private SlotRange[]? _ranges;
 
     private SlotSet(ulong[] bits)
     {
@@ -221,7 +222,9 @@ public sealed class SlotSet : IEquatable<SlotSet>
     }
 
     /// <summary>The slots as the fewest ranges, in order.</summary>
-    public IReadOnlyList<SlotRange> Ranges()
+    public IReadOnlyList<SlotRange> Ranges() => _ranges ??= FindRanges();
+
+    private SlotRange[] FindRanges()
     {
         var ranges = new List<SlotRange>();
         var (first, carry) = (0, 0UL);
@@ -245,7 +248,7 @@ public sealed class SlotSet : IEquatable<SlotSet>
             carry = word >> 63;
         }
 
-        return ranges;
+        return [.. ranges];
     }
 
     /// <inheritdoc/>

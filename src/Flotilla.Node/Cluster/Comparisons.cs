@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
+using Flotilla.Raft.Quorum;
 
 namespace Flotilla.Node.Cluster;
 
@@ -8,9 +9,10 @@ namespace Flotilla.Node.Cluster;
 /// Remembers when an exchange of gossip with each node last brought no news. The routing table then had all that the node knew.
 /// Thread-safe.
 /// </summary>
+/// <param name="cluster">The shards.</param>
 /// <param name="transport">The streams to the nodes.</param>
 /// <param name="exchange">Begins an exchange on a stream.</param>
-internal sealed class Comparisons(PeerTransport transport, Action<PeerSession> exchange)
+internal sealed class Comparisons(ClusterState cluster, PeerTransport transport, Action<PeerSession> exchange)
 {
     private const int PollMs = 5;
     private const int PollsPerExchange = 10;
@@ -25,8 +27,8 @@ internal sealed class Comparisons(PeerTransport transport, Action<PeerSession> e
     public NodeId[] Within(double ms) =>
         [.. _comparedAt.Where(node => NodeClock.Now.MsSince(node.Value) < ms).Select(static node => node.Key)];
 
-    /// <summary>Learns what all nodes in reach know now, and returns those that have answered in time.</summary>
-    public async Task<NodeId[]> CatchUpAsync()
+    /// <summary>Learns what all nodes in reach know now. False if those that answer in time are no majority of any shard.</summary>
+    public async Task<bool> CatchUpAsync()
     {
         var began = NodeClock.Now;
         for (var polls = 0; NodeClock.Now.MsSince(began) < PatienceMs; polls++)
@@ -49,7 +51,8 @@ internal sealed class Comparisons(PeerTransport transport, Action<PeerSession> e
             await Machine.Current.Delay(PollMs);
         }
 
-        return [.. _comparedAt.Keys.Where(IsCompared)];
+        return cluster.Table.Shards.Any(route => !route.Slots.IsEmpty
+            && route.Voters.Count(node => node == cluster.Self || IsCompared(node)) >= Majority.Of(route.Voters.Count));
 
         bool IsCompared(NodeId node) => _comparedAt.TryGetValue(node, out var at) && at > began;
     }

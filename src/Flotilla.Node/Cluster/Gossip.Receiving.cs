@@ -75,8 +75,9 @@ internal sealed partial class Gossip
             if (message is GossipMessage.Difference)
             {
                 Volatile.Write(ref _currentAtUs, NodeClock.Now.Microseconds);
-                if (output.Changed.Count == 0 && !_isStale)
+                if (output.Changed.Count == 0)
                 {
+                    Follow(isUrgent: _isStale);
                     Volatile.Write(ref _isCompared, true);
                     if (!from.IsRouter)
                     {

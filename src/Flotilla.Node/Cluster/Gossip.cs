@@ -25,8 +25,7 @@ internal sealed partial class Gossip : IAsyncDisposable
 {
     private const int PeriodMs = 1000;
 
-    // Milliseconds between updates of the routing table that only change the progress of moves. With 1,000 shards an update takes 1
-    // ms, or some 50 ms if the ring is new.
+    // Milliseconds between updates of the routing table that only change the progress of moves.
     private const int CatchUpMs = 100;
 
     private readonly Lock _gate = new();
@@ -68,13 +67,18 @@ internal sealed partial class Gossip : IAsyncDisposable
         _topology = new Topology(cluster);
         _gossiper = new Gossiper(options, GossipTable.Empty.Merge(table.Nodes, out _));
         _unconfirmed = new UnconfirmedShards(table);
-        Comparisons = new Comparisons(network, Greet);
+        Comparisons = new Comparisons(cluster, network, Greet);
         _work = new PeriodicCheck("the exchange of shards and nodes with other nodes", Work);
         cluster.RememberTraits(table);
     }
 
     /// <summary>The table from other nodes, and the stored one of an earlier run.</summary>
     private GossipTable Known => _unconfirmed.With(_gossiper.Table);
+
+    /// <summary>When the routing table follows the news. That visits all shards, so with many it gathers news for a moment.</summary>
+    private Instant FollowAt => _isStale || _haveUsersChanged ? _followed.PlusMs(Math.Min(CatchUpMs, _cluster.Table.Shards.Count / 20))
+        : _isBehind ? _followed.PlusMs(CatchUpMs)
+        : Instant.Never;
 
     /// <summary>Milliseconds since the last completed exchange with another process.</summary>
     public long AgeMs => (long)NodeClock.Now.MsSince(new Instant(Volatile.Read(ref _currentAtUs)));
@@ -204,7 +208,7 @@ internal sealed partial class Gossip : IAsyncDisposable
             }
 
             Follow();
-            return (_isBehind ? Instant.Min(_tickAt, _followed.PlusMs(CatchUpMs)) : _tickAt).MsSince(NodeClock.Now);
+            return Instant.Min(_tickAt, FollowAt).MsSince(NodeClock.Now);
         }
     }
 
@@ -363,9 +367,9 @@ internal sealed partial class Gossip : IAsyncDisposable
         _isStale |= _topology.IsNews(shard);
     }
 
-    private void Follow()
+    private void Follow(bool isUrgent = false)
     {
-        if (_isStale || _haveUsersChanged || (_isBehind && NodeClock.Now.MsSince(_followed) >= CatchUpMs))
+        if (isUrgent || NodeClock.Now >= FollowAt)
         {
             (_isStale, _isBehind, _followed) = (false, false, NodeClock.Now);
             _topology.Rebuild(Known, _gossiper.ClusterId);

@@ -17,6 +17,7 @@ internal sealed class Topology(ClusterState cluster)
     private readonly Dictionary<ShardKey, ShardItem> _own = [];
     private readonly Dictionary<ShardKey, IReadOnlyList<NodeId>> _first = [];
     private readonly Dictionary<ShardKey, ShardRoute> _routes = [];
+    private readonly Dictionary<ShardKey, ShardDescriptor> _followed = []; // From these the routes have their members and facts.
     private readonly HashSet<ShardKey> _notMemberOf = [];
     private Dictionary<ShardKey, SlotSet> _slots = [];
 
@@ -137,24 +138,35 @@ internal sealed class Topology(ClusterState cluster)
     private ShardRoute RouteOf(ShardDescriptor descriptor, SlotSet slots)
     {
         var group = new GroupId(descriptor.Key.Group);
-        var members = ShardMembers.Of(descriptor);
         if (!_routes.TryGetValue(descriptor.Key, out var route))
         {
             var first = _first.GetValueOrDefault(descriptor.Key) ?? [];
-            var atFirst = first.Count > 0 ? ShardMembers.First(first) with { Level = descriptor.FormatLevel } : members;
+            var atFirst = first.Count > 0 ? ShardMembers.First(first) with { Level = descriptor.FormatLevel } : ShardMembers.Of(descriptor);
             route = new ShardRoute(descriptor.Shard, group, atFirst, slots, cluster.ReplicaOf(group))
             {
                 First = first.Count > 0 ? first[0] : default,
             };
             _routes.Add(descriptor.Key, route);
+            _followed.Remove(descriptor.Key);
         }
 
-        route.Merge(members);
+        if (!ReferenceEquals(_followed.GetValueOrDefault(descriptor.Key), descriptor) || !ReferenceEquals(route.Slots, slots))
+        {
+            _followed[descriptor.Key] = descriptor;
+            Follow(route, descriptor, slots);
+        }
+
         if (descriptor.Leader is { } leader)
         {
             route.Merge(new Term(descriptor.Version.Term), new NodeId(leader), source: default, cluster.Self);
         }
 
+        return route;
+    }
+
+    private static void Follow(ShardRoute route, ShardDescriptor descriptor, SlotSet slots)
+    {
+        route.Merge(ShardMembers.Of(descriptor));
         var wasOpen = route.Facts.IsOpen;
         route.Facts = new ShardFacts(
             descriptor.State, descriptor.Mode, descriptor.Version, slots, MoveView.Of(descriptor.Outgoing, descriptor.Incoming))
@@ -171,8 +183,6 @@ internal sealed class Topology(ClusterState cluster)
         {
             route.WakeWaiters(); // Waiting requests now need another replica.
         }
-
-        return route;
     }
 
     /// <summary>

@@ -38,6 +38,9 @@ public sealed record GenesisFlags(IReadOnlyList<ClusterMember> Members, int Shar
     /// <exception cref="GenesisException">The flags are invalid.</exception>
     public Genesis Compute() => Genesis.Compute(Members, Shards, Replicas, Nonce, Mode, Ring, Level);
 
+    /// <inheritdoc cref="Genesis.ComputeId"/>
+    public ulong ComputeId() => Genesis.ComputeId(Members, Shards, Replicas, Nonce, Mode, Ring, Level);
+
     /// <summary>
     /// The flags of a first start. A single initial node draws a random nonce. Several ones use that of their
     /// <paramref name="token"/>, if they have one.

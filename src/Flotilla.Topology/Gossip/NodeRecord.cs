@@ -165,7 +165,7 @@ public sealed class NodeItem : GossipItem
     private static NodeTraits ReadTraits(ref EncodedReader<MalformedBodyException> from) =>
         new(from.Text(NodeTraits.MaxZone), from.Byte() != 0, (long)from.Varint(long.MaxValue), (int)from.Varint(int.MaxValue))
         {
-            IsStalled = from.Byte() != 0,
-            ReplaceAfter = from.Varint(int.MaxValue) is > 0 and var ms ? TimeSpan.FromMilliseconds(ms) : null,
+            IsStalled = from.Remaining > 0 && from.Byte() != 0,
+            ReplaceAfter = from.Remaining > 0 && from.Varint(int.MaxValue) is > 0 and var ms ? TimeSpan.FromMilliseconds(ms) : null,
         };
 }

@@ -331,7 +331,16 @@ internal sealed class ClusterChanges(
             }
 
             // "Done" must not leave out a shard that was added while this process was cut off.
-            await comparisons.CatchUpAsync();
+            while (!await comparisons.CatchUpAsync())
+            {
+                if (NodeClock.Now >= deadline)
+                {
+                    return new ChangeAnswer(ChangeCode.UnderWay, progress, "Too few nodes have said whether there are more shards.");
+                }
+
+                await Machine.Current.Delay((int)PollMs);
+            }
+
             routes = [.. RoutesOf(choice).ExceptBy(progress.Select(static p => p.Shard), static route => route.Shard)];
         }
 

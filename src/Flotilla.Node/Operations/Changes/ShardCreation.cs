@@ -2,7 +2,6 @@ using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
-using Flotilla.Raft.Quorum;
 using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -59,7 +58,7 @@ internal sealed class ShardCreation(
     /// <summary>Chooses the node that creates the shard. If there is none, or the shard exists, it returns the answer instead.</summary>
     private async Task<(NodeId Node, ShardAnswer? Answer)> ChooseAsync(ShardId shard, HostPort? address)
     {
-        NodeId[] heard = [cluster.Self, .. await comparisons.CatchUpAsync()];
+        var reachesMajority = await comparisons.CatchUpAsync();
         var table = cluster.Table;
         if (!table.IsComplete)
         {
@@ -88,7 +87,7 @@ internal sealed class ShardCreation(
         }
 
         // A shard that only a cut-off minority knows would miss commands for all shards, and its number could be given twice.
-        if (!table.Shards.Any(route => !route.Slots.IsEmpty && route.Voters.Intersect(heard).Count() >= Majority.Of(route.Voters.Count)))
+        if (!reachesMajority)
         {
             return (default, Refused(shard, ChangeCode.NotReady, "This process reaches no majority of any shard. Ask another one."));
         }

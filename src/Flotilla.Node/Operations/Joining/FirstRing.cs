@@ -60,13 +60,13 @@ public static class FirstRing
         foreach (var told in attempts.Select(static attempt => attempt.Cluster).OfType<JoinAnswer>())
         {
             var theirs = flags with { Ring = told.Ring, Level = told.FirstLevel };
-            if (theirs.Level < flags.Level && theirs.Compute().ClusterId == told.ClusterId)
+            if (theirs.Level < flags.Level && theirs.ComputeId() == told.ClusterId)
             {
                 return theirs;
             }
 
             var corrected = given with { Ring = told.Ring, Level = told.FirstLevel };
-            if (theirs.Compute().ClusterId != told.ClusterId && corrected.Compute().ClusterId == told.ClusterId)
+            if (theirs.ComputeId() != told.ClusterId && corrected.ComputeId() == told.ClusterId)
             {
                 return corrected;
             }

@@ -91,9 +91,9 @@ public sealed class Invitee
 
         try
         {
-            var genesis = Genesis.Compute(
+            var id = Genesis.ComputeId(
                 cluster.Members, cluster.Shards, cluster.Replicas, cluster.Nonce, cluster.Mode, cluster.Ring, cluster.FirstLevel);
-            return genesis.ClusterId == cluster.ClusterId
+            return id == cluster.ClusterId
                 ? null
                 : "it computes another cluster id from the same flags: run the same release on both";
         }

@@ -107,7 +107,7 @@ internal sealed class PlacementOutlook
                 yield return $"{node.Id} has no --zone, so replicas come and go there only on request.";
             }
             else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_survey.Silences.Works(node.Id) && _fleet.MovesUnasked
-                && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
+                && node.Id != _cluster.Self && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
             {
                 var how = _cluster.IsAlive(node.Id) ? "makes no progress" : "stays silent";
                 yield return $"{node.Id} counts as gone if it {how} for {Math.Ceiling(left.TotalMinutes)} min more.";

@@ -1,3 +1,4 @@
+using Flotilla.Data;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -10,6 +11,9 @@ internal sealed class RandomKey(RedisClient client)
 {
     /// <summary>Among so few keys it chooses evenly.</summary>
     private const int FewKeys = 128;
+
+    /// <summary>Each branch costs a scan, so it looks at no more of one fork.</summary>
+    private const int MaxBranches = 16;
 
     private string? _problem;
 
@@ -39,8 +43,8 @@ internal sealed class RandomKey(RedisClient client)
         byte[]? chosen = null; // It is the answer if its branch is deleted meanwhile.
         while (true)
         {
-            var keys = await ReadAsync(prefix, from: prefix, FewKeys);
-            if (keys.Count < FewKeys)
+            var (keys, mayHaveMore) = await ReadAsync(prefix, from: prefix, FewKeys);
+            if (!mayHaveMore)
             {
                 return keys is [] ? chosen : AnyOf(keys);
             }
@@ -76,16 +80,22 @@ internal sealed class RandomKey(RedisClient client)
         return keys[0][..shared];
     }
 
-    // A key that ends at the fork is a branch of its own.
+    // The first keys of some neighbouring branches, from a random one on. A key that ends at the fork is a branch of its own.
     private async Task<List<byte[]>> FirstKeysOfBranchesAsync(byte[] fork, byte[] first)
     {
-        var branches = new List<byte[]>();
-        for (var key = first; key is not null;)
+        List<byte[]> branches = [await FirstAsync(fork, from: [.. fork, (byte)Machine.Current.Random.Next(256)]) ?? first];
+        while (branches.Count < MaxBranches)
         {
-            branches.Add(key);
-            key = key.Length == fork.Length
-                ? (await ReadAsync(fork, from: [.. fork, 0], count: 1)).FirstOrDefault()
-                : await NextBranchAsync(fork, key[..(fork.Length + 1)]);
+            var next = branches[^1].Length == fork.Length
+                ? await FirstAsync(fork, from: [.. fork, 0])
+                : await NextBranchAsync(fork, branches[^1][..(fork.Length + 1)]);
+            next ??= first;
+            if (next.Take(fork.Length + 1).SequenceEqual(branches[0].Take(fork.Length + 1)))
+            {
+                break;
+            }
+
+            branches.Add(next);
         }
 
         return branches;
@@ -93,22 +103,26 @@ internal sealed class RandomKey(RedisClient client)
 
     // The first key with a prefix behind one of its branches; null for none.
     private async Task<byte[]?> NextBranchAsync(byte[] prefix, byte[] branch) =>
-        Behind(branch) is { } from && from.AsSpan().StartsWith(prefix) ? (await ReadAsync(prefix, from, count: 1)).FirstOrDefault() : null;
+        Behind(branch) is { } from && from.AsSpan().StartsWith(prefix) ? await FirstAsync(prefix, from) : null;
 
-    // After an error it finds nothing, so the search ends.
-    private async Task<List<byte[]>> ReadAsync(byte[] prefix, byte[] from, int count)
+    private async Task<byte[]?> FirstAsync(byte[] prefix, byte[] from) => (await ReadAsync(prefix, from, count: 1)).Keys.FirstOrDefault();
+
+    // Values come with the keys, so long ones end it early. After an error it finds nothing, so the search ends.
+    private async Task<(List<byte[]> Keys, bool MayHaveMore)> ReadAsync(byte[] prefix, byte[] from, int count)
     {
         var listing = new Listing(client, prefix);
         var keys = new List<byte[]>();
-        _problem ??= await listing.ForEachPageAsync(
-            records =>
-            {
-                keys.AddRange(records.Select(record => listing.KeyOf(record).ToArray()));
-                return default;
-            },
-            () => keys.Count >= count,
-            listing.RecordKeyOf(from),
-            count);
-        return keys;
+        var bytes = 0L;
+        _problem ??= await listing.ForEachPageAsync(Take, IsEnough, listing.RecordKeyOf(from), count);
+        return (keys, IsEnough());
+
+        bool IsEnough() => keys.Count >= count || bytes >= Listing.PageBytes / 2;
+
+        ValueTask<string?> Take(IReadOnlyList<Record> records)
+        {
+            keys.AddRange(records.Select(record => listing.KeyOf(record).ToArray()));
+            bytes += records.Sum(static record => (long)record.Value.Length);
+            return default;
+        }
     }
 }

@@ -26,7 +26,27 @@ public sealed class RandomKeyTests
         Assert.Subset(keys.ToHashSet(StringComparer.Ordinal), picks);
         Assert.Contains(shared, picks);
         Assert.Contains(picks, static key => key.Contains("cache:", StringComparison.Ordinal));
-        Assert.Contains(picks, static key => key.Contains("session:9", StringComparison.Ordinal));
+        Assert.Contains(picks, key => string.CompareOrdinal(key, $"{shared}:session:5") > 0);
         Assert.InRange(picks.Count, 40, 120);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Keys_with_long_values_are_reached_too()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, replicas: 1);
+        using var client = await cluster.RedisToAsync(0);
+        string[] keys = ["a", "ab", "abc", "b"];
+        foreach (var key in keys)
+        {
+            await client.AskAsync("SETRANGE", key, "600000", "x");
+        }
+
+        var picks = new SortedSet<string>(StringComparer.Ordinal);
+        for (var i = 0; i < 50; i++)
+        {
+            picks.Add((await client.AskAsync("RANDOMKEY"))![1..]);
+        }
+
+        Assert.Equal(keys, picks, StringComparer.Ordinal);
     }
 }

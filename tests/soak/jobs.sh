@@ -131,12 +131,13 @@ with_flotilla() {
 with_redis() {
     local sentinel=$((resp + 3)) stalled old
     start_redis
-    printf 'sentinel %s\n' "monitor jobs 127.0.0.1 $resp 1" "down-after-milliseconds jobs 1000" "failover-timeout jobs 3000" >"$work/conf"
+    printf 'sentinel %s\n' "monitor flotilla 127.0.0.1 $resp 1" "down-after-milliseconds flotilla 1000" "failover-timeout flotilla 3000" \
+        >"$work/conf"
     redis-server "$work/conf" --sentinel --bind 127.0.0.1 --port $sentinel >/dev/null &
     pids+=($!)
-    master() { redis-cli -p $sentinel sentinel get-master-addr-by-name jobs | tail -n 1; }
+    master() { redis-cli -p $sentinel sentinel get-master-addr-by-name flotilla | tail -n 1; }
     sleep 2
-    start_app $sentinel sentinel
+    start_app "127.0.0.1:$sentinel" sentinel
     for stalled in "" stalled; do
         await 2 && old=$(master)
         end KILL $((old - resp)) "$stalled"

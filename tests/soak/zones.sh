@@ -16,19 +16,7 @@ work=$(mktemp -d)
 trap 'exec 2> /dev/null; kill -9 -1; wait; rm -rf "$work"' EXIT
 fail() { echo "failed: $*" >&2; tail -n 3 "$work"/*.log >&2; exit 1; }
 
-tests/soak/slow-links.py 3 2 &
-links=$!
-until ip link show zone3 &> /dev/null; do sleep 0.1; done
-connect() { echo "ip link set lo up; ip address add 10.0.0.10$1/24 dev zone$1; ip link set zone$1 mtu 60000 up"; }
-sh -c "$(connect 0)"
-for zone in 1 2 3; do
-    unshare -n sleep infinity &
-    holders[zone]=$!
-    until [ "$(readlink "/proc/$!/ns/net")" != "$(readlink /proc/self/ns/net)" ]; do sleep 0.1; done
-    ip link set "zone$zone" netns $!
-    nsenter -t $! -n sh -c "$(connect "$zone")"
-done
-
+. tests/soak/namespaces.sh 1
 zone_of() { echo $((($1 - 1) % 3 + 1)); }
 host_of() { echo "10.0.0.10$(zone_of "$1")"; }
 start_node() {

@@ -1,5 +1,6 @@
 // @ts-check
-// bullmq.js JOBS FOLDER PORT plain|wait|sentinel: adds jobs and does them, until it is killed. See ../jobs.sh.
+// bullmq.js JOBS FOLDER PORT plain|wait: adds jobs and does them, until it is killed. See ../jobs.sh.
+// With the kind sentinel, PORT is a list of addresses: HOST:PORT,….
 const { openSync, writeSync } = require('node:fs');
 const { setImmediate, setTimeout } = require('node:timers/promises');
 const { Queue, Worker } = require('bullmq');
@@ -7,8 +8,11 @@ const { Redis } = require('ioredis');
 
 const [jobs, folder, port, kind] = process.argv.slice(2);
 const [accepted, done, repeated] = ['accepted', 'done', 'repeated'].map(name => openSync(`${folder}/${name}`, 'a'));
-const address = { host: '127.0.0.1', port: Number(port) };
-const connect = () => new Redis({ ...kind === 'sentinel' ? { sentinels: [address], name: 'jobs' } : address, maxRetriesPerRequest: null });
+const sentinels = port.split(',').map(one => ({ host: one.split(':')[0], port: Number(one.split(':')[1]) }));
+const address = kind === 'sentinel'
+  ? { sentinels, name: 'flotilla', failoverDetector: true, sentinelCommandTimeout: 1000, connectTimeout: 1000 }
+  : { host: '127.0.0.1', port: Number(port) };
+const connect = () => new Redis({ ...address, maxRetriesPerRequest: null });
 const connection = connect();
 const queue = new Queue('jobs', { connection }).on('error', console.error);
 

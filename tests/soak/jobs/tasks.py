@@ -1,4 +1,7 @@
-"""tasks.py JOBS FOLDER PORT plain|sentinel: adds Celery tasks and does them, until it is killed. See ../jobs.sh."""
+"""tasks.py JOBS FOLDER PORT plain: adds Celery tasks and does them, until it is killed. See ../jobs.sh.
+
+With the kind sentinel, PORT is a list of addresses: HOST:PORT,….
+"""
 import ast
 import itertools
 import os
@@ -8,10 +11,19 @@ import time
 from celery import Celery
 from kombu.exceptions import OperationalError
 from kombu.transport.redis import Channel
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 jobs, folder, port, kind = sys.argv[1:]
-app = Celery("jobs", broker=f"{'sentinel' if kind == 'sentinel' else 'redis'}://127.0.0.1:{port}")
-app.conf.update(broker_transport_options={"master_name": "jobs", "visibility_timeout": 20}, task_publish_retry=False)
+app = Celery("jobs", broker=f"redis://127.0.0.1:{port}", broker_transport_options={"visibility_timeout": 20}, task_publish_retry=False)
+if kind == "sentinel":
+    app.conf.broker_url = ";".join(f"sentinel://{address}" for address in port.split(","))
+    app.conf.broker_transport_options |= {
+        "master_name": "flotilla",
+        "socket_timeout": 3,
+        "socket_connect_timeout": 1,
+        "sentinel_kwargs": {"socket_timeout": 1, "retry": Retry(NoBackoff(), 0)},
+    }
 
 
 def note(name: str, number: int) -> None:

@@ -24,7 +24,8 @@ internal sealed class Silences(ClusterState cluster, Func<NodeId, TimeSpan?> gon
     public bool Works(NodeId node) => cluster.IsAlive(node) && cluster.TraitsOf(node) is not { IsStalled: true };
 
     /// <summary>How long a node has been silent; zero if it works.</summary>
-    public TimeSpan Of(NodeId node) => Works(node) ? TimeSpan.Zero : TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).Ms);
+    public TimeSpan Of(NodeId node) =>
+        Works(node) || IsZoneBack(node) ? TimeSpan.Zero : TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).Ms);
 
     /// <summary>How much longer a node may be silent before it is gone; null if it never is.</summary>
     public TimeSpan? TimeLeftOf(NodeId node) => goneAfter(node) - Of(node);
@@ -43,21 +44,21 @@ internal sealed class Silences(ClusterState cluster, Func<NodeId, TimeSpan?> gon
         var others = cluster.Nodes.Keys.Where(node => node != cluster.Self).ToList();
         var ms = others.Exists(cluster.IsAlive) ? Math.Min(NodeClock.Now.MsSince(_lookedAt), 2 * PeriodMs) : 0;
         _lookedAt = NodeClock.Now;
-        var returned = others
-            .Where(node => Works(node) && _nodes.GetValueOrDefault(node).Ms >= goneAfter(node)?.TotalMilliseconds)
-            .Select(cluster.ZoneOf)
-            .ToList();
         _nodes = others.ToImmutableDictionary(static node => node, node =>
         {
             var before = _nodes.GetValueOrDefault(node);
             var directory = cluster.DirectoryOf(node);
             return new Silence(
-                Works(node) || returned.Contains(cluster.ZoneOf(node)) ? 0 : before.Ms + ms,
+                Works(node) || IsZoneBack(node) ? 0 : before.Ms + ms,
                 directory,
                 (directory == before.Directory ? before.MsOfEarlier : before.Ms) + ms);
         });
         return new(TimeSpan.FromMilliseconds(PeriodMs));
     }
+
+    // Placement may see the returned node before the next look does.
+    private bool IsZoneBack(NodeId node) => _nodes.Any(other =>
+        other.Value.Ms >= goneAfter(other.Key)?.TotalMilliseconds && cluster.ZoneOf(other.Key) == cluster.ZoneOf(node) && Works(other.Key));
 
     private bool IsReplaced(NodeId node, Incarnation directory) =>
         !directory.IsNone && cluster.DirectoryOf(node) is { IsNone: false } present && present != directory;

@@ -186,6 +186,22 @@ public sealed class ZoneTests
         await writers.CheckAsync(stalled.Gateway);
     }
 
+    [SimulatedTheory(Seeds = "1"), InlineData(0.0), InlineData(0.25), InlineData(0.5), InlineData(0.75)]
+    public async Task Nothing_is_copied_while_the_nodes_of_a_dark_zone_return_one_after_the_other(double delay)
+    {
+        var cluster = await StartAsync("abca", shards: 4);
+        await cluster.RestsAsync(15);
+        await cluster.CopiesNothingAsync(async () =>
+        {
+            await Task.WhenAll(cluster[0].KillAsync(), cluster[3].KillAsync());
+            await Claim.PassAsync((2 * ReplaceAfter) + delay);
+            await cluster[0].StartAsync();
+            await Claim.PassAsync(2);
+            await cluster[3].StartAsync();
+            await Claim.PassAsync(2);
+        });
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task A_router_knows_after_what_time_a_node_is_gone()
     {

@@ -132,7 +132,9 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
             replica.Cache!.Validate();
         }
 
-        var (process, cancelStart, stop) = (Process, _cancelStart, _stop);
+        var process = Process;
+        var cancelStart = _cancelStart;
+        var stop = _stop;
         host.World.Say($"{host} {(losesPower ? "loses power" : "is killed")}");
         (losesPower ? host.LosePower : (Action)process.Kill)();
         _start = null;

@@ -8,16 +8,18 @@ namespace Flotilla.Machines.RocksDb;
 /// <list type="number">
 /// <item>RocksDB recovers only from a full disk. It keeps any other error until it is opened anew, and refuses every ingestion.</item>
 /// <item>A compaction that fails before it writes the <c>MANIFEST</c> has changed nothing, and its files are deleted. So its error is
-/// cleared, even that of a sync. RocksDB starts it again after a second, with new files.</item>
+/// cleared, even that of a sync. RocksDB starts it again after a second, with new files. On a full disk it then waits at
+/// the <see cref="MergeGate"/>.</item>
 /// <item>Damage and errors of the <c>MANIFEST</c> stay, since no retry is safe (hazard 9).</item>
 /// </list>
 /// </remarks>
-internal sealed unsafe class BackgroundErrors(string folder)
+internal sealed unsafe class BackgroundErrors(string folder, MergeGate gate)
 {
     /// <summary>RocksDB's <c>BackgroundErrorReason::kCompaction</c>.</summary>
     private const uint InCompaction = 1;
 
     private readonly string _folder = folder;
+    private readonly MergeGate _gate = gate;
 
     /// <summary>Why the last compaction has failed; null if it has succeeded.</summary>
     public IOException? OfCompaction { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
@@ -32,7 +34,7 @@ internal sealed unsafe class BackgroundErrors(string folder)
         delegate* unmanaged<void> ignore = &Ignore;
         var state = GCHandle.ToIntPtr(GCHandle.Alloc(this));
         var listener = Rocks.CreateListener(
-            state, &Destroy, ignore, ignore, ignore, &CompactionEnded, ignore, ignore, ignore, &Failed, ignore, ignore);
+            state, &Destroy, ignore, ignore, &CompactionBegins, &CompactionEnded, ignore, ignore, ignore, &Failed, ignore, ignore);
         Rocks.AddListener(options, listener);
     }
 
@@ -47,6 +49,18 @@ internal sealed unsafe class BackgroundErrors(string folder)
     private static void Destroy(nint state) => GCHandle.FromIntPtr(state).Free();
 
     [UnmanagedCallersOnly]
+    private static void CompactionBegins(nint state, nint database, nint compaction)
+    {
+        var inputs = new string[Rocks.CountInputs(compaction)];
+        for (var i = 0; i < inputs.Length; i++)
+        {
+            inputs[i] = Marshal.PtrToStringUTF8(Rocks.InputAt(compaction, i, out var bytes), (int)bytes);
+        }
+
+        Of(state)._gate.Pass(inputs);
+    }
+
+    [UnmanagedCallersOnly]
     private static void CompactionEnded(nint state, nint database, nint compaction)
     {
         nint error = 0;
@@ -54,6 +68,7 @@ internal sealed unsafe class BackgroundErrors(string folder)
         if (error == 0)
         {
             Of(state).OfCompaction = null;
+            Of(state)._gate.Open();
         }
 
         Rocks.Free(error);
@@ -77,11 +92,10 @@ internal sealed unsafe class BackgroundErrors(string folder)
         }
 
         errors.OfCompaction = failure;
-
-        // On a full disk RocksDB waits for room by itself. Retries would take the room that the log needs.
-        if (failure.HResult != NoRoom.DiskFull)
+        Rocks.ResetStatus(status);
+        if (failure.HResult == NoRoom.DiskFull)
         {
-            Rocks.ResetStatus(status);
+            errors._gate.Close();
         }
     }
 }

@@ -23,8 +23,9 @@ internal static unsafe partial class Rocks
 
     [LibraryImport(Library, EntryPoint = "rocksdb_eventlistener_create")]
     public static partial nint CreateListener(
-        nint state, delegate* unmanaged<nint, void> destroy, void* flushBegins, void* flushEnded, void* compactionBegins,
-        delegate* unmanaged<nint, nint, nint, void> compactionEnded, void* subcompactionBegins, void* subcompactionEnded,
+        nint state, delegate* unmanaged<nint, void> destroy, void* flushBegins, void* flushEnded,
+        delegate* unmanaged<nint, nint, nint, void> compactionBegins, delegate* unmanaged<nint, nint, nint, void> compactionEnded,
+        void* subcompactionBegins, void* subcompactionEnded,
         void* fileIngested, delegate* unmanaged<nint, uint, nint, void> backgroundError, void* stallChanged, void* memtableSealed);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_options_add_eventlistener")]
@@ -32,6 +33,12 @@ internal static unsafe partial class Rocks
 
     [LibraryImport(Library, EntryPoint = "rocksdb_compactionjobinfo_status")]
     public static partial void GetCompactionError(nint compaction, ref nint error);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_compactionjobinfo_input_files_count")]
+    public static partial nint CountInputs(nint compaction);
+
+    [LibraryImport(Library, EntryPoint = "rocksdb_compactionjobinfo_input_file_at")]
+    public static partial nint InputAt(nint compaction, nint index, out nint pathBytes);
 
     [LibraryImport(Library, EntryPoint = "rocksdb_status_ptr_get_error")]
     public static partial void GetStatusError(nint status, ref nint error);

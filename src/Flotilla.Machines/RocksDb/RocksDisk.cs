@@ -39,6 +39,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly RocksHandle _options = new(Rocks.CreateOptions, Rocks.FreeOptions);
     private readonly RocksHandle _db;
     private readonly RocksView _present;
+    private readonly MergeGate _merges;
     private readonly BackgroundErrors _background;
     private IOException? _failure; // after which no commit may follow
 
@@ -59,7 +60,8 @@ public sealed partial class RocksDisk : IRecordDisk
             + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
         Rocks.ParseOptions(_options, settings, _options, ref error);
         RocksErrors.Check(error, folder);
-        _background = new BackgroundErrors(folder);
+        _merges = new MergeGate(_files);
+        _background = new BackgroundErrors(folder, _merges);
         _background.Listen(_options);
         var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();
         _db = Open(leftovers);
@@ -137,13 +139,16 @@ public sealed partial class RocksDisk : IRecordDisk
     public void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation)
     {
         using var registration = cancellation.Register(() => Rocks.EndCompactions(_db));
+        _merges.BeginRequest();
         Rocks.Compact(_db, from.IsEmpty ? default : from, from.Length, end.IsEmpty ? default : end, end.Length); // Null is no bound.
+        _merges.EndRequest();
         _background.OfCompaction = null; // RocksDB does not repeat a compaction that was requested.
     }
 
     /// <summary>Closes the database, once no read and no view uses it.</summary>
     public void Dispose()
     {
+        _merges.BeginRequest(); // Closing waits for the merges that have begun.
         _present.Dispose();
         _db.Dispose();
         _options.Dispose();

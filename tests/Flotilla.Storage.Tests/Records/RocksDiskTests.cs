@@ -138,6 +138,47 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     }
 
     [Fact]
+    [Trait("Hazard", "16")]
+    public async Task After_a_merge_has_filled_the_disk_deleted_records_are_freed_with_less_room_than_their_files_take()
+    {
+        using var small = new SmallDisk(Folder, mebibytes: 32);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
+        var value = new byte[100_000];
+        for (var file = 0; file < 4; file++)
+        {
+            var keys = Enumerable.Range(0, 40).Select(key => new[] { (byte)key, (byte)file }).ToList();
+            disk.Commit(batch => keys.ForEach(key => batch.Put(key, value)));
+        }
+
+        small.Fill(leaveMiB: 10);
+        disk.Compact([], [], CancellationToken.None);
+        Assert.InRange(disk.Bytes, 16_000_000, 17_000_000);
+
+        await CommitOnceThereIsRoomAsync(disk, static batch => batch.DeleteRange([0], [20]));
+        disk.Compact([], [], CancellationToken.None);
+        Assert.InRange(disk.Bytes, 8_000_000, 9_000_000);
+    }
+
+    [Fact]
+    [Trait("Hazard", "16")]
+    public async Task A_merge_that_has_filled_the_disk_goes_on_by_itself_once_there_is_room()
+    {
+        using var small = new SmallDisk(Folder, mebibytes: 48);
+        using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
+        small.Fill(leaveMiB: 24);
+        var value = new byte[100_000];
+        for (var file = 0; file < 10; file++)
+        {
+            var keys = Enumerable.Range(0, 20).Select(key => new[] { (byte)key, (byte)file }).ToList();
+            await CommitOnceThereIsRoomAsync(disk, batch => keys.ForEach(key => batch.Put(key, value)));
+        }
+
+        await Eventually.IsTrueAsync(() => disk.MergeFailure is not null, "a merge has filled the disk");
+        small.Free();
+        await Eventually.IsTrueAsync(() => disk.MergeFailure is null, "the merge has succeeded");
+    }
+
+    [Fact]
     [Trait("Hazard", "5")]
     public void A_failed_merge_prevents_neither_later_commits_nor_later_merges()
     {
@@ -195,6 +236,24 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         {
             yield return ($"cut at {at}", file[..at]);
             yield return ($"changed at {at}", [.. file[..at], (byte)(file[at] ^ 0x10), .. file[(at + 1)..]]);
+        }
+    }
+
+    private static async Task CommitOnceThereIsRoomAsync(RocksDisk disk, Action<IDiskBatch> write)
+    {
+        await Eventually.IsTrueAsync(Commits, "the failed merge has deleted its files");
+
+        bool Commits()
+        {
+            try
+            {
+                disk.Commit(write);
+                return true;
+            }
+            catch (IOException e) when (NoRoom.IsCauseOf(e))
+            {
+                return false;
+            }
         }
     }
 

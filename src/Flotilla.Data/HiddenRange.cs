@@ -9,6 +9,9 @@ public static class HiddenRange
     public static ReadOnlySpan<byte> Mark =>
         [0xFF, 0xE3, 0x1A, 0x9C, 0x44, 0xD0, 0x6B, 0x85, 0x2F, 0xB7, 0x58, 0xC1, 0x0E, 0x96, 0x3D, 0xA2];
 
+    /// <summary>The first key behind them.</summary>
+    public static ReadOnlySpan<byte> Behind => End;
+
     /// <summary>Whether a key is hidden.</summary>
     public static bool Contains(ReadOnlySpan<byte> key) => key.StartsWith(Mark);
 

@@ -12,13 +12,8 @@ internal readonly record struct KeyRange(byte[] From, byte[]? To)
     public static KeyRange Of(ReadOnlySpan<byte> key) => new(key.ToArray(), [.. key, 0]);
 
     /// <summary>The keys that start with a prefix, from a key on.</summary>
-    public static KeyRange Of(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from)
-    {
-        var stem = prefix.TrimEnd(byte.MaxValue);
-        return new(
-            (from.SequenceCompareTo(prefix) < 0 ? prefix : from).ToArray(),
-            stem.IsEmpty ? null : [.. stem[..^1], (byte)(stem[^1] + 1)]);
-    }
+    public static KeyRange Of(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from) =>
+        new((from.SequenceCompareTo(prefix) < 0 ? prefix : from).ToArray(), Prefixes.Behind(prefix));
 
     /// <summary>Whether a key lies before the end.</summary>
     public bool Reaches(ReadOnlySpan<byte> key) => To is null || key.SequenceCompareTo(To) < 0;

@@ -128,6 +128,9 @@ public sealed record ScanAnswer(
     /// </summary>
     public IReadOnlyList<ShardMode> Modes { get; init; } = [];
 
+    /// <summary>The <see cref="ScanPage.Moment"/> of each shard that has told one.</summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> Moments { get; init; } = [];
+
     /// <summary>Some records are the state of some replica, and may be stale. Otherwise all are linearizable.</summary>
     public bool IsStale { get; init; }
 }

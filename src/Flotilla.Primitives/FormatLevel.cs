@@ -113,6 +113,18 @@ public static class FormatLevel
     /// <summary>From this level on, a log may hold the Redis commands for HyperLogLogs.</summary>
     public const int HyperLogLogs = 9;
 
+    /// <summary>From this level on, a log has only the writes of a script. The mark and the time of its slot guard them.</summary>
+    public const int ScriptGuards = 9;
+
+    /// <summary>From this level on, a Redis batch may have ten times the commands and arguments, and almost a whole frame.</summary>
+    public const int LargeBatches = 9;
+
+    /// <summary>From this level on, nodes know Redis's sharded channels, and its keyspace notifications.</summary>
+    public const int ReservedChannels = 9;
+
+    /// <summary>From this level on, HSCAN and XREAD heed their counts, and trimming with ~ heeds the size of entries.</summary>
+    public const int RedisCounts = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = EntryLimits;
 

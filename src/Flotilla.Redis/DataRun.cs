@@ -2,6 +2,7 @@ using System.Text;
 using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Redis.Collections;
+using Flotilla.Redis.Notifications;
 
 namespace Flotilla.Redis;
 
@@ -58,6 +59,21 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>Why the last command has failed where Redis would have run it; null if it has not. Its reply says the same.</summary>
     public string? Exceeded { get; private set; }
 
+    /// <summary>The last command has trimmed a stream. Its reply may not say so, but <see cref="CommandEvents"/> do.</summary>
+    public bool HasTrimmed { get; set; }
+
+    /// <summary>The last command has at most made a bitmap longer, since all its writes have overflowed.</summary>
+    public bool HasOnlyPadded { get; set; }
+
+    /// <summary>The keys of the streams in which the last command has created a consumer; null for none.</summary>
+    public List<ReadOnlyMemory<byte>>? NewConsumersIn { get; set; }
+
+    /// <summary>The last command.</summary>
+    public DataCommand Command => _command;
+
+    /// <summary>The arguments of the last command, with its name.</summary>
+    public IReadOnlyList<ReadOnlyMemory<byte>> Arguments => _arguments;
+
     /// <summary>The steps of the last command.</summary>
     public long Steps { get; private set; }
 
@@ -76,6 +92,9 @@ internal sealed class DataRun(IDataRecords records)
         (_command, _arguments, Steps, ReadBytes, WantedBytes, _writtenBytes) = (command, arguments, 0, 0, 0, 0);
         Limits = records.Limits;
         Exceeded = null;
+        HasTrimmed = false;
+        HasOnlyPadded = false;
+        NewConsumersIn = null;
         Reply.Begin(maxReplyBytes);
         try
         {

@@ -48,7 +48,7 @@ public sealed class RedisDatabase
             : 0;
 
     /// <summary>The number under which clients select the database with a prefix. A named one takes the place of database 0.</summary>
-    internal static long NumberOf(ReadOnlySpan<byte> prefix) =>
+    public static long NumberOf(ReadOnlySpan<byte> prefix) =>
         !prefix.IsEmpty && IntegerText.TryParse(prefix[Mark.Length..^1], out var number) && number is > 0 and < Numbers
             ? number
             : 0;

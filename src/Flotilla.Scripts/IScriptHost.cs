@@ -6,14 +6,15 @@ public interface IScriptHost
     /// <summary>The memory that it holds for the script.</summary>
     long HeldBytes { get; }
 
-    /// <summary>The work of the last command, in steps of 2 to 200 ns.</summary>
+    /// <summary>The work of the last <see cref="TryCall"/>, in steps of 2 to 200 ns.</summary>
     long LastSteps { get; }
 
-    /// <summary>Runs a command. False if it has done nothing: the script pauses, and asks again when it continues.</summary>
+    /// <summary>Runs a command. False if it has not ended: the script pauses, and asks again when it continues.</summary>
     /// <param name="command">The command, which the host may keep.</param>
     /// <param name="isResp2">The script expects the shapes of RESP2.</param>
+    /// <param name="usesReply">False if the script certainly drops a reply that is no error.</param>
     /// <param name="reply">The reply as RESP3, valid until the next call.</param>
-    bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, out ReadOnlyMemory<byte> reply);
+    bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, bool usesReply, out ReadOnlyMemory<byte> reply);
 
     /// <summary>Whether the user has the rights for a command; null if there is no such command.</summary>
     bool? Allows(ReadOnlyMemory<byte>[] command);

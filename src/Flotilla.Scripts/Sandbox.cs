@@ -77,6 +77,11 @@ internal sealed class Sandbox
         }
     }
 
+    /// <summary>False if the running library function was called as a statement, so that its result is dropped.</summary>
+    public static bool UsesResult(LuaState state) =>
+        state.GetCallStackFrames() is not [.., { Function: LuaClosure caller }, var own]
+        || caller.Proto.Code[own.CallerInstructionIndex] is not { OpCode: OpCode.Call, C: 1 };
+
     public void SetArguments(LuaValue keys, LuaValue arguments) => (_names["KEYS"], _names["ARGV"]) = (keys, arguments);
 
     /// <summary>Forgets a script that has returned. False if too much memory would stay.</summary>

@@ -4,10 +4,10 @@ namespace Flotilla.Scripts;
 public sealed class ScriptEngine
 {
     /// <summary>The default of <see cref="TimeLimitMs"/>.</summary>
-    public const int DefaultTimeLimitMs = 1000;
+    public const int DefaultTimeLimitMs = 5000;
 
     /// <summary>The default of <see cref="MemoryBytes"/>.</summary>
-    public const long DefaultMemoryBytes = 64 << 20;
+    public const long DefaultMemoryBytes = 256 << 20;
 
     private const int GenerationBytes = 4 << 20;
     private const int BytesPerScript = 512;

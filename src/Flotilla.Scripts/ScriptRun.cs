@@ -23,6 +23,9 @@ public enum ScriptState
 /// <summary>One run of a script. It works only within <see cref="Continue"/>, on the caller's thread. Not thread-safe.</summary>
 public sealed class ScriptRun
 {
+    /// <summary>What the error of a stopped script begins with. The reason follows.</summary>
+    public const string Stopped = "ERR the script was stopped, and nothing was written: ";
+
     [ThreadStatic]
     private static ScriptRun? _current;
 
@@ -115,7 +118,7 @@ public sealed class ScriptRun
     /// <summary>Ends a script between two turns. Its reply names the reason.</summary>
     public void Stop(string reason)
     {
-        (_state, Reply) = (ScriptState.Stopped, ErrorOf($"ERR the script was stopped, and nothing was written: {reason}"));
+        (_state, Reply) = (ScriptState.Stopped, ErrorOf(Stopped + reason));
         Engine.Return(Budget.Holder, null);
     }
 

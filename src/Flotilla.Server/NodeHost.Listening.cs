@@ -51,19 +51,7 @@ public sealed partial class NodeHost
     /// <summary>The same for gRPC callers, without the last answer to <c>--join</c>: that answer could contain this message.</summary>
     private string NotJoinedToPeers() => $"Node {_options.NodeId} belongs to no cluster yet. {HowToAdd}";
 
-    private string HowToAdd =>
-        _options.Single is { } single
-            ? HowToAddTo(single)
-            : "Add it at any node of the cluster: "
-                + $"{ShellLine.Flotilla("add-node", _options.NodeId.Value, Rpc.ToString())} --endpoint http://HOST:PORT, "
-                + "or curl "
-                + ShellLine.Word($"http://HOST:PORT/AddVoter/{Rpc}/{Uri.EscapeDataString(_options.NodeId.Value)}")
-                + (_options.Join is null ? $", or start it as {ShellLine.Program} node with --join HOST:RPC." : ".");
-
-    private string HowToAddTo(SingleShard single) => single.IsFirst
-        ? "Start the first node of a shard that has a cluster and is among its --peer-shards, "
-            + $"or add it at any node of a cluster: curl 'http://HOST:PORT/addshard?shardID={single.Shard}&shardAddress={_options.Http}'."
-        : $"Add it at a node of shard {single.Shard}: curl -d 'nodeid={single.Number}&addr={_options.Rpc}' http://HOST:PORT/raft/join.";
+    private string HowToAdd => JoinAdvice.For(_options, Rpc);
 
     /// <summary>
     /// The address for other machines. If a listener is open on all addresses, its host is the one in the initial cluster.
@@ -176,6 +164,7 @@ public sealed partial class NodeHost
                 ListenAsSentinel = _options.RespSentinel,
                 Database = _options.RespDatabase,
                 Scripts = _options.Replica.Scripts,
+                RequestTimeout = _options.RequestTimeout,
                 IfFree = _options.RespIfFree,
                 Audit = _audit,
                 KnowsUsers = () => _audit is null || _shell is { Access.State.IsKnown: true },
@@ -186,6 +175,7 @@ public sealed partial class NodeHost
             _loggers,
             cancellation);
         _obstacles.Ask("taking new connections of Redis clients", () => _redis.Connections.Problem);
+        _obstacles.Add(() => _redis.Metrics.Refusals.ProblemsOf(_options.NodeId.Value));
     }
 
     /// <summary>What all listeners serve once the node has its data.</summary>
@@ -198,7 +188,7 @@ public sealed partial class NodeHost
 
         var gate = _audit is null ? null : new Gate(_options.Gate, shell.Access, _audit);
         gate?.Start();
-        return new Served(shell.Gateway, gate, shell.Watches, _loggers)
+        var served = new Served(shell.Gateway, gate, shell.Watches, _loggers)
         {
             Broadcast = shell.Broadcast,
             Probes = shell.Probes,
@@ -211,6 +201,7 @@ public sealed partial class NodeHost
             BulkReads = shell.BulkReads,
             Traffic = { Slow = { ThresholdMicros = (long)_options.SlowRequest.TotalMicroseconds } },
         };
+        return _channels.Serve(served, _redis);
     }
 
     /// <summary>

@@ -41,6 +41,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     private readonly ILoggerFactory _loggers;
     private readonly TaskCompletionSource<RpcServices> _services = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly RequestMemory _requestMemory = new(MemoryBudget.OfProcess.RequestBytes);
+    private readonly NodeChannels _channels = new();
     private readonly Obstacles _obstacles;
     private readonly EventLoops _loops;
     private DataDirectory? _directory;
@@ -57,7 +58,7 @@ public sealed partial class NodeHost : IAsyncDisposable
 
     private NodeHost(NodeOptions options, ILoggerFactory loggers)
     {
-        _options = options with { Replica = options.Replica with { Scripts = NodeScripts.EngineOf(options, loggers) } };
+        _options = options with { Replica = NodeScripts.AddTo(options, _channels, loggers) };
         _loggers = loggers;
         _loops = new EventLoops(options.Loops);
         (Http, Rpc) = (options.Http, options.Rpc);
@@ -102,6 +103,9 @@ public sealed partial class NodeHost : IAsyncDisposable
 
     /// <summary>The same for clients of a Redis Cluster.</summary>
     public HostPort? RespCluster => _redis?.ClusterAddress;
+
+    /// <summary>The address for clients of Redis Sentinel; null if there is none.</summary>
+    public HostPort? RespSentinel => _redis?.SentinelAddress;
 
     private NodeShell Shell => _shell ?? throw new InvalidOperationException("The node has not started.");
 

@@ -1,6 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Scripts;
+using Flotilla.Shards.Hosting;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;
@@ -10,7 +11,11 @@ internal static partial class NodeScripts
 {
     private static readonly LogLevel[] Levels = [LogLevel.Trace, LogLevel.Debug, LogLevel.Information, LogLevel.Warning];
 
-    public static ScriptEngine EngineOf(NodeOptions options, ILoggerFactory loggers)
+    /// <summary>The options of a node's replicas, with its engine and its channels.</summary>
+    public static ReplicaOptions AddTo(NodeOptions options, IChannels channels, ILoggerFactory loggers) =>
+        options.Replica with { Scripts = EngineOf(options, loggers), Channels = channels };
+
+    private static ScriptEngine EngineOf(NodeOptions options, ILoggerFactory loggers)
     {
         var (machine, log) = (Machine.Current, loggers.CreateLogger<ScriptEngine>());
         var began = machine.GetTimestamp();

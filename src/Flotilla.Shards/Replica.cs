@@ -333,7 +333,7 @@ public sealed class Replica
 
         var work = _applier.Apply(hasTurn: Turns?.MayApply(this) ?? true, clock);
         Turns?.Applied(this, work);
-        Admission.NoteEndedParts();
+        Admission.NoteEndedObstacles();
 
         Drive(clock);
         Registers.TakeEffects(clock);

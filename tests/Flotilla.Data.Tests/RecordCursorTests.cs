@@ -195,7 +195,7 @@ public sealed class RecordCursorTests
             }
             else if (Even.Has(key))
             {
-                Found.Add($"{Convert.ToHexString(key)} {(hasValues ? value.Length : RecordSelection.DecodeLength(value))} {version}");
+                Found.Add($"{Convert.ToHexString(key)} {(hasValues ? value.Length : RecordSelection.LengthOf(value))} {version}");
             }
 
             return Next is null;

@@ -108,6 +108,45 @@ public sealed class PublishTests
         Assert.Equal("*[$message $news $1]", await near.ReadAsync());
     }
 
+    [SimulatedTheory, InlineData(0), InlineData(6)]
+    public async Task Subscribers_stay_while_the_other_nodes_restart_in_turn_under_load(int secondsAway)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
+        using var subscriber = await cluster.RedisToAsync(0);
+        await subscriber.AskAsync("SUBSCRIBE", "news");
+        foreach (var node in new[] { 1, 2, 1 })
+        {
+            var publishers = Task.WhenAll(
+                PublishAsync(node, "PUBLISH news x"), PublishAsync(node, "EVAL redis.call('publish','news',1) 0"));
+            await Claim.PassAsync(0.05);
+            await cluster[node].StopAsync();
+            await publishers;
+            await Claim.PassAsync(secondsAway);
+            await cluster[node].StartAsync();
+            await Claim.PassAsync(0.5);
+        }
+
+        for (var reply = await subscriber.AskAsync("PING"); reply != "*[$pong $]"; reply = await subscriber.ReadAsync())
+        {
+            Assert.NotNull(reply);
+        }
+
+        async Task PublishAsync(int node, string command)
+        {
+            using var publisher = await cluster.RedisToAsync(node);
+            try
+            {
+                while (await publisher.AskAsync(command.Split(' ')) is not null)
+                {
+                }
+            }
+            catch (IOException)
+            {
+                // Its node has stopped.
+            }
+        }
+    }
+
     [SimulatedFact]
     public async Task Subscribers_stay_while_another_node_restarts_in_good_order_and_not_after_a_crash()
     {

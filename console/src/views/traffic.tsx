@@ -19,6 +19,7 @@ interface Slow extends Key {
     client: Client;
     script?: string;
     scriptTitle?: string;
+    limit?: string;
 }
 
 interface Traffic {
@@ -276,7 +277,7 @@ const commandCell = (slow: Slow) => (
     <>
         <code>{slow.command}</code> <bdi>{slow.scriptTitle}</bdi>{" "}
         <small>
-            {slow.script} {slow.batch > 1 && `(batch of ${slow.batch})`}
+            {slow.script} {slow.batch > 1 && `(batch of ${slow.batch})`} {slow.limit && `refused: ${slow.limit}`}
         </small>
     </>
 );

@@ -93,7 +93,11 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
             scripts.Add(sha, title ?? "-");
         }
 
-        return traffic.Slow.Any(static slow => slow.Script is not null) ? [grid, scripts] : [grid];
+        var refusals = new Grid("Refused at a limit", "command", "limit");
+        var refused = traffic.Slow.Where(static slow => slow.Limit is not null)
+            .Select(static slow => (Command: $"{slow.Command} {slow.Script?[..8]}".TrimEnd(), Limit: slow.Limit!)).Distinct().ToList();
+        refused.ForEach(one => refusals.Add(one.Command, one.Limit));
+        return [grid, .. named.Any() ? [scripts] : Array.Empty<Grid>(), .. refused.Count > 0 ? [refusals] : Array.Empty<Grid>()];
     }
 
     private static Grid[] KeyTable(TrafficDocument traffic)

@@ -80,8 +80,8 @@ internal static class NodeFlags
         "--slow-request", "TIME", "A request that takes this long goes into the slow log", Readers.Time(OneMillisecond, OneHour), "50ms");
 
     private static Flag<TimeSpan> ScriptTimeout { get; } = new(
-        "--script-timeout", "TIME", "How long a Lua script may run, without waits for the disk; at most half of --request-timeout",
-        Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "1s");
+        "--script-timeout", "TIME", "How long a Lua script may run, without waits for the disk; by default at most --request-timeout",
+        Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "5s");
 
     /// <summary>The memory of a node.</summary>
     public static Flag<long> Memory { get; } = new(
@@ -167,19 +167,15 @@ internal static class NodeFlags
             LinuxOnly.Require("--reads lease", "use --reads majority");
         }
 
-        var (script, longestScript) = (invocation.Get(ScriptTimeout), invocation.Get(RequestTimeout) / 2);
-        if (invocation.Has(ScriptTimeout) && script > longestScript)
-        {
-            throw new UsageException("--script-timeout is more than half of --request-timeout: raise that too");
-        }
-
+        var script = invocation.Get(ScriptTimeout);
+        var request = invocation.Get(RequestTimeout);
         return options with
         {
             AllowedHosts = AllowedHostsOf(invocation),
             SpreadsLeaders = invocation.Get(Leaders) == "spread",
-            RequestTimeout = invocation.Get(RequestTimeout),
+            RequestTimeout = request,
             SlowRequest = invocation.Get(SlowRequest),
-            ScriptTimeout = script < longestScript ? script : longestScript,
+            ScriptTimeout = invocation.Has(ScriptTimeout) || script < request ? script : request,
             Memory = invocation.TryGet(Memory, out var memory) ? memory : null,
             Wal = new WalOptions { SegmentBytes = invocation.Get(SegmentSize) },
             Replica = new ReplicaOptions

@@ -59,6 +59,9 @@ public sealed record SlowRequest(string Command, long Micros, ClientDocument Cli
 
     /// <summary>The first line of the comment with which that script begins.</summary>
     public string? ScriptTitle { get; init; }
+
+    /// <summary>The limit at which it was refused. Such a Redis request is in the log however quick it was.</summary>
+    public string? Limit { get; init; }
 }
 
 /// <summary>Answer to <c>GET /sizes</c>. Bytes are those of keys, values and elements, in one replica.</summary>

@@ -175,13 +175,17 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         }
 
         _pinned.Add(known);
-        Reads.Ask(range with { From = unknown }, Math.Clamp(MaxBytes / ReadsPerCache, 1, MaxReadBytes));
+        ReadAhead(prefix, unknown, MaxReadBytes);
         return unknown;
     }
 
     /// <inheritdoc/>
     public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) =>
         _pinned.Add(KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]).Before(before));
+
+    /// <summary>Requests up to so many bytes of the records with a prefix, from a key on.</summary>
+    public void ReadAhead(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, int maxBytes) =>
+        Reads.Ask(KeyRange.Of(prefix, from), Math.Clamp(MaxBytes / ReadsPerCache, 1, maxBytes));
 
     /// <summary>Makes a key known that certainly has no record, without a read.</summary>
     public void KnowMissing(ReadOnlySpan<byte> key)
@@ -251,11 +255,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     }
 
     /// <summary>Hands out the reads that were requested since the last call.</summary>
-    public void TakeReads(List<RecordRead> into)
-    {
-        ArgumentNullException.ThrowIfNull(into);
-        Reads.TakeNew(into);
-    }
+    public void TakeReads(List<RecordRead> into) => Reads.TakeNew(into);
 
     /// <summary>Takes the answer to a read. All who wait must try again before the next <see cref="Evict"/>.</summary>
     public void Fill(RecordRead read)

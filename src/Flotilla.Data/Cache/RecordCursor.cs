@@ -46,14 +46,14 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
             var (count, bytes) = window.TakeSkipped();
             _skipped = _skipped.Plus(count, bytes);
             var goesOn = window.Visit(from, ref visitor);
-            if (window.Range.To is not { } next)
+            if (window.Range.To is not { } next || (selection.End is { } end && next.AsSpan().SequenceCompareTo(end) >= 0))
             {
                 return null;
             }
 
             if (!goesOn)
             {
-                _ = WindowAt(index + 1, next, cache); // The disk reads ahead.
+                _ = selection.MaxRecords is null ? WindowAt(index + 1, next, cache) : null; // The disk reads ahead.
                 return null;
             }
 
@@ -93,6 +93,6 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
         public TVisitor Inner = inner;
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
-            Inner.Visit(key, selection.HasValues ? value : RecordSelection.EncodeLength(value.Length), version, expiresAtMs);
+            Inner.Visit(key, selection.HasValues ? value : RecordSelection.Summarize(value), version, expiresAtMs);
     }
 }

@@ -64,6 +64,7 @@ public sealed class RecordRead
 
     private struct Copier(long maxBytes, RecordSelection? selection) : IRecordVisitor
     {
+        private readonly int _maxRecords = Math.Min(MaxRecords, selection?.MaxRecords ?? MaxRecords);
         private long _passedBytes;
 
         public long Bytes { get; private set; }
@@ -83,13 +84,13 @@ public sealed class RecordRead
             }
             else
             {
-                var copy = selection is { HasValues: false } ? RecordSelection.EncodeLength(value.Length) : value.ToArray();
+                var copy = selection is { HasValues: false } ? RecordSelection.Summarize(value) : value.ToArray();
                 Records.Add(new Record(key.ToArray(), copy, version, expiresAtMs));
                 Bytes += key.Length + copy.Length + RecordMemory.BytesBesideRecord;
             }
 
             _passedBytes += key.Length + value.Length + RecordMemory.BytesBesideRecord;
-            if (Bytes >= maxBytes || Records.Count == MaxRecords || _passedBytes >= PassedPerReturned * maxBytes)
+            if (Bytes >= maxBytes || Records.Count == _maxRecords || _passedBytes >= PassedPerReturned * maxBytes)
             {
                 End = [.. key, 0];
             }

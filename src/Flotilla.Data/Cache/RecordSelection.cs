@@ -2,13 +2,32 @@ namespace Flotilla.Data.Cache;
 
 /// <summary>What a <see cref="RecordCursor"/> reads.</summary>
 /// <param name="Has">Whether the record of a key is wanted. Any thread may call it.</param>
-/// <param name="HasValues">If false, each value is replaced by its length; see <see cref="DecodeLength"/>.</param>
+/// <param name="HasValues">If false, each value is replaced by a summary: its length, and its first bytes.</param>
 public sealed record RecordSelection(Func<ReadOnlySpan<byte>, bool> Has, bool HasValues)
 {
-    /// <summary>The length of the value that a selection without values has replaced.</summary>
-    public static int DecodeLength(ReadOnlySpan<byte> value) => BitConverter.ToInt32(value);
+    /// <summary>A summary has so many bytes of its value, which is enough to tell its type.</summary>
+    public const int HeadBytes = 17;
 
-    internal static byte[] EncodeLength(int length) => BitConverter.GetBytes(length);
+    /// <summary>The first key behind all that are wanted; null for none. The disk is not read beyond it.</summary>
+    public byte[]? End { get; init; }
+
+    /// <summary>If only so many records are wanted, the disk reads no more at once, and nothing ahead. Otherwise null.</summary>
+    public int? MaxRecords { get; init; }
+
+    /// <summary>The length of the value that a summary stands for.</summary>
+    public static int LengthOf(ReadOnlySpan<byte> summary) => BitConverter.ToInt32(summary);
+
+    /// <summary>The first bytes of the value that a summary stands for.</summary>
+    public static ReadOnlySpan<byte> HeadOf(ReadOnlySpan<byte> summary) => summary[sizeof(int)..];
+
+    internal static byte[] Summarize(ReadOnlySpan<byte> value)
+    {
+        var head = value[..Math.Min(value.Length, HeadBytes)];
+        var summary = new byte[sizeof(int) + head.Length];
+        _ = BitConverter.TryWriteBytes(summary, value.Length);
+        head.CopyTo(summary.AsSpan(sizeof(int)));
+        return summary;
+    }
 }
 
 /// <summary>A number of records, and the bytes of their keys and values.</summary>

@@ -19,8 +19,8 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
     private ScanTotals _skipped;
     private (long Log, long Writes)? _seen; // Null if the disk's answer has come too late.
 
-    /// <summary>The keys that the window covers. The range has no end before the disk has answered.</summary>
-    public KeyRange Range { get; private set; } = new(from, null);
+    /// <summary>The keys that the window covers. Before the disk has answered, it ends with the selection.</summary>
+    public KeyRange Range { get; private set; } = new(from, selection.End);
 
     public RecordSelection Selection => selection;
 
@@ -109,7 +109,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
 
             if (change is { IsRemoval: false, Record: var record })
             {
-                merged.Add(selection.HasValues ? record : record with { Value = RecordSelection.EncodeLength(record.Value.Length) });
+                merged.Add(selection.HasValues ? record : record with { Value = RecordSelection.Summarize(record.Value.Span) });
             }
         }
 

@@ -2,7 +2,7 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.RocksDb;
 
-/// <summary>Holds merges back after one has filled the disk, since each retry would take the room that the log needs. Thread-safe.</summary>
+/// <summary>Holds merges back after one has filled the disk, since each retry would take the log's room. Thread-safe.</summary>
 /// <remarks>
 /// A merge goes on once the disk has room for all its input. RocksDB's own rule is the same, but it also refuses requested compactions.
 /// These mostly write far less than they read, and nothing else frees the space of deleted records.

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
+using Flotilla.Redis.Notifications;
 using Flotilla.Topology.Access;
 
 namespace Flotilla.Node.Access;
@@ -54,6 +55,10 @@ internal sealed class AccessRules
 
     /// <summary>An operator has paused healing and balancing.</summary>
     public bool IsPlacementPaused => _pages[0].Document.PlacementPaused == true;
+
+    /// <summary>Redis's setting for keyspace notifications.</summary>
+    public KeyEventKinds KeyspaceEvents =>
+        _pages[0].Document.KeyspaceEvents is { } text ? KeyEventSetting.Parse(text) ?? KeyEventKinds.None : KeyEventKinds.None;
 
     /// <summary>Reads a version. A page that can't be read allows nothing.</summary>
     public static AccessRules Of(AccessState state) => Made.GetValue(state, static state => new AccessRules(state));

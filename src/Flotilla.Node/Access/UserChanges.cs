@@ -3,6 +3,7 @@ using System.Collections.Frozen;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Raft;
+using Flotilla.Redis.Notifications;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Peers;
 
@@ -47,6 +48,9 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             return (rules.State.Version, [.. rules.Users]);
         }
     }
+
+    /// <summary>Redis's setting for keyspace notifications, which is kept beside the users.</summary>
+    public KeyEventKinds KeyspaceEvents => AccessRules.Of(access.State).KeyspaceEvents;
 
     private DateTimeOffset Now => (clock ?? Machine.Current).GetUtcNow();
 
@@ -140,6 +144,13 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) => ReplaceAsync(patience, edit =>
     {
         edit.NoteOfCluster(page => page with { PlacementPaused = isPaused });
+        return null;
+    });
+
+    /// <summary>Changes <see cref="KeyspaceEvents"/> for the whole cluster.</summary>
+    public Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    {
+        edit.NoteOfCluster(page => page with { KeyspaceEvents = KeyEventSetting.TextOf(kinds) });
         return null;
     });
 
@@ -244,13 +255,13 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     }
 
     /// <summary>
-    /// Whether a document exists only for the record of the last backup, or for placement. Nobody has made its user <c>admin</c>, so a
+    /// Whether a document exists only for the record of the last backup, or for a setting. Nobody has made its user <c>admin</c>, so a
     /// restore must not replace a real one with it.
     /// </summary>
     public static bool HasOnlyLastBackup(AccessPages pages) =>
         pages?.Present.ToArray() is [var only] && UserPage.Of(only.Content).Document is var document
-        && document is not { LastBackup: null, Begun: null, PlacementPaused: null }
-        && UserPage.Write(document with { LastBackup = null, Begun = null, PlacementPaused = null }).AsSpan()
+        && document is not { LastBackup: null, Begun: null, PlacementPaused: null, KeyspaceEvents: null }
+        && UserPage.Write(document with { LastBackup = null, Begun = null, PlacementPaused = null, KeyspaceEvents = null }).AsSpan()
             .SequenceEqual(UserPage.Write(AccessDocument.First));
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>

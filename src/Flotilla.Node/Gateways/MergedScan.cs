@@ -96,6 +96,7 @@ internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outco
                         Modes = [.. modes],
                         Count = RedisDatabase.PrefixLength(request.Prefix.Span) > 0 ? pages[0].Page.Count
                             : pages.Aggregate((long?)0, static (sum, part) => part.Slots is null ? sum + part.Page.Count : null),
+                        Moments = [.. pages.Where(static part => !part.Page.Moment.IsEmpty).Select(static part => part.Page.Moment)],
                         IsStale = options.Stale || modes.Contains(ShardMode.Async),
                     };
                 }

@@ -30,6 +30,7 @@ internal static class BitFieldCommand
             && operations.ConvertAll(one => one.Apply(changed)) is var results
             && BitmapCommands.TrySave(call, text, changed))
         {
+            call.HasOnlyPadded = operations.Zip(results).All(static one => one.First.Verb == "GET" || one.Second is null);
             Write(call, results);
         }
     }

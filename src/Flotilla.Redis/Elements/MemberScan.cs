@@ -1,5 +1,7 @@
 using System.Globalization;
+using Flotilla.Primitives;
 using Flotilla.Redis.Collections;
+using Flotilla.Redis.Hashes;
 using Flotilla.Redis.Strings;
 
 namespace Flotilla.Redis.Elements;
@@ -10,6 +12,12 @@ internal sealed class MemberScan(DataRun call)
     private const int SmallBytes = 32 << 10;
     private const int PageBytes = 1 << 20;
     private const int ComparisonsOfStep = 32;
+
+    /// <summary>A hash with up to so many fields comes whole, as in Redis.</summary>
+    private const int FewFields = 512;
+
+    /// <summary>Each page of a hash in one value passes all its fields, so it has at most so many pages.</summary>
+    private const int MostPagesOfValue = 64;
 
     private readonly List<ReadOnlyMemory<byte>> _found = [];
     private ReadOnlyMemory<byte>? _pattern;
@@ -72,6 +80,26 @@ internal sealed class MemberScan(DataRun call)
             (count, bytes, last) = (count + 1, bytes + size, position);
             yield return element;
         }
+    }
+
+    /// <summary>The next fields of a hash in one value. The cursor stays valid when the hash changes its form.</summary>
+    public IEnumerable<HashField> Page(in Hash hash)
+    {
+        if (hash.Count <= FewFields || call.Records.Level < FormatLevel.RedisCounts)
+        {
+            return hash.Fields;
+        }
+
+        var rest = hash.Fields.Select(static field => (Field: field, Position: Members.PositionOfName(field.Name.Span)))
+            .Where(one => one.Position >= _cursor).ToList();
+        var count = Math.Max(_count, hash.Count / MostPagesOfValue);
+        if (rest.Count > count)
+        {
+            var last = rest.Select(static one => one.Position).Order().ElementAt((int)count - 1);
+            _next = rest.RemoveAll(one => one.Position > last) > 0 ? last + 1 : 0;
+        }
+
+        return rest.Select(static one => one.Field);
     }
 
     /// <summary>Adds a member to the reply if it matches.</summary>

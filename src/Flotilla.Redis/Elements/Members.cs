@@ -19,11 +19,13 @@ internal static class Members
     /// <summary>The steps for each element that is sorted.</summary>
     public const int StepsOfSorting = 2;
 
-    public static byte[] KeyOf(ReadOnlyMemory<byte> member)
+    public static byte[] KeyOf(ReadOnlyMemory<byte> member) => KeyAt(PositionOfName(member.Span), member.Span);
+
+    public static uint PositionOfName(ReadOnlySpan<byte> member)
     {
         var hash = new StableHash(0);
-        hash.Add(member.Span);
-        return KeyAt((uint)(hash.Value >> 33), member.Span);
+        hash.Add(member);
+        return (uint)(hash.Value >> 33);
     }
 
     public static byte[] KeyAt(uint position, ReadOnlySpan<byte> member = default)

@@ -170,7 +170,7 @@ internal static class HashCommands
         var scan = new MemberScan(call);
         if (scan.TryCursor() && Hash.TryOpen(call, out var hash) && scan.TryOptions(hash.Count > 0, call.Records.HasCollections))
         {
-            foreach (var (name, value) in hash.Large is { } large ? scan.Page(large).Select(Hash.FieldOf) : hash.Fields)
+            foreach (var (name, value) in hash.Large is { } large ? scan.Page(large).Select(Hash.FieldOf) : scan.Page(in hash))
             {
                 scan.Offer(name, value);
             }

@@ -101,7 +101,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         Consumers.TryGet(consumer, out var value) ? Consumer.Decode(consumer, value) : null;
 
     /// <summary>The consumer of a name, or a new one that <see cref="See"/> will store.</summary>
-    public Consumer ConsumerOf(ReadOnlyMemory<byte> consumer) => FindConsumer(consumer) ?? new(consumer, stream.NewNumber(), 0, -1);
+    public Consumer ConsumerOf(ReadOnlyMemory<byte> consumer) => FindConsumer(consumer) ?? new(consumer, stream.NewConsumer(), 0, -1);
 
     public void See(in Consumer consumer, long nowMs, bool isActive)
     {

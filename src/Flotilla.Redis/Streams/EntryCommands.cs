@@ -31,7 +31,7 @@ internal static class EntryCommands
         {
             var id = lowest > last ? lowest : last.Next;
             stream.Append(id, fields.Span);
-            options.Trim(stream);
+            options.Trim(call, stream);
             call.Reply.Id(id);
         }
     }
@@ -41,7 +41,7 @@ internal static class EntryCommands
         var options = new TrimOptions();
         if (options.TryRead(call, isAdd: false) && options.TryCombine(call, isAdd: false) && call.TryOpenStream(1, out var stream))
         {
-            call.Reply.Number(options.Trim(stream));
+            call.Reply.Number(options.Trim(call, stream));
         }
     }
 

@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Entries = System.Collections.Generic.List<(Flotilla.Redis.Streams.StreamId Id, System.ReadOnlyMemory<byte> Fields)>;
 
 namespace Flotilla.Redis.Streams;
@@ -11,7 +12,20 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     private const int MostEntries = 10_000;
     private const int MostBytes = 1 << 20;
 
-    private long Most => Math.Min(options.Count, Math.Max(1, MostEntries / options.Keys.Count));
+    /// <summary>A reader with a count may take a shorter reply for the end of its stream. So it gets most of the room.</summary>
+    private const int MostCountedBytes = DataRun.MaxReplyBytes / 4 * 3;
+
+    /// <summary>An entry takes about so many bytes in a reply, beside those of its fields and values.</summary>
+    private const int BytesBesideEntry = 48;
+
+    private const int BytesBesideField = 6;
+
+    private bool IsCounted => options.Count != long.MaxValue && call.Records.Level >= FormatLevel.RedisCounts;
+
+    // Delivering an entry to a group takes several searches, which a command can't afford for more entries.
+    private long Most => IsCounted && options.GroupAt == 0
+        ? options.Count
+        : Math.Min(options.Count, Math.Max(1, MostEntries / options.Keys.Count));
 
     public static void Read(DataRun call)
     {
@@ -82,9 +96,12 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
 
     private Entries Fitting(IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Fields)> entries)
     {
-        var room = MostBytes / options.Keys.Count;
-        return [.. entries.TakeWhile((entry, index) => (room -= entry.Fields.Length) >= 0 || index == 0)];
+        var room = (IsCounted ? MostCountedBytes : MostBytes) / options.Keys.Count;
+        return [.. entries.TakeWhile((entry, index) => (room -= SizeOf(entry.Fields)) >= 0 || index == 0)];
     }
+
+    private int SizeOf(ReadOnlyMemory<byte> fields) => !IsCounted ? fields.Length
+        : fields.Length + BytesBesideEntry + (fields.IsEmpty ? 0 : BytesBesideField * StreamCalls.CountOf(fields));
 
     private Entries DeliverNew(ConsumerGroup group)
     {

@@ -33,6 +33,9 @@ internal static class StreamCalls
     public static string NoGroup(this DataRun call, int keyAt, int groupAt) =>
         $"NOGROUP No such key '{call.Quote(keyAt)}' or consumer group '{call.Quote(groupAt)}'";
 
+    /// <summary>How many names and values the stored fields of an entry have.</summary>
+    public static int CountOf(ReadOnlyMemory<byte> fields) => new EncodedReader<MalformedPayloadException>(fields).Int32(0, int.MaxValue);
+
     /// <summary>An argument for the text of an error.</summary>
     public static string Quote(this DataRun call, int at) =>
         Encoding.Latin1.GetString(call[at].Span[..Math.Min(call[at].Length, LongestQuote)]);

@@ -45,6 +45,9 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     /// <summary>The id of the last entry; zero without entries.</summary>
     public StreamId TopId => Length == 0 ? default : StreamId.AtEndOf(elements[elements.Count - 1].Key);
 
+    /// <summary>About the size of an entry with its id. Pending entries of groups make it seem lower.</summary>
+    public long MeanBytes => elements.Bytes / Math.Max(1, elements.Count);
+
     private long FirstIndex => elements.Count - Length;
 
     public void Append(StreamId id, ReadOnlySpan<byte> fields)
@@ -77,6 +80,13 @@ internal sealed class StreamValue(DataRun call, Collection elements)
     public long CountBelow(StreamId id) => elements.RankOf(Entries.KeyOf(id)) - FirstIndex;
 
     public long NewNumber() => (Head = Head with { LastNumber = Head.LastNumber + 1 }).LastNumber;
+
+    /// <summary>The number for a new consumer.</summary>
+    public long NewConsumer()
+    {
+        (call.NewConsumersIn ??= []).Add(elements.Name);
+        return NewNumber();
+    }
 
     public ConsumerGroup? FindGroup(ReadOnlyMemory<byte> name) =>
         Groups.TryGet(name, out var value) ? ConsumerGroup.Decode(this, name, value) : null;

@@ -1,3 +1,5 @@
+using Flotilla.Primitives;
+
 namespace Flotilla.Redis.Streams;
 
 /// <summary>The options of <c>XTRIM</c> and <c>XADD</c>.</summary>
@@ -7,6 +9,12 @@ internal sealed class TrimOptions
     public const int BlockEntries = 100;
 
     private const int DefaultLimit = 100 * BlockEntries;
+
+    /// <summary>Longer entries go in blocks of about so many bytes, as in Redis.</summary>
+    private const int BlockBytes = 4096;
+
+    /// <summary>What an entry takes here beyond what it does in Redis: its id, and the names of its fields.</summary>
+    private const int ExtraBytes = 40;
 
     private long? _maxLength;
     private StreamId? _minId;
@@ -51,18 +59,23 @@ internal sealed class TrimOptions
         : _limit is null || _isApproximate || call.Fail("ERR syntax error, LIMIT cannot be used without the special ~ option");
 
     /// <summary>Removes the oldest entries, and returns their number.</summary>
-    public long Trim(StreamValue stream)
+    public long Trim(DataRun call, StreamValue stream)
     {
         var count = _minId is { } id ? stream.CountBelow(id) : Math.Max(0, stream.Length - (_maxLength ?? long.MaxValue));
         if (_isApproximate)
         {
             count = _limit == 0 ? count : Math.Min(count, _limit ?? DefaultLimit);
-            count -= count == stream.Length ? 0 : count % BlockEntries;
+            count -= count == stream.Length ? 0 : count % BlockOf(call, stream);
         }
 
         stream.RemoveFirst(count);
+        call.HasTrimmed = count > 0;
         return count;
     }
+
+    private static long BlockOf(DataRun call, StreamValue stream) => call.Records.Level < FormatLevel.RedisCounts
+        ? BlockEntries
+        : Math.Clamp(BlockBytes / Math.Max(1, stream.MeanBytes - ExtraBytes), 1, BlockEntries);
 
     private bool TryThreshold(DataRun call, string option)
     {

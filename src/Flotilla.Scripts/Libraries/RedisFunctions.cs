@@ -66,8 +66,10 @@ internal static class RedisFunctions
 
         var run = ScriptRun.Current;
         ReadOnlyMemory<byte> reply;
-        while (!TryCall(run, command, out reply))
+        var usesReply = Sandbox.UsesResult(call.State);
+        while (!TryCall(run, command, usesReply, out reply))
         {
+            run.Budget.Tick(run.Host.LastSteps);
             await run.PauseAsync(ScriptState.Waiting);
         }
 
@@ -82,12 +84,12 @@ internal static class RedisFunctions
         return raises && reply.Span[0] == '-' ? throw ScriptError.With(value) : call.Return(value);
     }
 
-    private static bool TryCall(ScriptRun run, ReadOnlyMemory<byte>[] command, out ReadOnlyMemory<byte> reply)
+    private static bool TryCall(ScriptRun run, ReadOnlyMemory<byte>[] command, bool usesReply, out ReadOnlyMemory<byte> reply)
     {
         run.Budget.IgnoreMemory();
         try
         {
-            return run.Host.TryCall(command, run.CallsResp2, out reply);
+            return run.Host.TryCall(command, run.CallsResp2, usesReply, out reply);
         }
         catch (Exception e)
         {

@@ -253,7 +253,7 @@ internal static class ClientCommands
             CultureInfo.InvariantCulture,
             $"id={client.Ends.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} idle={idle} "
             + $"flags={(flags == "" ? "N" : flags)} db={client.DatabaseNumber} "
-            + $"sub={subscriptions.Counts.Channels} psub={subscriptions.Counts.Patterns} "
+            + $"sub={subscriptions.Counts.Channels} psub={subscriptions.Counts.Patterns} ssub={subscriptions.Counts.Sharded} "
             + $"multi={(transaction.IsOpen ? transaction.Count : -1)} cmd={client.LastCommand} user={client.User} "
             + $"resp={client.Protocol} lib-name={client.Library.Name} lib-ver={client.Library.Version}\n");
     }

@@ -9,7 +9,7 @@ namespace Flotilla.Server.Redis;
 
 /// <summary>
 /// Tells the process's <see cref="Traffic"/> of one client's commands. Their time begins when the commands before them are answered, so
-/// only those that run together share it. One task uses it.
+/// only those that run together share it. What a limit refuses counts as slow. One task uses it.
 /// </summary>
 internal sealed class CommandTrace(RedisClient client)
 {
@@ -20,6 +20,9 @@ internal sealed class CommandTrace(RedisClient client)
 
     /// <summary>The command that stands for the running transaction in the slow log, and the number of all its commands.</summary>
     public (QueuedCommand Main, int Count) Transaction { get; set; }
+
+    /// <summary>The error with which a limit has refused the running transaction; null if none has.</summary>
+    public string? Limit { get; set; }
 
     private Traffic Traffic => client.Served.Traffic;
 
@@ -44,16 +47,18 @@ internal sealed class CommandTrace(RedisClient client)
     /// <summary>These commands about records have got their answers together.</summary>
     public void End(ReadOnlySpan<QueuedCommand> commands)
     {
-        if (commands.IsEmpty || !EndsSlowly(out var micros))
+        if (commands.IsEmpty)
         {
             return;
         }
 
+        var isSlow = EndsSlowly(out var micros);
         for (var i = 0; i < commands.Length; i++)
         {
-            if (i == 0 || !ReferenceEquals(commands[i].Entry, commands[i - 1].Entry) || commands[i].Script != commands[i - 1].Script)
+            var refusal = LimitRefusals.ErrorOf(in commands[i]);
+            if (refusal is not null || (isSlow && (i == 0 || !AreAlike(in commands[i], in commands[i - 1]))))
             {
-                Log(commands[i].Entry.Name, in commands[i], commands.Length, micros);
+                Log(commands[i].Entry.Name, in commands[i], commands.Length, micros, refusal);
             }
         }
     }
@@ -61,14 +66,18 @@ internal sealed class CommandTrace(RedisClient client)
     /// <summary>Any other command has ended, or several equal ones.</summary>
     public void End(RedisCommand entry, RespCommand command, int count = 1)
     {
-        if (EndsSlowly(out var micros) && entry.Name != "wait")
+        if ((EndsSlowly(out var micros) && entry.Name != "wait") || Limit is not null)
         {
             var (main, batch) = Transaction.Count > 0 ? Transaction : (new QueuedCommand(entry, command), count);
-            Log(entry.Name, in main, batch, micros);
+            Log(entry.Name, in main, batch, micros, Limit);
         }
 
         Transaction = default;
+        Limit = null;
     }
+
+    private static bool AreAlike(in QueuedCommand one, in QueuedCommand other) =>
+        ReferenceEquals(one.Entry, other.Entry) && one.Script == other.Script;
 
     // Only a comment, because programs may write values into the code.
     private static string? TitleOf(Script script)
@@ -88,17 +97,24 @@ internal sealed class CommandTrace(RedisClient client)
         return Traffic.Slow.IsSlow(micros);
     }
 
-    private void Log(string name, in QueuedCommand command, int batch, long micros)
+    private void Log(string name, in QueuedCommand command, int batch, long micros, string? refusal)
     {
-        if (Traffic.Slow.Wants(name, command.Script?.Sha, micros))
+        if (refusal is null && !Traffic.Slow.Wants(name, command.Script?.Sha, micros))
         {
-            var request = new SlowRequest(name, micros, Client, client.Ends.From.Port)
-            {
-                Batch = batch,
-                Script = command.Script?.Sha,
-                ScriptTitle = command.Script is { } script ? TitleOf(script) : null,
-            };
-            Traffic.Slow.Add(request, KeyOf(command.Command, command.Entry.KeysIn(command.Command), 0));
+            return;
+        }
+
+        var request = new SlowRequest(name, micros, Client, client.Ends.From.Port)
+        {
+            Batch = batch,
+            Script = command.Script?.Sha,
+            ScriptTitle = command.Script is { } script ? TitleOf(script) : null,
+            Limit = refusal is null ? null : LimitRefusals.LimitOf(refusal),
+        };
+        Traffic.Slow.Add(request, KeyOf(command.Command, command.Entry.KeysIn(command.Command), 0));
+        if (refusal is not null)
+        {
+            client.Server.Metrics.Refusals.Add(request);
         }
     }
 

@@ -1,21 +1,35 @@
+using Flotilla.Node;
 using Flotilla.Primitives;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Refuses commands for records that must not be sent to a shard.</summary>
+/// <summary>Refuses commands that must not be sent to a shard, or to the other nodes.</summary>
 internal static class DataRefusals
 {
     /// <summary>Why a command is refused; null if it is not.</summary>
     public static string? Of(RedisClient client, RedisCommand entry, RespCommand command) =>
-        OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command);
+        OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
+
+    /// <summary>Whether a shard has reached a level that all nodes must know.</summary>
+    public static bool HasReservedChannels(ShardView shard) => shard.Level >= FormatLevel.ReservedChannels;
+
+    /// <summary>The error for something that earlier releases do not have.</summary>
+    public static string NeedsLevel(string what, int level) =>
+        $"ERR {what.ToUpperInvariant()} needs format level {level}: finish the upgrade first, with flotilla upgrade finish";
+
+    // A node of an earlier release would show such a message to the subscribers of patterns.
+    private static string? OfShardedMessage(RedisClient client, RedisCommand entry) =>
+        entry.Name == "spublish" && !client.IsLoading && !client.Served.Gateway.View.Shards.Any(HasReservedChannels)
+            ? NeedsLevel(entry.Name, FormatLevel.ReservedChannels)
+            : null;
 
     // A leader of an earlier release would refuse all commands that travel with one that it does not know.
     private static string? OfNewCommand(RedisClient client, RedisCommand entry, RespCommand command) =>
         entry.Data is { Level: > FormatLevel.Collections and var level }
         && client.SlotOf(entry, command) is { } slot
         && client.LevelOf(slot) is >= FormatLevel.RedisDatabases and var present && present < level
-            ? $"ERR {entry.Name.ToUpperInvariant()} needs format level {level}: finish the upgrade first, with flotilla upgrade finish"
+            ? NeedsLevel(entry.Name, level)
             : null;
 
     private static string? OfCopy(RedisClient client, RedisCommand entry, RespCommand command)

@@ -34,6 +34,18 @@ internal static class DataRequests
     }
 
     /// <summary>
+    /// How to carry out a batch. One with scripts has twice their time limit, since replicas repeat their writes. A large one has twice
+    /// as long again.
+    /// </summary>
+    public static CallOptions OptionsFor(RedisClient client, in Command batch)
+    {
+        var server = client.Server.Options;
+        var hasScripts = batch.Kind == CommandKind.RedisBatch && RedisBatch.HasScripts(in batch);
+        var timeoutMs = Math.Max(server.RequestTimeout.TotalMilliseconds, hasScripts ? 2 * server.Scripts.TimeLimitMs : 0);
+        return client.Options with { TimeoutMs = (int)timeoutMs * (batch.Value.Length > RedisBatch.MaxBytes ? 2 : 1) };
+    }
+
+    /// <summary>
     /// Carries out a batch that has room for the longest replies. It does not run while this node's session stores too many long ones. Each
     /// new request frees those that were answered. A script also runs again if what it has read has changed before its commit.
     /// </summary>
@@ -42,7 +54,7 @@ internal static class DataRequests
         var began = Machine.Current.GetTimestamp();
         while (true)
         {
-            var answer = await client.Served.Gateway.ExecuteAsync(batch, client.Options);
+            var answer = await client.Served.Gateway.ExecuteAsync(batch, OptionsFor(client, in batch));
             if (batch.Kind != CommandKind.RedisBatch || answer.Result.ReasonOfBatch is not Reason.NotRun notRun)
             {
                 return answer;

@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
+using Flotilla.Redis;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Flotilla.Wire.Resp;
@@ -97,7 +98,9 @@ internal static class InfoCommand
         ("instantaneous_ops_per_sec", server.Metrics.CallsPerSecond), ("total_net_input_bytes", server.Metrics.ReceivedBytes),
         ("total_net_output_bytes", server.Metrics.SentBytes), ("rejected_connections", server.Connections.Refused), ("evicted_keys", 0),
         ("keyspace_hits", server.Metrics.Hits), ("keyspace_misses", server.Metrics.Misses),
-        ("pubsub_channels", server.Subscribers.Names(isPattern: false).Length), ("pubsub_patterns", server.Subscribers.PatternCount),
+        ("pubsub_channels", server.Subscribers.Names(isPattern: false).Count(static name => !ChannelNames.IsSharded(name.Span))),
+        ("pubsub_patterns", server.Subscribers.PatternCount),
+        ("pubsubshard_channels", server.Subscribers.Names(isPattern: false).Count(static name => ChannelNames.IsSharded(name.Span))),
         ("total_error_replies", server.Metrics.Errors.Sum(static one => one.Value)),
     ];
 

@@ -53,13 +53,16 @@ internal sealed class Listing
     /// <summary>Only the records of these slots; null for all.</summary>
     public SlotSet? Slots { get; init; }
 
+    private ScanRequest Nothing =>
+        _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = RedisDatabase.Behind(_database.Span) } : ScanRequest.Nothing;
+
     /// <summary>A record's key as the client knows it.</summary>
     public ReadOnlyMemory<byte> KeyOf(Record record) => record.Key[_database.Length..];
 
     /// <summary>The key of the record that a client's key names.</summary>
     public ReadOnlyMemory<byte> RecordKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(_database, key);
 
-    /// <summary>Reads a page. It may be empty although more follow.</summary>
+    /// <summary>Reads a page, of whose values only the type is certain. It may be empty although more follow.</summary>
     public async ValueTask<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, int count)
     {
         var at = 0;
@@ -78,7 +81,7 @@ internal sealed class Listing
         count = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~'
             ? Math.Min(count, RecordsBehindDatabase) : count;
         var page = await _client.Served.Gateway.ScanAsync(
-            new ScanRequest(from, _prefixes[at], count, PageBytes), _client.Options with { Slots = Slots });
+            new ScanRequest(from, _prefixes[at], count, PageBytes) { OmitsValues = true }, _client.Options with { Slots = Slots });
 
         // Only now is the node sure to know the shards and their format level.
         page = page.Code != ResultCode.Ok ? page
@@ -97,12 +100,20 @@ internal sealed class Listing
             return null;
         }
 
-        var nothing = _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = RedisDatabase.Behind(_database.Span) }
-            : ScanRequest.Nothing;
         var answer = await _client.Served.Gateway.ScanAsync(
-            nothing with { Counts = true, CountsNoDatabases = hasDatabases }, _client.Options with { Slots = Slots });
+            Nothing with { Counts = true, CountsNoDatabases = hasDatabases }, _client.Options with { Slots = Slots });
         return hasDatabases == _client.HasDatabases ? answer : null;
     }
+
+    /// <summary>Asks the shards for their present moments. Those in a register mode, or of an earlier release, tell none.</summary>
+    public ValueTask<ScanAnswer> ReadMomentsAsync() =>
+        _client.Served.Gateway.ScanAsync(
+            new ScanRequest(Prefixes.Behind(_prefixes[0].Span) ?? HiddenRange.Behind.ToArray(), _prefixes[0], Limit: 1, MaxBytes: 1)
+            {
+                OmitsValues = true,
+                TellsMoment = true,
+            },
+            _client.Options with { Slots = Slots });
 
     /// <summary>Reads all pages, or until <paramref name="isEnough"/>. Returns the first error.</summary>
     public async ValueTask<string?> ForEachPageAsync(

@@ -1,8 +1,9 @@
-using System.Text;
 using Flotilla.Data;
 using Flotilla.Redis;
+using Flotilla.Redis.Keys;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State.Records;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -14,6 +15,9 @@ internal static class ListingCommands
 {
     private const int UsualCount = 10;
     private const int KeyOverhead = 32;
+
+    /// <summary>Shards have no count at the moment when a slot moves or a record is due. To ask again is cheaper than a listing.</summary>
+    private const int TriesOfCount = 3;
 
     public static RedisCommand[] All { get; } =
     [
@@ -28,47 +32,10 @@ internal static class ListingCommands
     private static async ValueTask ScanAsync(RedisClient client, RespCommand command)
     {
         var reply = client.Reply;
-        var cursor = 0L; // As in Redis, an empty text means 0.
-        if (!command[1].IsEmpty && (!RespInteger.TryParse(command[1].Span, out cursor) || cursor < 0))
+        if (ScanOptions.Read(DataRequests.ArgumentsOf(command), out var error) is not var (cursor, pattern, count, type))
         {
-            reply.WriteError("ERR invalid cursor");
+            reply.WriteError(error);
             return;
-        }
-
-        var (count, type) = ((long)UsualCount, (string?)null);
-        ReadOnlyMemory<byte> pattern = "*"u8.ToArray();
-        for (var i = 2; i < command.Count; i += 2)
-        {
-            var value = i + 1 < command.Count ? command[i + 1] : default;
-            if (i + 1 == command.Count)
-            {
-                reply.WriteError(DataErrors.Syntax);
-                return;
-            }
-
-            if (ConnectionCommands.Is(command[i], "match"))
-            {
-                pattern = value;
-            }
-            else if (ConnectionCommands.Is(command[i], "type"))
-            {
-                type = Encoding.UTF8.GetString(value.Span).ToLowerInvariant();
-            }
-            else if (!ConnectionCommands.Is(command[i], "count"))
-            {
-                reply.WriteError(DataErrors.Syntax);
-                return;
-            }
-            else if (!RespInteger.TryParse(value.Span, out count))
-            {
-                reply.WriteError(DataErrors.NotInteger);
-                return;
-            }
-            else if (count < 1)
-            {
-                reply.WriteError(DataErrors.Syntax);
-                return;
-            }
         }
 
         if ((cursor == 0 ? [] : await client.Server.Cursors.FindAsync(cursor)) is not { } from)
@@ -78,7 +45,7 @@ internal static class ListingCommands
         }
 
         var listing = new Listing(client, Glob.PrefixOf(pattern));
-        var page = await listing.ReadAsync(from, (int)Math.Min(count, Listing.PageRecords));
+        var page = await listing.ReadAsync(from, (int)Math.Min(count ?? UsualCount, Listing.PageRecords));
         if (page.Code != ResultCode.Ok)
         {
             reply.WriteError(RedisErrors.Of(page));
@@ -132,10 +99,13 @@ internal static class ListingCommands
     /// <summary>Answers with the number of records.</summary>
     public static async ValueTask CountAsync(RedisClient client, Listing listing)
     {
-        if (await listing.CountAsync() is { } counted and ({ Count: not null } or { Code: not ResultCode.Ok }))
+        for (var tries = 0; tries < TriesOfCount && await listing.CountAsync() is { } counted; tries++)
         {
-            await (counted.Count is { } all ? client.ReplyWith(all) : client.Fail(RedisErrors.Of(counted)));
-            return;
+            if (counted is { Count: not null } or { Code: not ResultCode.Ok })
+            {
+                await (counted.Count is { } all ? client.ReplyWith(all) : client.Fail(RedisErrors.Of(counted)));
+                return;
+            }
         }
 
         var count = 0L;
@@ -157,29 +127,48 @@ internal static class ListingCommands
             return;
         }
 
+        // The moments come first: what is written after them stays.
+        var listings = ToFlush(client, isAll: ConnectionCommands.Is(command[0], "flushall")).ToList();
+        var starts = await Task.WhenAll(listings.Select(static listing => listing.ReadMomentsAsync().AsTask()));
+        if (Array.Find(starts, static start => start.Code != ResultCode.Ok) is { } refused)
+        {
+            client.Reply.WriteError(RedisErrors.Of(refused));
+            return;
+        }
+
         if (ConnectionCommands.Is(command[0], "flushdb") && await TryFlushAtOnceAsync(client, command))
         {
             return;
         }
 
-        var (hasDeleted, problem) = (false, (string?)null);
-        foreach (var listing in ToFlush(client, isAll: ConnectionCommands.Is(command[0], "flushall")))
+        var hasDeleted = false;
+        string? problem = null;
+        foreach (var (listing, start) in listings.Zip(starts))
         {
-            problem ??= await listing.ForEachPageAsync(DeleteAsync);
+            var moments = start.Moments.Select(static moment => new ShardMoment(moment)).ToList();
+            problem ??= await listing.ForEachPageAsync(page => DeleteAsync([.. page.SelectMany(record => DeleteOf(record, moments))]));
         }
 
         await (problem is null ? client.ReplyOk()
             : client.Fail(hasDeleted ? $"UNCERTAIN only a part of the keys was deleted: {problem}" : problem));
 
-        async ValueTask<string?> DeleteAsync(IReadOnlyList<Record> records)
+        async ValueTask<string?> DeleteAsync(Command[] deletes)
         {
-            var answers = await client.Served.Gateway.ExecuteManyAsync(
-                [.. records.Select(static record => Command.Delete(record.Key))], client.Options);
+            var answers = deletes.Length == 0 ? [] : await client.Served.Gateway.ExecuteManyAsync(deletes, client.Options);
             hasDeleted |= Array.Exists(answers, static answer => answer.Result.Code.MayHaveWritten());
-            var failed = Array.Find(answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound));
+            var failed = Array.Find(
+                answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch));
             return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
         }
     }
+
+    // A record goes only as it was listed, and not at all if it is newer than the flush. Shards without a moment can't compare versions.
+    private static Command[] DeleteOf(Record record, List<ShardMoment> moments) => moments.Find(one => one.Has(record.Key.Span)) switch
+    {
+        null => [Command.Delete(record.Key)],
+        var start when start.Precedes(in record) => [],
+        _ => [Command.CompareAndDelete(record.Key, record.Version)],
+    };
 
     /// <summary>False, and without effect, if the database is sharded or large, or if the client may write only a part of it.</summary>
     private static async ValueTask<bool> TryFlushAtOnceAsync(RedisClient client, RespCommand command)

@@ -20,7 +20,7 @@ internal static class Patterns
         var (first, step) = entry.Data is { } data ? (data.MatchFrom + 1, data.MatchFrom > 0 ? 2 : 0) : entry.Name switch
         {
             "keys" or "psubscribe" => (1, 1),
-            "pubsub" when ConnectionCommands.Is(command[1], "channels") => (2, 1),
+            "pubsub" when ConnectionCommands.Is(command[1], "channels") || ConnectionCommands.Is(command[1], "shardchannels") => (2, 1),
             "scan" => (3, 2),
             _ => default,
         };

@@ -120,6 +120,11 @@ internal sealed partial class Pipeline
     {
         _round.Plan(Commands[_answered..]);
         var spanning = _round.Spanning?.RunAsync(options);
+        if (_round.WithScripts is { } scripts)
+        {
+            options = DataRequests.OptionsFor(_client, in scripts);
+        }
+
         if (_round.Requests.Count == 1 && spanning is null)
         {
             var answer = await _client.Served.Gateway.ExecuteAsync(_round.Requests[0], options);

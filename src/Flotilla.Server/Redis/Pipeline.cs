@@ -93,11 +93,12 @@ internal sealed partial class Pipeline
 
         var slot = _client.SlotOf(entry, command);
         var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
-        var isLong = queued.Bytes > RedisBatch.MaxBytes;
+        var isLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
         queued.Way = queued.Spans ? Way.Alone : WayOf(in queued);
         if (isLong || (queued.Spans && !SpanningCommands.Fits(_client, in queued)))
         {
             queued.Fail(ResultCode.BadRequest, isLong || !_client.HasUsualSizes(in queued) ? _client.SizeRefusal : _client.CrossSlot);
+            queued.IsBeyondLimit = isLong && script is not null;
         }
         else if (queued.Spans && (command.Count - 1) % entry.KeyStep != 0)
         {

@@ -1,7 +1,9 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Text;
+using Flotilla.Node;
 using Flotilla.Redis;
+using Flotilla.Redis.Notifications;
 using Flotilla.Shards.Requests;
 using Flotilla.Wire.Resp;
 
@@ -26,19 +28,30 @@ internal static class PubSubCommand
 
         /// <summary>The list of all patterns, because one that is used at two nodes counts once.</summary>
         Patterns = 3,
+
+        /// <summary>How many times a message on the one channel would be delivered.</summary>
+        Reached = 4,
+
+        /// <summary>The setting for keyspace notifications.</summary>
+        Notified = 5,
     }
 
     /// <summary>Carries out the command.</summary>
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
         var subcommand = Encoding.UTF8.GetString(command[1].Span).ToLowerInvariant();
+        var isSharded = subcommand.StartsWith("shard", StringComparison.Ordinal);
         await ((subcommand, command.Count) switch
         {
-            ("channels" or "numsub" or "numpat", _) when ConnectionCommands.Refuses(client, $"pubsub {subcommand}", right: null) => default,
-            ("channels", 2 or 3) => ListAsync(client, Topic.Channels, command.Count == 3 ? command[2] : "*"u8.ToArray()),
-            ("numpat", 2) => ListAsync(client, Topic.Patterns, "*"u8.ToArray()),
-            ("numsub", _) => CountAsync(client, [.. Enumerable.Range(2, command.Count - 2).Select(i => command[i])]),
-            ("channels", _) => client.Fail("ERR unknown subcommand or wrong number of arguments for 'CHANNELS'. Try PUBSUB HELP."),
+            ("channels" or "numsub" or "numpat" or "shardchannels" or "shardnumsub", _)
+                when ConnectionCommands.Refuses(client, $"pubsub {subcommand}", right: null) => default,
+            ("channels" or "shardchannels", 2 or 3) =>
+                ListAsync(client, Topic.Channels, command.Count == 3 ? command[2] : "*"u8.ToArray(), isSharded),
+            ("numpat", 2) => ListAsync(client, Topic.Patterns, "*"u8.ToArray(), isSharded),
+            ("numsub" or "shardnumsub", _) => CountAsync(client, DataRequests.ArgumentsOf(command)[2..], isSharded),
+            ("help", 2) => RedisCommand.Help(client, "pubsub", ["channels", "numpat", "numsub", "shardchannels", "shardnumsub"]),
+            ("channels" or "shardchannels", _) => client.Fail(
+                $"ERR unknown subcommand or wrong number of arguments for '{subcommand.ToUpperInvariant()}'. Try PUBSUB HELP."),
             ("numpat", _) => client.Fail(DataErrors.WrongCount("pubsub|numpat")),
             _ => client.Fail(RedisErrors.UnknownSubcommand("pubsub", command[1])),
         });
@@ -56,13 +69,35 @@ internal static class PubSubCommand
         {
             Write(answer, subscribers.Names(isPattern: topic == Topic.Patterns).Where(name => name.Span.StartsWith(prefix.Span)));
         }
+        else if (topic == Topic.Reached && names is [var channel])
+        {
+            Write(answer, subscribers.CountReached(channel));
+        }
+        else if (topic == Topic.Notified)
+        {
+            Write(answer, (int)subscribers.Notified());
+        }
 
         return answer.WrittenMemory;
     }
 
-    private static async ValueTask CountAsync(RedisClient client, ReadOnlyMemory<byte>[] channels)
+    /// <summary>How many times a message on a channel would be delivered at all nodes that answer.</summary>
+    public static async Task<int> CountReachedAsync(Subscribers? own, IBroadcast? others, ReadOnlyMemory<byte> channel) =>
+        NumbersIn(await AskAsync(own, others, Topic.Reached, [channel])).Sum();
+
+    /// <summary>Whether all nodes with Redis clients that answer have this setting for keyspace notifications.</summary>
+    public static async Task<bool> AllNotifyAsync(RedisClient client, KeyEventKinds kinds) =>
+        NumbersIn(await AskAsync(own: null, client.Served.Broadcast, Topic.Notified, [])).All(setting => setting == (int)kinds);
+
+    private static IEnumerable<int> NumbersIn(List<ReadOnlyMemory<byte>> answers) => answers
+        .Where(static answer => answer.Length == sizeof(int)).Select(static answer => BinaryPrimitives.ReadInt32LittleEndian(answer.Span));
+
+    private static ReadOnlyMemory<byte> NameOf(ReadOnlyMemory<byte> channel, bool isSharded) =>
+        isSharded ? ChannelNames.OfSharded(channel.Span) : channel;
+
+    private static async ValueTask CountAsync(RedisClient client, ReadOnlyMemory<byte>[] channels, bool isSharded)
     {
-        var answers = await AskAsync(client, Topic.Counts, channels);
+        var answers = await AskAsync(client, Topic.Counts, Array.ConvertAll(channels, channel => NameOf(channel, isSharded)));
         _ = answers.RemoveAll(answer => answer.Length != channels.Length * sizeof(int));
         client.Reply.WriteArrayHeader(2 * channels.Length);
         for (var i = 0; i < channels.Length; i++)
@@ -74,7 +109,7 @@ internal static class PubSubCommand
         }
     }
 
-    private static async ValueTask ListAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte> pattern)
+    private static async ValueTask ListAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte> pattern, bool isSharded)
     {
         // The lists may be long, so only some are fetched at once.
         using var turn = await client.Server.Options.Memory.BeginPageAsync();
@@ -84,7 +119,8 @@ internal static class PubSubCommand
             return;
         }
 
-        var names = (await AskAsync(client, topic, [Glob.PrefixOf(pattern)])).SelectMany(NamesIn)
+        var names = (await AskAsync(client, topic, [NameOf(Glob.PrefixOf(pattern), isSharded)])).SelectMany(NamesIn)
+            .Where(name => ChannelNames.IsSharded(name.Span) == isSharded).Select(ChannelNames.Shown)
             .Where(name => UserLimits.Allow(client, name, isPattern: topic == Topic.Patterns))
             .Where(name => Glob.Matches(pattern.Span, name.Span)).DistinctBy(Subscribers.NameOf, StringComparer.Ordinal).ToList();
         if (topic == Topic.Patterns)
@@ -98,17 +134,20 @@ internal static class PubSubCommand
         }
     }
 
-    /// <summary>The answers of the nodes that count for this client. Returns on the thread pool: they may be much work.</summary>
-    private static async Task<List<ReadOnlyMemory<byte>>> AskAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte>[] names)
+    /// <summary>The answers of the nodes that count for this client.</summary>
+    private static Task<List<ReadOnlyMemory<byte>>> AskAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte>[] names) =>
+        AskAsync(client.Server.Subscribers, client.Ends.IsCluster ? null : client.Served.Broadcast, topic, names);
+
+    /// <summary>The answers of this node and the others. Returns on the thread pool: they may be much work.</summary>
+    private static async Task<List<ReadOnlyMemory<byte>>> AskAsync(
+        Subscribers? own, IBroadcast? others, Topic topic, ReadOnlyMemory<byte>[] names)
     {
         await Task.Yield();
         var question = new ArrayBufferWriter<byte>();
         question.Write([(byte)topic]);
         Write(question, names);
-        var own = Answer(client.Server.Subscribers, question.WrittenMemory);
-        return client is { Ends.IsCluster: false, Served.Broadcast: { } all }
-            ? [own, .. await all.AskAsync(question.WrittenMemory)]
-            : [own];
+        var answer = own is null ? default : Answer(own, question.WrittenMemory);
+        return others is null ? [answer] : [answer, .. await others.AskAsync(question.WrittenMemory)];
     }
 
     private static void Write(ArrayBufferWriter<byte> to, int number)

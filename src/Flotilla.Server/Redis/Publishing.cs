@@ -1,15 +1,20 @@
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// <c>PUBLISH</c>. On the port that looks like a single Redis it waits for the other nodes, so the commands that a client sends together
-/// share one round trip. On the cluster port it counts only this node's subscribers, and waits for nobody, as in a Redis Cluster.
+/// <c>PUBLISH</c> and <c>SPUBLISH</c>. On the port that looks like a single Redis they wait for the other nodes, so the commands that a
+/// client sends together share one round trip. On the cluster port they count only this node's subscribers, and wait for nobody, as in a
+/// Redis Cluster.
 /// </summary>
 internal sealed class Publishing(RedisClient client)
 {
+    /// <summary>The error for a name of <see cref="ChannelNames"/>.</summary>
+    public const string Reserved = "ERR a channel must not begin with the 16 bytes that nodes use among themselves";
+
     private const int MaxMessages = 1024;
     private const int MaxBytes = 256 << 10;
 
@@ -42,20 +47,20 @@ internal sealed class Publishing(RedisClient client)
         }
 
         var alone = new Publishing(client);
-        alone.Add(command[1], command[2]);
+        alone.Add(ChannelOf(command), command[2]);
         return alone.PublishAsync();
     }
 
     /// <summary>Adds a command if it is a valid <c>PUBLISH</c>.</summary>
     public bool TryAdd(RedisCommand entry, RespCommand command)
     {
-        if (entry.Name != "publish" || SizeRefusal(client, command) is not null)
+        if (!entry.Publishes || (Any && !ReferenceEquals(entry, _entry)) || SizeRefusal(client, command) is not null)
         {
             return false;
         }
 
         _entry = entry;
-        Add(command[1], command[2]);
+        Add(ChannelOf(command), command[2]);
         return true;
     }
 
@@ -93,11 +98,15 @@ internal sealed class Publishing(RedisClient client)
             : await all.PublishInOrderAsync(_messages);
     }
 
-    /// <summary>The error for a channel or message that is too long; null if neither is.</summary>
+    /// <summary>The error for a channel or message that is too long, or a channel that is reserved; otherwise null.</summary>
     public static string? SizeRefusal(RedisClient client, RespCommand command) =>
         client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
             ? $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published"
+            : ChannelNames.IsReserved(command[1].Span) ? Reserved
             : null;
+
+    private static ReadOnlyMemory<byte> ChannelOf(RespCommand command) =>
+        ConnectionCommands.Is(command[0], "spublish") ? ChannelNames.OfSharded(command[1].Span) : command[1];
 
     private async ValueTask PublishAsync()
     {

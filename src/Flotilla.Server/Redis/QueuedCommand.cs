@@ -58,6 +58,9 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     /// <summary>The error of its request; null if it has run.</summary>
     public string? Error { get; private set; }
 
+    /// <summary>The error is that of a limit.</summary>
+    public bool IsBeyondLimit { get; set; }
+
     /// <summary>How its request has ended.</summary>
     public ResultCode Code { get; private set; }
 

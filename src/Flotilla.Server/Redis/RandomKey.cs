@@ -33,10 +33,6 @@ internal sealed class RandomKey(RedisClient client)
 
     private static T AnyOf<T>(List<T> items) => items[Machine.Current.Random.Next(items.Count)];
 
-    // The first key behind all that have this prefix; null if there is none.
-    private static byte[]? Behind(byte[] prefix) =>
-        prefix.AsSpan().LastIndexOfAnyExcept(byte.MaxValue) is >= 0 and var last ? [.. prefix[..last], (byte)(prefix[last] + 1)] : null;
-
     private async Task<byte[]?> FindAsync()
     {
         byte[] prefix = [];
@@ -103,25 +99,21 @@ internal sealed class RandomKey(RedisClient client)
 
     // The first key with a prefix behind one of its branches; null for none.
     private async Task<byte[]?> NextBranchAsync(byte[] prefix, byte[] branch) =>
-        Behind(branch) is { } from && from.AsSpan().StartsWith(prefix) ? await FirstAsync(prefix, from) : null;
+        Prefixes.Behind(branch) is { } from && from.AsSpan().StartsWith(prefix) ? await FirstAsync(prefix, from) : null;
 
     private async Task<byte[]?> FirstAsync(byte[] prefix, byte[] from) => (await ReadAsync(prefix, from, count: 1)).Keys.FirstOrDefault();
 
-    // Values come with the keys, so long ones end it early. After an error it finds nothing, so the search ends.
+    // After an error it finds nothing, so the search ends.
     private async Task<(List<byte[]> Keys, bool MayHaveMore)> ReadAsync(byte[] prefix, byte[] from, int count)
     {
         var listing = new Listing(client, prefix);
         var keys = new List<byte[]>();
-        var bytes = 0L;
-        _problem ??= await listing.ForEachPageAsync(Take, IsEnough, listing.RecordKeyOf(from), count);
-        return (keys, IsEnough());
-
-        bool IsEnough() => keys.Count >= count || bytes >= Listing.PageBytes / 2;
+        _problem ??= await listing.ForEachPageAsync(Take, () => keys.Count >= count, listing.RecordKeyOf(from), count);
+        return (keys, keys.Count >= count);
 
         ValueTask<string?> Take(IReadOnlyList<Record> records)
         {
             keys.AddRange(records.Select(record => listing.KeyOf(record).ToArray()));
-            bytes += records.Sum(static record => (long)record.Value.Length);
             return default;
         }
     }

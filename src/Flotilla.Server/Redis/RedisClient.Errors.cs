@@ -172,7 +172,7 @@ internal sealed partial class RedisClient
     /// know its users yet. An error would be worse, because libraries give up after it.
     /// </summary>
     private bool NeedsNode(RedisCommand entry, RespCommand command) => _server.IsLoading
-        ? entry.Name == "publish" || (AwaitsRights && entry.IsServedWhileLoading && entry.Name != "quit")
+        ? entry.Publishes || (AwaitsRights && entry.IsServedWhileLoading && entry.Name != "quit")
         : entry.IsNoAuth && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2)) && !_server.Options.KnowsUsers();
 
     /// <summary>Waits until the node serves and knows its users. False if it does not in time: then the connection ends.</summary>

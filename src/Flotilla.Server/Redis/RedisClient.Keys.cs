@@ -20,7 +20,7 @@ internal sealed partial class RedisClient
 
     /// <summary>The error for a command that no replica would take.</summary>
     public string SizeRefusal => $"ERR a key has 1 to {_server.Options.MaxKeyBytes} bytes, a value up to {_server.Options.MaxValueBytes}, "
-        + $"and a command or transaction up to {RedisBatch.MaxBytes}; nothing was written";
+        + $"a command up to {RedisBatch.MaxBytes}, and a script or transaction up to {LargeBatch.MaxBytes}; nothing was written";
 
     /// <summary>The head of a batch of its commands.</summary>
     public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) => new(form, Prefix, replyBytes, Protocol == 2);

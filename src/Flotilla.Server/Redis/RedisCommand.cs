@@ -60,6 +60,9 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public bool AsksShards =>
         Class != CommandClass.Other || IsListing || Name is "watch" or "wait" or "script|load" or "script|exists" or "script|flush";
 
+    /// <summary>It is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
+    public bool Publishes => Name is "publish" or "spublish";
+
     /// <summary>It is served while the node loads its data.</summary>
     public bool IsServedWhileLoading => Flags.Contains("loading");
 
@@ -92,7 +95,12 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> subcommands) =>
         new(name, -2, flags, RunsElsewhere)
         {
-            Subcommands = [.. subcommands, new($"{name}|help", 2, ["loading", "stale"], (client, _) => Help(client, name, subcommands))],
+            Subcommands =
+            [
+                .. subcommands,
+                new($"{name}|help", 2, ["loading", "stale"], (client, _) =>
+                    Help(client, name, [.. subcommands.Select(sub => sub.Name[(name.Length + 1)..])])),
+            ],
         };
 
     /// <summary>Finds what a client has sent. Null if there is no such command, or if it has too few or too many arguments.</summary>
@@ -124,13 +132,14 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     private static ValueTask RunsElsewhere(RedisClient client, RespCommand command) =>
         throw new InvalidOperationException("A replica or a subcommand runs this command.");
 
-    private static ValueTask Help(RedisClient client, string name, IReadOnlyList<RedisCommand> subcommands)
+    /// <summary>Answers <c>HELP</c> with the words of a command's subcommands.</summary>
+    public static ValueTask Help(RedisClient client, string name, IReadOnlyList<string> subcommands)
     {
         client.Reply.WriteArrayHeader(subcommands.Count + 1);
         client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes($"{name.ToUpperInvariant()} <subcommand> [<arg> ...]. Subcommands are:"));
         foreach (var sub in subcommands)
         {
-            client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes(sub.Name[(name.Length + 1)..].ToUpperInvariant()));
+            client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes(sub.ToUpperInvariant()));
         }
 
         return default;

@@ -18,6 +18,7 @@ internal static class RedisErrors
         + "--resp-database for an application that insists on database 0";
 
     public const string LongReply = "ERR a reply may have 8 MiB; nothing was written";
+    public const string Discarded = "EXECABORT Transaction discarded because of: ";
     public const string Loading = "LOADING this node has not joined its cluster yet, or reads its data";
     public const string TooManyClients = "ERR max number of clients reached";
 
@@ -47,10 +48,10 @@ internal static class RedisErrors
     /// <summary>For the answer to commands that run on the replicas.</summary>
     public static string OfRedisBatch(RedisClient client, in Answer answer, bool isTransaction = false) => answer.Result.Code switch
     {
-        ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, and a command or transaction has at most "
-            + $"{RedisBatch.MaxArguments} arguments, and {RedisBatch.MaxOfDatabase} of KEYS, DBSIZE and FLUSHDB; nothing was written",
-        ResultCode.BadRequest when isTransaction =>
-            $"EXECABORT Transaction discarded because of: {Shown(answer.Result.Value, LongestLimit)}",
+        ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, a command has at most "
+            + $"{RedisBatch.MaxArguments} arguments, a script or transaction {LargeBatch.MaxArguments}, "
+            + $"and a transaction {RedisBatch.MaxOfDatabase} of KEYS, DBSIZE and FLUSHDB; nothing was written",
+        ResultCode.BadRequest when isTransaction => Discarded + Shown(answer.Result.Value, LongestLimit),
         ResultCode.BadRequest => $"ERR {Shown(answer.Result.Value, LongestLimit)}; nothing was written",
         ResultCode.TooLarge => client.SizeRefusal,
         ResultCode.CrossShard => client.CrossSlot,

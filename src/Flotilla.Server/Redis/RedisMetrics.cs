@@ -73,12 +73,20 @@ internal sealed class RedisMetrics : IDisposable
             () => _errors.Select(static one => new Measurement<long>(one.Value, new("error", one.Key.Word), new("port", one.Key.Port))),
             null, "Errors that clients got, by their first word.");
         _meter.CreateObservableCounter(
+            "flotilla_redis_limit_refusals_total",
+            () => Refusals.Counts.Select(static one =>
+                new Measurement<long>(one.Value, new("script", one.Key.Script), new("limit", one.Key.Kind))),
+            null, "Commands, scripts and transactions that a limit of time, memory or size has refused.");
+        _meter.CreateObservableCounter(
             "flotilla_redis_lookups_total", () => new[] { Of(Hits, "result", "hit"), Of(Misses, "result", "miss") }, null,
             "Keys that were read outside of transactions: hit or miss.");
         _meter.CreateObservableCounter(
             "flotilla_redis_bytes_total", () => new[] { Of(ReceivedBytes, "direction", "in"), Of(SentBytes, "direction", "out") }, "By",
             "Bytes from (in) and to (out) clients.");
     }
+
+    /// <summary>What limits have refused.</summary>
+    public LimitRefusals Refusals { get; } = new();
 
     /// <summary>Keys that reads have found.</summary>
     public long Hits => Volatile.Read(ref _hits);

@@ -58,6 +58,9 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>The same for the address that speaks Redis Cluster.</summary>
     public HostPort? ClusterAddress { get; private set; }
 
+    /// <summary>The address of the listener for clients of Redis Sentinel; null if there is none.</summary>
+    public HostPort? SentinelAddress { get; private set; }
+
     /// <summary>Names the master if this is the listener for clients of Redis Sentinel; else null.</summary>
     internal Sentinel? Sentinel { get; }
 
@@ -113,7 +116,7 @@ public sealed partial class RedisServer : IAsyncDisposable
             if (options.ListenAsSentinel is not null)
             {
                 server._sentinelPort = new RedisServer(options with { MetricsScope = null }, loggers, ofData: server);
-                _ = await server._sentinelPort.ListenAsync(options.ListenAsSentinel, "--resp-sentinel", cancellation);
+                server.SentinelAddress = await server._sentinelPort.ListenAsync(options.ListenAsSentinel, "--resp-sentinel", cancellation);
             }
 
             return server;
@@ -132,6 +135,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     public void Serve(Served served)
     {
         ArgumentNullException.ThrowIfNull(served);
+        Subscribers.Notified = () => served.Users?.KeyspaceEvents ?? default;
         served.Broadcast?.Serve(Subscribers, Cursors.Hear);
         _served = served;
         _isLoading = false;

@@ -29,6 +29,9 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>Compiles scripts. A node shares it with its replicas.</summary>
     public ScriptEngine Scripts { get; init; } = new();
 
+    /// <summary>The time of an ordinary request.</summary>
+    public TimeSpan RequestTimeout { get; init; } = TimeSpan.FromSeconds(5);
+
     /// <summary>If another process uses a port, do without it instead of failing.</summary>
     public bool IfFree { get; init; }
 

@@ -37,6 +37,9 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     /// <summary>What to send.</summary>
     public List<Command> Requests { get; } = [];
 
+    /// <summary>The longest of the requests that have scripts; null if none has.</summary>
+    public Command? WithScripts { get; private set; }
+
     /// <summary>What runs beside the requests; null for nothing.</summary>
     public SpanningCommands? Spanning { get; private set; }
 
@@ -67,6 +70,10 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         foreach (ref readonly var piece in CollectionsMarshal.AsSpan(_pieces))
         {
             Requests.Add(RequestOf(in piece, in commands[piece.First]));
+            if (piece.HasScripts && Requests[^1].Value.Length > (WithScripts?.Value.Length ?? 0))
+            {
+                WithScripts = Requests[^1];
+            }
         }
     }
 
@@ -89,6 +96,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
         Spanning?.End(commands);
         Spanning = null;
+        WithScripts = null;
         memory.EndRound();
         _last.Clear();
         _pieces.Clear();
@@ -224,6 +232,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             command.Fail(code, !command.Data.IsWrite && code.MayHaveWritten()
                 ? RedisErrors.Of(ResultCode.NoQuorum, "the writes that this command went with have no answer")
                 : RedisErrors.OfRedisBatch(client, in answer));
+            command.IsBeyondLimit = LimitRefusals.IsOfLimit(answer.Result);
         }
     }
 

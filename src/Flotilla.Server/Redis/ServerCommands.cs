@@ -2,6 +2,7 @@ using System.Globalization;
 using System.Text;
 using Flotilla.Node;
 using Flotilla.Redis;
+using Flotilla.Redis.Notifications;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -29,7 +30,7 @@ internal static class ServerCommands
         RedisCommand.Of(
             "config", [],
             new("config|get", -3, Admin, GetSettings),
-            new("config|set", -4, Admin, SlowLogCommands.Configure)),
+            new("config|set", -4, Admin, ConfigSet.RunAsync)),
         new("time", 1, ["loading", "stale", "fast"], Time),
         new("role", 1, ["noscript", "loading", "stale", "fast"], Role),
         RedisCommand.Of(
@@ -118,7 +119,8 @@ internal static class ServerCommands
         [
             ("appendonly", "yes"), ("appendfsync", "always"), ("cluster-enabled", client.Ends.IsCluster ? "yes" : "no"),
             ("maxclients", server.Connections.Most), ("maxmemory", client.Served.Gateway.View.Memory?.Accounts.Total),
-            ("maxmemory-policy", "noeviction"), ("notify-keyspace-events", ""), ("port", client.Ends.To.Port),
+            ("maxmemory-policy", "noeviction"), ("port", client.Ends.To.Port),
+            (KeyEventSetting.Name, KeyEventSetting.TextOf(server.Subscribers.Notified())),
             ("proto-max-bulk-len", server.Options.MaxValueBytes), ("replica-read-only", "yes"), ("save", ""), ("slave-read-only", "yes"),
             ("timeout", 0), ("databases", client.DatabaseCount),
             (SlowLogCommands.Threshold, slow.ThresholdMicros), (SlowLogCommands.MaxLength, slow.MaxLength),

@@ -5,7 +5,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary><c>SLOWLOG</c> and its settings. They are about this node, and all its protocols.</summary>
+/// <summary><c>SLOWLOG</c>. It is about this node, and all its protocols.</summary>
 internal static class SlowLogCommands
 {
     public const string Threshold = "slowlog-log-slower-than";
@@ -17,37 +17,6 @@ internal static class SlowLogCommands
 
     public static RedisCommand Command { get; } = RedisCommand.Of(
         "slowlog", [], new("slowlog|get", -2, Admin, Get), new("slowlog|len", 2, Admin, Count), new("slowlog|reset", 2, Admin, Reset));
-
-    /// <summary><c>CONFIG SET</c>, which changes all that it names or nothing.</summary>
-    public static ValueTask Configure(RedisClient client, RespCommand command)
-    {
-        var given = new Dictionary<string, long>(StringComparer.Ordinal);
-        var error = command.Count % 2 != 0 ? "ERR syntax error" : client.IsLoading ? RedisErrors.Loading : null;
-        for (var i = 2; error is null && i < command.Count; i += 2)
-        {
-            error = ConnectionCommands.Is(command[i], Threshold) ? Read(Threshold, command[i + 1].Span, -1, long.MaxValue)
-                : ConnectionCommands.Is(command[i], MaxLength) ? Read(MaxLength, command[i + 1].Span, 0, SlowLog.Longest)
-                : "ERR Settings are flags of flotilla node";
-        }
-
-        if (error is not null || ConnectionCommands.Refuses(client, "config set"))
-        {
-            return error is null ? default : client.Fail(error);
-        }
-
-        var log = client.Served.Traffic.Slow;
-        log.ThresholdMicros = given.GetValueOrDefault(Threshold, log.ThresholdMicros);
-        log.MaxLength = (int)given.GetValueOrDefault(MaxLength, log.MaxLength);
-        return client.ReplyOk();
-
-        string? Read(string name, ReadOnlySpan<byte> text, long least, long most)
-        {
-            var why = !RespInteger.TryParse(text, out var value) ? "argument couldn't be parsed into an integer"
-                : value < least || value > most ? $"argument must be between {least} and {most} inclusive"
-                : given.TryAdd(name, value) ? null : "duplicate parameter";
-            return why is null ? null : $"ERR CONFIG SET failed (possibly related to argument '{name}') - {why}";
-        }
-    }
 
     private static IEnumerable<SlowLog.Entry> EntriesFor(RedisClient client) =>
         client.Served.Traffic.Slow.Read(Sight.Of(client.Served.Gate, client.Caller, []));
@@ -76,7 +45,9 @@ internal static class SlowLogCommands
     {
         var request = entry.Request;
         string[] words = [.. request.Command.Split('|'), request.Script ?? ""];
-        var arguments = words.Select(Encoding.UTF8.GetBytes).Append(entry.Key).Where(static word => word.Length > 0).ToList();
+        var arguments = words.Select(Encoding.UTF8.GetBytes).Append(entry.Key)
+            .Append(request.Limit is null ? [] : Encoding.UTF8.GetBytes($"(refused: {request.Limit})"))
+            .Where(static word => word.Length > 0).ToList();
         reply.WriteArrayHeader(6);
         reply.WriteInteger(request.Id);
         reply.WriteInteger(request.TimeMs / 1000);

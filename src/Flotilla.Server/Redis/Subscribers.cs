@@ -2,6 +2,7 @@ using System.Text;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Redis;
+using Flotilla.Redis.Notifications;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Redis;
@@ -25,6 +26,9 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     private long _waitingBytes;
     private long _lastNumber;
     private bool _isReviewing;
+
+    /// <summary>The setting for keyspace notifications, as this node knows it.</summary>
+    public Func<KeyEventKinds> Notified { get; set; } = static () => KeyEventKinds.None;
 
     /// <summary>The bytes of messages that wait for clients.</summary>
     public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
@@ -53,7 +57,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>Any bytes as a text that can be a key: each byte is one character.</summary>
     public static string NameOf(ReadOnlyMemory<byte> bytes) => Encoding.Latin1.GetString(bytes.Span);
 
-    /// <summary>The channels or the patterns that have subscribers.</summary>
+    /// <summary>The channels, with the sharded ones, or the patterns that have subscribers.</summary>
     public ReadOnlyMemory<byte>[] Names(bool isPattern)
     {
         lock (_gate)
@@ -68,6 +72,16 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         lock (_gate)
         {
             return _channels.TryGetValue(NameOf(channel), out var set) ? set.Clients.Count : 0;
+        }
+    }
+
+    /// <summary>How many times a message on a channel would be delivered, with patterns.</summary>
+    public int CountReached(ReadOnlyMemory<byte> channel)
+    {
+        var matching = PatternsOf(channel);
+        lock (_gate)
+        {
+            return CountOf(channel) + matching.Sum(static set => set.Clients.Count);
         }
     }
 
@@ -128,10 +142,43 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <inheritdoc/>
     public int Take(ChannelMessage message, Task<string?> release)
     {
+        if (!message.Channel.Span.SequenceEqual(ChannelNames.Notifications.Span))
+        {
+            return Take(message, release, audience: null);
+        }
+
+        // A node that was too late gets no list. Its subscribers of notifications must hear that they miss some.
+        if (message.Payload.IsEmpty)
+        {
+            Close(NotifiedClients(), "this node has answered too late for keyspace notifications");
+            return 0;
+        }
+
+        return KeyspaceNotifications.Decode(message.Payload).Sum(one => Take(one.Message, release, one.Audience));
+    }
+
+    // The subscribers of all names that may be those of notifications.
+    private HashSet<Subscriptions> NotifiedClients()
+    {
+        lock (_gate)
+        {
+            return [.. _channels.Values.Concat(_patterns.Values).Where(MayBeNotified).SelectMany(static set => set.Clients)];
+        }
+
+        static bool MayBeNotified(SubscriberSet set) =>
+            Glob.PrefixOf(set.Name) is var start && (start.Span.StartsWith("__key"u8) || "__key"u8.StartsWith(start.Span));
+    }
+
+    private SubscriberSet[] PatternsOf(ReadOnlyMemory<byte> channel) => ChannelNames.IsReserved(channel.Span)
+        ? []
+        : Array.FindAll(AllPatterns(), set => Glob.Matches(set.Name.Span, channel.Span));
+
+    private int Take(ChannelMessage message, Task<string?> release, Audience? audience)
+    {
         var count = 0;
         SharedMessage? shared = null;
         List<Subscriptions>? slow = null;
-        var matching = Array.FindAll(AllPatterns(), set => Glob.Matches(set.Name.Span, message.Channel.Span));
+        var matching = PatternsOf(message.Channel);
         lock (_gate)
         {
             if (_channels.TryGetValue(NameOf(message.Channel), out var direct))
@@ -156,7 +203,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 
         void Give(SubscriberSet set, ReadOnlyMemory<byte>? pattern)
         {
-            var delivery = new Delivery(pattern, shared ??= new SharedMessage(message, release, ++_lastNumber));
+            var delivery = new Delivery(pattern, shared ??= new SharedMessage(message, release, ++_lastNumber) { Audience = audience });
             foreach (var client in set.Clients)
             {
                 if (client.TryAdd(delivery))
@@ -186,6 +233,11 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
                 .Where(client => Machine.Current.GetElapsedTime(client.Since) >= age)];
         }
 
+        Close(all, reason);
+    }
+
+    private void Close(HashSet<Subscriptions> all, string reason)
+    {
         if (all.Count > 0)
         {
             SubscribersAreClosed(log, all.Count, reason);
@@ -297,6 +349,9 @@ internal sealed class SharedMessage(ChannelMessage content, Task<string?> releas
 
     /// <summary>What was published.</summary>
     public ChannelMessage Content => content;
+
+    /// <summary>Who may see it, if it is a keyspace notification; otherwise null.</summary>
+    public Audience? Audience { get; init; }
 
     /// <summary>Completes with null when subscribers may see it, or with the reason why they miss it.</summary>
     public Task<string?> Release => release;

@@ -1,6 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Redis;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
@@ -21,6 +22,7 @@ internal sealed class Subscriptions(RedisClient client)
     private readonly Lock _gate = new();
     private readonly HashSet<string> _channels = new(StringComparer.Ordinal);
     private readonly HashSet<string> _patterns = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _sharded = new(StringComparer.Ordinal); // By their names between nodes.
     private readonly Queue<Delivery> _waiting = new();
     private TaskCompletionSource _arrival = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile Caller? _checked; // Whose rights were checked last.
@@ -33,17 +35,20 @@ internal sealed class Subscriptions(RedisClient client)
     [
         new("subscribe", -2, Usual, SubscribeAsync) { IsControl = true },
         new("psubscribe", -2, Usual, SubscribeAsync) { IsControl = true },
+        new("ssubscribe", -2, Usual, SubscribeAsync) { IsControl = true, FirstKey = 1, LastKey = -1, KeyStep = 1 },
         new("unsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
         new("punsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
+        new("sunsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
         new("publish", 3, ["pubsub", "loading", "stale", "fast"], Publishing.RunAsync),
+        new("spublish", 3, ["pubsub", "loading", "stale", "fast"], Publishing.RunAsync) { FirstKey = 1, LastKey = 1, KeyStep = 1 },
         new("pubsub", -2, ["pubsub", "loading", "stale"], PubSubCommand.RunAsync),
     ];
 
     /// <summary>How many channels and patterns it has subscribed to.</summary>
-    public int Count => _channels.Count + _patterns.Count;
+    public int Count => _channels.Count + _patterns.Count + _sharded.Count;
 
     /// <summary>The same apart. Any thread may read it.</summary>
-    public (int Channels, int Patterns) Counts => (_channels.Count, _patterns.Count);
+    public (int Channels, int Patterns, int Sharded) Counts => (_channels.Count, _patterns.Count, _sharded.Count);
 
     /// <summary>The timestamp of the first of them. Any thread that has found it among the subscribers.</summary>
     public long Since { get; private set; }
@@ -90,7 +95,7 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>Why a command is refused now; null if it is not. In version 2, a message could be taken for a reply.</summary>
     public string? Refusal(RedisCommand entry) =>
         Count == 0 || client.Protocol == 3 || entry.Name is "ping" or "quit" or "reset"
-            or "subscribe" or "psubscribe" or "unsubscribe" or "punsubscribe" ? null
+            or "subscribe" or "psubscribe" or "ssubscribe" or "unsubscribe" or "punsubscribe" or "sunsubscribe" ? null
         : $"ERR Can't execute '{entry.Name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
 
     /// <summary>Adds a message to those that wait. False if there are too many, or the connection is closed. Any thread.</summary>
@@ -199,6 +204,7 @@ internal sealed class Subscriptions(RedisClient client)
     public void End()
     {
         Leave(_channels, isPattern: false);
+        Leave(_sharded, isPattern: false);
         Leave(_patterns, isPattern: true);
         client.Server.Subscribers.Forget(this);
         Return(_subscribedBytes);
@@ -245,7 +251,7 @@ internal sealed class Subscriptions(RedisClient client)
 
         var caller = client.Caller!;
         var hasLostChannel = caller != _checked && caller.User?.Channels is not null
-            && !(AreAllowed(isPattern: false) && AreAllowed(isPattern: true));
+            && !Enum.GetValues<Kind>().All(AreAllowed);
         if (hasLostChannel ? gate.RefusesBeyondLimit(caller, What, channel: null) : gate.Check(caller, right: null, What) is not null)
         {
             throw new IOException("The rights of this subscriber have ended.");
@@ -254,20 +260,25 @@ internal sealed class Subscriptions(RedisClient client)
         _checked = caller;
     }
 
-    private bool AreAllowed(bool isPattern) =>
-        Names(isPattern).All(name => UserLimits.Allow(client, System.Text.Encoding.Latin1.GetBytes(name), isPattern));
+    private bool AreAllowed(Kind kind) => Names(kind).All(name => UserLimits.Allow(client, Shown(name), kind == Kind.Pattern));
 
     private ValueTask WriteAsync(in Delivery delivery)
     {
-        var (to, (channel, payload)) = (client.Push, delivery.Message.Content);
+        if (delivery.Message.Audience?.Has(client) == false)
+        {
+            return default;
+        }
+
+        var to = client.Push;
+        var (channel, payload) = delivery.Message.Content;
         to.WritePushHeader(delivery.Pattern is null ? 3 : 4);
-        to.WriteBulkString(delivery.Pattern is null ? "message"u8 : "pmessage"u8);
+        to.WriteBulkString(delivery.Pattern is not null ? "pmessage"u8 : ChannelNames.IsSharded(channel.Span) ? "smessage"u8 : "message"u8);
         if (delivery.Pattern is { } pattern)
         {
             to.WriteBulkString(pattern.Span);
         }
 
-        to.WriteBulkString(channel.Span);
+        to.WriteBulkString(ChannelNames.Shown(channel).Span);
         if (payload.Length > RequestMemory.Small && client.Silence == ReplySilence.None)
         {
             return client.SendValueAsync(payload); // No subscriber needs a copy.
@@ -293,12 +304,25 @@ internal sealed class Subscriptions(RedisClient client)
         _subscribedBytes -= bytes;
     }
 
-    private static bool IsPattern(RespCommand command) => command[0].Span[0] is (byte)'p' or (byte)'P';
+    private static Kind KindOf(RespCommand command) => command[0].Span[0] is (byte)'p' or (byte)'P' ? Kind.Pattern
+        : ConnectionCommands.Is(command[0], "ssubscribe") || ConnectionCommands.Is(command[0], "sunsubscribe") ? Kind.Sharded
+        : Kind.Channel;
+
+    // The name between nodes for an argument.
+    private static ReadOnlyMemory<byte> NameOf(ReadOnlyMemory<byte> argument, Kind kind) =>
+        kind == Kind.Sharded ? ChannelNames.OfSharded(argument.Span) : argument;
+
+    private static ReadOnlyMemory<byte> Shown(string name) => ChannelNames.Shown(System.Text.Encoding.Latin1.GetBytes(name));
 
     // A name is kept as two strings and as bytes, in three tables.
     private static long CostOf(string name) => (5L * name.Length) + 400;
 
-    private HashSet<string> Names(bool isPattern) => isPattern ? _patterns : _channels;
+    private HashSet<string> Names(Kind kind) => kind switch
+    {
+        Kind.Pattern => _patterns,
+        Kind.Sharded => _sharded,
+        _ => _channels,
+    };
 
     private static ValueTask SubscribeAsync(RedisClient client, RespCommand command)
     {
@@ -307,11 +331,17 @@ internal sealed class Subscriptions(RedisClient client)
             return default;
         }
 
-        var (own, isPattern) = (client.Subscriptions, IsPattern(command));
+        if (DataRequests.ArgumentsOf(command).Any(static name => ChannelNames.IsReserved(name.Span)))
+        {
+            return client.Fail(Publishing.Reserved);
+        }
+
+        var own = client.Subscriptions;
+        var kind = KindOf(command);
         for (var i = 1; i < command.Count; i++)
         {
-            var name = Subscribers.NameOf(command[i]);
-            if (!own.Names(isPattern).Contains(name))
+            var name = Subscribers.NameOf(NameOf(command[i], kind));
+            if (!own.Names(kind).Contains(name))
             {
                 if (!own.TryReserve(CostOf(name)))
                 {
@@ -319,11 +349,11 @@ internal sealed class Subscriptions(RedisClient client)
                 }
 
                 own.Since = own.Count == 0 ? Machine.Current.GetTimestamp() : own.Since;
-                own.Names(isPattern).Add(name);
-                client.Server.Subscribers.Add(own, command[i], isPattern);
+                own.Names(kind).Add(name);
+                client.Server.Subscribers.Add(own, NameOf(command[i], kind), kind == Kind.Pattern);
             }
 
-            own.Confirm(isPattern ? "psubscribe"u8 : "subscribe"u8, command[i]);
+            own.Confirm(kind, "subscribe", command[i]);
         }
 
         return default;
@@ -336,26 +366,27 @@ internal sealed class Subscriptions(RedisClient client)
             return;
         }
 
-        var (own, isPattern) = (client.Subscriptions, IsPattern(command));
-        var names = own.Names(isPattern);
+        var own = client.Subscriptions;
+        var kind = KindOf(command);
+        var names = own.Names(kind);
         string[] leaving = command.Count == 1
             ? [.. names]
-            : [.. Enumerable.Range(1, command.Count - 1).Select(i => Subscribers.NameOf(command[i]))];
-        foreach (var name in leaving)
+            : [.. Enumerable.Range(1, command.Count - 1).Select(i => Subscribers.NameOf(NameOf(command[i], kind)))];
+        foreach (var name in leaving.Where(names.Contains))
         {
-            client.Server.Subscribers.Remove(own, name, isPattern);
+            client.Server.Subscribers.Remove(own, name, kind == Kind.Pattern);
         }
 
         await own.SendAsync(); // None may come behind the confirmation.
         foreach (var name in leaving)
         {
             own.Return(names.Remove(name) ? CostOf(name) : 0);
-            own.Confirm(isPattern ? "punsubscribe"u8 : "unsubscribe"u8, System.Text.Encoding.Latin1.GetBytes(name));
+            own.Confirm(kind, "unsubscribe", Shown(name));
         }
 
         if (leaving.Length == 0)
         {
-            own.Confirm(isPattern ? "punsubscribe"u8 : "unsubscribe"u8, null);
+            own.Confirm(kind, "unsubscribe", null);
         }
 
         if (own.Count == 0)
@@ -364,10 +395,11 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    private void Confirm(ReadOnlySpan<byte> what, ReadOnlyMemory<byte>? name)
+    // As in Redis, sharded channels are counted apart.
+    private void Confirm(Kind kind, string what, ReadOnlyMemory<byte>? name)
     {
         client.Push.WritePushHeader(3);
-        client.Push.WriteBulkString(what);
+        client.Push.WriteBulkString(kind switch { Kind.Pattern => "p", Kind.Sharded => "s", _ => "" } + what);
         if (name is { } text)
         {
             client.Push.WriteBulkString(text.Span);
@@ -377,7 +409,7 @@ internal sealed class Subscriptions(RedisClient client)
             client.Push.WriteNull();
         }
 
-        client.Push.WriteInteger(Count);
+        client.Push.WriteInteger(kind == Kind.Sharded ? _sharded.Count : Count - _sharded.Count);
     }
 
     /// <summary>Refuses a command behind <c>MULTI</c>. Its confirmations have no place in the reply to <c>EXEC</c>.</summary>
@@ -390,5 +422,12 @@ internal sealed class Subscriptions(RedisClient client)
         }
 
         return client.Transaction.IsOpen;
+    }
+
+    private enum Kind
+    {
+        Channel,
+        Pattern,
+        Sharded,
     }
 }

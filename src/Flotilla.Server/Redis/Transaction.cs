@@ -30,11 +30,20 @@ internal sealed class Transaction
 
     private static readonly byte[] Exists = "EXISTS"u8.ToArray();
 
+    private static readonly string TooLarge =
+        $"ERR a transaction has at most {LargeBatch.MaxCommands} commands, {MaxOthers} of them without keys, "
+        + $"and {LargeBatch.MaxBytes} bytes";
+
+    private static readonly string TooLargeForSlots = "ERR a transaction over several slots has at most "
+        + $"{RedisBatch.MaxTransactionCommands} commands, {RedisBatch.MaxArguments} arguments and {RedisBatch.MaxBytes} bytes"
+        + RedisErrors.CrossSlotRemedy;
+
     private readonly List<Kept> _commands = [];
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
     private BitArray? _movedSlots; // The same for these slots only. The client was sent elsewhere, but a slot can come back.
+    private string? _limit; // The error of a command that was refused because the transaction is too large.
     private int _others;
     private int _bytes;
     private int _watchedBytes;
@@ -76,17 +85,16 @@ internal sealed class Transaction
         var data = entry.Data ?? (client.Database is null ? null : DataCommand.Find(command[0].Span));
         var isRefused = (entry.IsListing && data is null)
             || (entry.Name == "select" && RespInteger.TryParse(command[1].Span, out var number) && number != client.DatabaseNumber);
-        _bytes = Math.Min(_bytes + command.Bytes, RedisBatch.MaxBytes + 1);
+        _bytes = Math.Min(_bytes + command.Bytes, LargeBatch.MaxBytes + 1);
         _others += data is null ? 1 : 0;
-        if (isRefused || _commands.Count == RedisBatch.MaxTransactionCommands || _others > MaxOthers || _bytes > RedisBatch.MaxBytes)
+        if (isRefused || _commands.Count == LargeBatch.MaxCommands || _others > MaxOthers || _bytes > LargeBatch.MaxBytes)
         {
             _commands.Clear();
-            return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction"
-                : $"ERR a transaction has at most {RedisBatch.MaxTransactionCommands} commands, {MaxOthers} of them without keys, "
-                    + $"and {RedisBatch.MaxBytes} bytes");
+            _limit = isRefused ? _limit : TooLarge;
+            return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction" : TooLarge);
         }
 
-        if (entry.Name == "publish" && Publishing.SizeRefusal(client, command) is { } tooLong)
+        if (entry.Publishes && Publishing.SizeRefusal(client, command) is { } tooLong)
         {
             return Refuse(command, tooLong);
         }
@@ -141,6 +149,7 @@ internal sealed class Transaction
     public void End()
     {
         (IsOpen, _isAborted, _isUnguarded, _movedSlots, _others, _bytes, _watchedBytes) = (false, false, false, null, 0, 0, 0);
+        _limit = null;
         _commands.Clear();
         _watched.Clear();
     }
@@ -240,6 +249,7 @@ internal sealed class Transaction
 
         var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
         var (isSpoilt, isUnguarded, moved) = (transaction._isAborted, transaction._isUnguarded, transaction._movedSlots);
+        client.Trace.Limit = transaction._limit;
         transaction.End();
         if (isSpoilt)
         {
@@ -275,6 +285,13 @@ internal sealed class Transaction
         if ((spans && !client.SpansSlots) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.Prefix.Span)))
         {
             client.Reply.WriteError(client.Database is null ? client.CrossSlot : "CROSSSLOT a watched key is of another database");
+            return;
+        }
+
+        if (spans && IsLarge(data))
+        {
+            client.Trace.Limit = TooLargeForSlots;
+            client.Reply.WriteError(Aborted(TooLargeForSlots));
             return;
         }
 
@@ -335,8 +352,11 @@ internal sealed class Transaction
         return null;
     }
 
-    private static string Aborted(string error) =>
-        "EXECABORT Transaction discarded because of: " + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
+    private static bool IsLarge(Kept[] data) =>
+        data.Length > RedisBatch.MaxTransactionCommands || data.Sum(static one => one.Command.Count) > RedisBatch.MaxArguments
+        || data.Sum(static one => one.Command.Bytes) > RedisBatch.MaxBytes;
+
+    private static string Aborted(string error) => RedisErrors.Discarded + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
     // Shards of earlier levels take a lack of room for the replies of several slots as a conflict.
     private static bool CanAskForRoom(RedisClient client, Kept[] data) =>
@@ -360,8 +380,9 @@ internal sealed class Transaction
         var valueBytes = LongReplies.BytesOf(client, data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command)));
         var room = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
         var firstHead = writes && (slot is not null || CanAskForRoom(client, data)) ? head with { ReplyBytes = room } : head;
+        var batch = RedisBatch.Of(commands, watched, firstHead);
         var answer = !writes || await LongReplies.TryReserveForWriteAsync(client, valueBytes)
-            ? await client.Served.Gateway.ExecuteAsync(RedisBatch.Of(commands, watched, firstHead), client.Options)
+            ? await client.Served.Gateway.ExecuteAsync(batch, DataRequests.OptionsFor(client, in batch))
             : DataRequests.NoMemory;
         if (answer.Result.ReasonOfBatch is Reason.NotRun)
         {
@@ -383,6 +404,7 @@ internal sealed class Transaction
         else if (answer.Result.Code != ResultCode.Ok)
         {
             var error = RedisErrors.OfRedisBatch(client, in answer, isTransaction: true);
+            client.Trace.Limit = LimitRefusals.IsOfLimit(answer.Result) ? error : null;
             client.Reply.WriteError(watched.Length > 0 && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
         }
 

@@ -29,7 +29,7 @@ internal static class UserLimits
                 : null;
         }
 
-        var channels = entry.Name switch { "publish" => 1, "subscribe" or "psubscribe" => command.Count - 1, _ => 0 };
+        var channels = entry.Publishes ? 1 : entry.Name is "subscribe" or "psubscribe" or "ssubscribe" ? command.Count - 1 : 0;
         for (var i = 1; i <= channels; i++)
         {
             if (!Covers(user, command[i], isPattern: entry.Name == "psubscribe"))

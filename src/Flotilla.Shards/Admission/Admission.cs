@@ -38,7 +38,7 @@ public sealed class Admission : ReplicaPart
     private readonly WaitingReads _reads;
     private readonly Waiters _waiters;
     private ReplicaOptions? _forSmallestMember;
-    private (TransactionTable? Table, long Ended) _seenParts;
+    private (TransactionTable? Table, long EndedParts, long EndedHolds, Slot? HalfWritten) _seenObstacles;
 
     internal Admission(
         ReplicaContext context, RegisterHost registers, SyncModes modes, RoomRules room, MemoryClaim claim, Func<bool> isEpochOpening)
@@ -283,13 +283,13 @@ public sealed class Admission : ReplicaPart
         }
     }
 
-    /// <summary>Wakes the requests that wait for a transaction, if a part has ended. Reads wait for it as they do for the disk.</summary>
-    internal void NoteEndedParts()
+    /// <summary>Wakes the requests that wait for a part, a hold or a half written batch. Reads wait for these as for the disk.</summary>
+    internal void NoteEndedObstacles()
     {
-        var parts = (Machine.Transactions, Machine.Transactions.Ended);
-        if (_seenParts != parts)
+        var obstacles = (Machine.Transactions, Machine.Transactions.Ended, Machine.Guards.Holds.Ended, Machine.HalfWritten);
+        if (_seenObstacles != obstacles)
         {
-            _seenParts = parts;
+            _seenObstacles = obstacles;
             Context.HasFetched = true;
             _reads.Fetched();
             Path.Locks.Stir();

@@ -50,6 +50,9 @@ internal class HeldWrite(PendingWrite write, Instant deadline) : HeldRequest(dea
 
     public Command Command { get; private set; } = write.Parsed.Command;
 
+    /// <inheritdoc cref="PendingWrite.Script"/>
+    public ScriptRequest? Script { get; set; } = write.Script;
+
     /// <summary>The command with its parts. A stage may replace it, for example a script by its trace.</summary>
     public ParsedCommand Parsed
     {

@@ -11,6 +11,9 @@ namespace Flotilla.Shards.Admission;
 /// <summary>The sizes and shapes of commands that a replica accepts. They depend on its settings, but not on its state.</summary>
 internal static class RequestRules
 {
+    /// <summary>The most arguments of a command that cannot pause.</summary>
+    private const int MaxArguments = RedisBatch.MaxArguments;
+
     /// <summary>Parses a command. Returns why the replica refuses it; null if it does not.</summary>
     public static ResultCode? Refusal(in Command command, ReplicaOptions options, out ParsedCommand parsed)
     {
@@ -56,7 +59,8 @@ internal static class RequestRules
     private static bool IsOversizedBatch(in Command command) => command.Kind switch
     {
         CommandKind.Atomic => command.Value.Length > AtomicBatch.MaxEncodedBytes,
-        CommandKind.RedisBatch or CommandKind.RedisRead => command.Value.Length > RedisBatch.MaxBytes,
+        CommandKind.RedisBatch => command.Value.Length > LargeBatch.MaxBytes,
+        CommandKind.RedisRead => command.Value.Length > RedisBatch.MaxBytes,
         _ => false,
     };
 
@@ -82,7 +86,9 @@ internal static class RequestRules
     // Only the share of a step may have keys of several slots.
     private static ResultCode? RefusalOfStep(in ParsedCommand command, TransactionStep step, ReplicaOptions options)
     {
-        var refusal = IsOversizedBatch(step.Share) ? ResultCode.TooLarge : RefusalOfBatch(in command, options);
+        var refusal = IsOversizedBatch(step.Share) || command.Redis is { IsLarge: true }
+            ? ResultCode.TooLarge
+            : RefusalOfBatch(in command, options);
         if (refusal is not (null or ResultCode.CrossShard))
         {
             return refusal;
@@ -144,9 +150,15 @@ internal static class RequestRules
     private static ResultCode? RefusalOfRedis(in Command batch, DecodedBatch decoded, ReplicaOptions options)
     {
         var (form, prefix, _, _) = decoded.Head;
+        if (decoded.IsLarge && form == BatchForm.Earlier)
+        {
+            return ResultCode.TooLarge;
+        }
+
         if ((form != BatchForm.Earlier && batch.WriteIdentity is WriteIdentity.ByKey)
             || (!prefix.IsEmpty && decoded.Commands.Count(static one => one.Command.IsOfDatabase) > RedisBatch.MaxOfDatabase)
-            || decoded.Commands.Any(static one => one.Command.Name == DataCommands.TraceName)
+            || decoded.Head.Guard is not null || decoded.Commands.Any(static one => one.Command.Name == DataCommands.TraceName)
+            || (decoded.IsLarge && decoded.Commands.Any(static one => one is { Command.IsScript: false, Arguments.Length: > MaxArguments }))
             || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsLogged))))
         {
             return ResultCode.BadRequest;

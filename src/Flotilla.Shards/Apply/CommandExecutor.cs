@@ -1,5 +1,6 @@
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Shards.State.Records;
@@ -9,8 +10,8 @@ namespace Flotilla.Shards.Apply;
 
 /// <summary>Executes one command of an entry at most once, and hands it to the executor of its kind.</summary>
 /// <remarks>
-/// <para>The order matters. A command for a slot that is not owned has no effect, and leaves its session unchanged. Then a command that
-/// was executed before gets its stored result, and is not executed again.</para>
+/// <para>The order matters. A command for a slot that is not owned has no effect, and leaves its session unchanged. So does a batch whose
+/// guard fails. Then a command that was executed before gets its stored result, and is not executed again.</para>
 /// <para>A Redis batch that pauses has no result yet. Its command comes here again, and is admitted again, since nothing has
 /// changed.</para>
 /// </remarks>
@@ -53,6 +54,11 @@ internal sealed class CommandExecutor
         }
 
         var result = ExecuteOnce(in parsed, database, wantsResult);
+        if (result is not null && _machine.Guards.Holds.Any && parsed.Command.NamesKey)
+        {
+            Array.ForEach(parsed.Slots(), _machine.Guards.Holds.End);
+        }
+
         if (wantsResult && result is { } stored && stored.Version.Counter != _entry.Index.Value)
         {
             return _machine.Renamed(in stored, parsed.Command);
@@ -77,6 +83,12 @@ internal sealed class CommandExecutor
         if (_machine.SlotRefusal(slot, stale: false) is { } refusal)
         {
             return refusal;
+        }
+
+        if (parsed.Redis?.Head.Guard is { } guard && PausedBatch is null
+            && _machine.Guards.RefusalOf(slot, guard, TimeOfGuarded(in parsed)) is { } cause)
+        {
+            return CommandResult.Of(cause);
         }
 
         if (_machine.Transactions.HasParts && PausedBatch is null && _transactions.MeetsLock(in parsed))
@@ -160,9 +172,14 @@ internal sealed class CommandExecutor
             return _transactions.Execute(in parsed, step, terms);
         }
 
-        var records = new Destination.Records(_entry, new WriteOrigin(terms.NowMs, IsRedis: parsed.Redis is not null), spansSlots: false);
-        return parsed.Atomic is { } commands ? _atomic.Execute(commands, in terms, records) : _redis.Execute(in parsed, in terms, records);
+        var timed = parsed.Redis?.Head.Guard is null ? terms : terms with { NowMs = TimeOfGuarded(in parsed) };
+        var records = new Destination.Records(_entry, new WriteOrigin(timed.NowMs, IsRedis: parsed.Redis is not null), spansSlots: false);
+        return parsed.Atomic is { } commands ? _atomic.Execute(commands, in timed, records) : _redis.Execute(in parsed, in timed, records);
     }
+
+    // A batch with a guard runs at the time of its slot, but not before the time that its scripts have seen.
+    private long TimeOfGuarded(in ParsedCommand parsed) =>
+        Math.Max(_machine.Guards.Holds.TimeOf(parsed.Slot), ScriptTrace.TimeOf(parsed.Redis!) ?? 0);
 
     private static ReadOnlyMemory<byte> Kept(CommandKind kind, in CommandResult result) =>
         kind == CommandKind.RedisBatch ? RedisBatch.Kept(in result) : result.Value;

@@ -36,6 +36,13 @@ internal abstract class Destination
                 Write(change, version);
             }
 
+            End(changes);
+        }
+
+        /// <summary>All changes are written. Passes their notifications on, and leaves the set empty.</summary>
+        public void End(ChangeSet changes)
+        {
+            entry.Machine.KeyEvents?.Committed.AddRange(changes.Events);
             changes.Clear();
         }
 
@@ -70,7 +77,7 @@ internal abstract class Destination
 
         public override void Commit(ChangeSet changes, Version version)
         {
-            Part = Part with { Changes = [.. changes.Take().Select(Part.Copy)] };
+            Part = Part with { Changes = [.. changes.Take().Select(Part.Copy)], Events = [.. changes.Events] };
             changes.Clear();
         }
     }

@@ -92,7 +92,7 @@ internal sealed class EntryBudget(ChecksummedStore store)
             return BudgetVerdict.Runs;
         }
 
-        _named ??= new NamedRecords(command.Keys());
+        _named ??= new NamedRecords(command.KeysToBegin());
         if (!_named.TryMeasure(store, Limits.NamedBytes))
         {
             return BudgetVerdict.WaitsForDisk;

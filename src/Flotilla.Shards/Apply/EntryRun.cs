@@ -17,7 +17,8 @@ namespace Flotilla.Shards.Apply;
 /// <item><b>Pauses change no result.</b> Nothing but <see cref="Resume"/> changes a paused machine. So replicas may pause at different
 /// places, and have the same state at the end of the entry.</item>
 /// <item><b>Reads may see a paused machine.</b> It shows the effects of some whole commands of the entry, and nothing of a transaction that
-/// has not ended. The entry is committed, so every later linearizable read waits for all of it. A step that pauses has changed only
+/// has not ended (<see cref="PausingCommit"/>).
+/// The entry is committed, so every later linearizable read waits for all of it. A step that pauses has changed only
 /// records that no linearizable read shows meanwhile: expired, staged, purged, merged or renamed ones.</item>
 /// <item><b>Whatever stands for a log index waits for the end of the entry:</b> <see cref="StateMachine.LastApplied"/>, images,
 /// digests, and the events that watchers may read.</item>

@@ -15,6 +15,7 @@ internal sealed class Expiration(StateMachine machine)
         // not know the last stamp.
         machine.LogTimeMs = machine.Lifetimes.Advance(machine.LogTimeMs, stampMs);
         machine.Lifetimes.RemoveExpired(machine.LogTimeMs, commands);
+        machine.Guards.Holds.EndUpTo(machine.LogTimeMs);
         return IsDue ? RemoveRecords() : [];
     }
 

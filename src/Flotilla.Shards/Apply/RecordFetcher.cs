@@ -51,7 +51,7 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
     {
         var from = Math.Max(_prefetchedCommands, entry.Position + 1);
         _prefetchedCommands = entry.Position + ChecksummedStore.FetchedTogether;
-        _store.Prefetch(commands.Take(from.._prefetchedCommands).SelectMany(static command => command.Keys()));
+        _store.Prefetch(commands.Take(from.._prefetchedCommands).SelectMany(static command => command.KeysToBegin()));
     }
 
     private static bool ListsDatabase(in ParsedCommand command) =>
@@ -67,7 +67,7 @@ internal sealed class RecordFetcher(EntryContext entry, List<ParsedCommand> comm
 
         if (command.IsBatch)
         {
-            return _store.Fetch(entry.Budget.Keys ?? command.Keys());
+            return _store.Fetch(entry.Budget.Keys ?? command.KeysToBegin());
         }
 
         var key = command.Command.Key;

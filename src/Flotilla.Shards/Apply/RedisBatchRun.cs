@@ -23,6 +23,12 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     // Set while the next command is the trace of a script.
     private ScriptReplay? _replay;
 
+    // Set while changes are written, in a batch that may pause in that.
+    private PausingCommit? _commit;
+
+    // No further command runs.
+    private bool _hasEnded;
+
     // The limit that the last command has met.
     private string? _exceeded;
 
@@ -33,12 +39,15 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     public bool IsFetching { get; private set; }
 
     /// <summary>What must be in memory when it continues. To keep all at each pause would take quadratic time.</summary>
-    public IEnumerable<ReadOnlyMemory<byte>> Needed => NeedsAll ? records.Needed : records.Lacking;
+    public IEnumerable<ReadOnlyMemory<byte>> Needed => _commit?.Needed ?? (NeedsAll ? records.Needed : records.Lacking);
 
     public int ReplyBytes => records.Reply.KeptBytes;
 
     /// <summary>The bytes of the result up to the reply of the last change.</summary>
     public int BytesUpToLastChange { get; private set; }
+
+    /// <summary>All commands have run.</summary>
+    public bool HasRunWhole => _next == batch.Commands.Count;
 
     private bool IsPiece => batch.Head.Form == BatchForm.Piece;
 
@@ -49,9 +58,9 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private int ReplyRoom => Math.Min(batch.Head.ReplyBytes, records.Limits.ReplyBytes) - records.Reply.KeptBytes;
 
-    // The next command may list the database, or its changes are committed after it.
+    // The next command may list the database, or its changes are committed at once after it.
     private bool NeedsAll => _replay is not { HasEnded: false }
-        && (records.StoredKeys is not null || IsPiece || _next == batch.Commands.Count - 1);
+        && (records.StoredKeys is not null || (!batch.FetchesAsItRuns && (IsPiece || _next == batch.Commands.Count - 1)));
 
     /// <summary>The batch has paused, and the cache may have evicted its records meanwhile.</summary>
     public void NoteEviction() => _mayLackRecords = true;
@@ -59,13 +68,18 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     /// <summary>Runs one command, or one call of a script. Returns the result if the batch has ended.</summary>
     public CommandResult? RunNext()
     {
+        if (_commit is not null)
+        {
+            return Commit();
+        }
+
         if (FailsWhole && LimitOfBatch() is { } limit)
         {
             // A refusal would say that the earlier commands of a piece have not run either.
             return IsPiece && _next > 0 ? Replies() : ExceededLimit.Refusal(limit);
         }
 
-        _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace) : null;
+        _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace, batch.Head.Guard is not null) : null;
         if (_replay is { HasEnded: false })
         {
             IsFetching = !_replay.TryRunNext(records);
@@ -96,18 +110,18 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     {
         if (entry.Changes.Bytes > records.Limits.BatchBytes)
         {
-            return ExceededLimit.WritesTooMuch;
+            return ExceededLimit.WritesTooMuch(records.Limits);
         }
 
         if (_replay is null && records.Steps > (IsPiece ? records.Limits.CommandSteps : records.Limits.BatchSteps))
         {
-            return ExceededLimit.WorksTooMuch;
+            return ExceededLimit.WorksTooMuch(records.Limits);
         }
 
         return _next >= RedisBatch.MaxCommands && records.WrittenBytes > RedisBatch.MaxCopiedBytes ? ExceededLimit.CopiesTooMuch : null;
     }
 
-    // A script counts only as a trace whose calls have got the replies that the leader saw.
+    // A script counts only as a trace whose calls have done what they did at the leader.
     private CommandResult? RefusalOfScript()
     {
         if (_replay is { IsConfirmed: false } || batch.Commands[_next].Command.IsScript)
@@ -195,19 +209,37 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         }
 
         _next++;
-        if (_next == batch.Commands.Count || (IsPiece && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent)))
+        _hasEnded = HasRunWhole || (IsPiece && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent));
+        records.BeginCommand(_next);
+        return _hasEnded || IsPiece ? Commit() : null;
+    }
+
+    // Begins or continues to commit the changes. Returns the result if the batch has ended.
+    private CommandResult? Commit()
+    {
+        if (batch.FetchesAsItRuns && destination is Destination.Records direct)
+        {
+            _commit ??= new PausingCommit(entry, direct, records.Slot, records.Version);
+            var isDone = _commit.TryFinish();
+            IsFetching = _commit.IsFetching;
+            if (!isDone)
+            {
+                return null;
+            }
+
+            _commit = null;
+        }
+        else
         {
             destination.Commit(entry.Changes, records.Version);
+        }
+
+        if (_hasEnded)
+        {
             return Replies();
         }
 
-        records.BeginCommand(_next);
-        if (IsPiece)
-        {
-            destination.Commit(entry.Changes, records.Version);
-            records.Version = entry.TakeVersionAfter(records.Version);
-        }
-
+        records.Version = entry.TakeVersionAfter(records.Version);
         return null;
     }
 

@@ -32,6 +32,11 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
                 Paused = null;
                 _bytesUpToLastChange = run.BytesUpToLastChange;
                 entry.Changes.Clear();
+                if (batch.Head.Guard is { } guard && run.HasRunWhole)
+                {
+                    machine.Guards.NoteWhole(parsed.Slot, guard);
+                }
+
                 return result;
             }
         }
@@ -81,6 +86,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
             Level = machine.Level,
             Limits = entry.Budget.Limits,
             PageMemory = entry.PageMemory,
+            KeyEvents = machine.KeyEvents,
             StoredKeys = terms.Database == RangeFetch.Ready ? entry.Changes.StoredKeysOf(head.Prefix.Span, entry.Budget.Limits) : null,
             Reply = { IsResp2 = head.IsResp2 },
         };

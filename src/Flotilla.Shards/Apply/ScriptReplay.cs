@@ -4,28 +4,53 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>Repeats the calls of a <see cref="ScriptTrace"/> at a replica, one at a time, so that it can pause between them.</summary>
-internal sealed class ScriptReplay(ScriptTrace trace)
+internal sealed class ScriptReplay
 {
-    private readonly Queue<ScriptCall> _calls = new(trace.ReadCalls());
+    private readonly IEnumerator<ScriptCall> _calls;
+    private readonly bool _isGuarded;
     private StableHash _digest = new(0);
+    private bool _hasMetLimit;
 
-    public ScriptTrace Trace => trace;
+    /// <param name="trace">The trace.</param>
+    /// <param name="isGuarded">A <see cref="ScriptGuard"/> has admitted its batch.</param>
+    public ScriptReplay(ScriptTrace trace, bool isGuarded)
+    {
+        Trace = trace;
+        _isGuarded = isGuarded;
+        _calls = trace.ReadCalls().GetEnumerator();
+        HasEnded = !_calls.MoveNext();
+    }
 
-    public bool HasEnded => _calls.Count == 0;
+    public ScriptTrace Trace { get; }
 
-    /// <summary>All calls have got the replies that the script has seen.</summary>
-    public bool IsConfirmed => trace.Calls.IsEmpty || _digest.Value == trace.Digest;
+    public bool HasEnded { get; private set; }
+
+    /// <summary>All calls have done what they did at the leader.</summary>
+    public bool IsConfirmed => _isGuarded ? !_hasMetLimit : HasSameReplies;
+
+    private bool HasSameReplies => Trace.Calls.IsEmpty || _digest.Value == Trace.Digest;
 
     /// <summary>False if the call has requested records from the disk.</summary>
     public bool TryRunNext(Workspace records)
     {
-        if (!records.TryRun(_calls.Peek()))
+        if (_isGuarded)
+        {
+            records.Picks = _calls.Current.Picks;
+        }
+
+        if (!records.TryRun(_calls.Current))
         {
             return false;
         }
 
-        _calls.Dequeue();
+        _hasMetLimit |= records.Exceeded is not null;
         _digest.Add(records.Reply.Last.Span);
+        HasEnded = !_calls.MoveNext();
+        if (HasEnded && _isGuarded && Trace.Digest != 0 && !_hasMetLimit && !HasSameReplies)
+        {
+            throw new InvalidOperationException("A guard has admitted a script whose commands get other replies than at its leader.");
+        }
+
         return true;
     }
 }

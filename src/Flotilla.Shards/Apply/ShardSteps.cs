@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Registers.Epochs;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Epochs;
 using Flotilla.Shards.State.Moves;
@@ -14,11 +15,16 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
     public IEnumerable<Pause> Apply(in Entry entry) => entry.Kind switch
     {
         EntryKind.Configuration => machine.AdoptConfiguration(in entry),
-        EntryKind.Command when EpochStepCodec.IsStep(entry.Payload.Span) =>
-            machine.StepEpoch(EpochStepCodec.Decode(entry.Payload), entry.Index),
+        EntryKind.Command when EpochStepCodec.IsStep(entry.Payload.Span) => Apply(EpochStepCodec.Decode(entry.Payload), entry.Index),
         EntryKind.Command => Apply(ShardLogCodec.Decode(entry.Payload), entry.Index),
         _ => [],
     };
+
+    private IEnumerable<Pause> Apply((EpochStep Step, LogIndex Configuration) step, LogIndex index)
+    {
+        machine.Guards.Holds.EndAll();
+        return machine.StepEpoch(step, index);
+    }
 
     private IEnumerable<Pause> Apply((long StampMs, ShardLogEntry Step) entry, LogIndex index)
     {
@@ -38,6 +44,17 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
         foreach (var pause in expiration.AdvanceTo(entry.StampMs, commands: 0))
         {
             yield return pause;
+        }
+
+        if (entry.Step is ShardLogEntry.Hold hold)
+        {
+            machine.Guards.Holds.Begin(hold.Slot, hold.UntilMs);
+            yield break;
+        }
+
+        if (entry.Step is ShardLogEntry.Freeze)
+        {
+            machine.Guards.Holds.EndAll();
         }
 
         var logTimeMs = machine.LogTimeMs;

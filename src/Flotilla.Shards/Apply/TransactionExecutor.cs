@@ -166,6 +166,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
             }
         }
 
+        machine.KeyEvents?.Committed.AddRange(part.Index == committed ? part.Events : []);
         Table.Remove(part);
         machine.Expiry.Unlocked();
         return true;

@@ -3,6 +3,7 @@ using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Redis.Collections;
+using Flotilla.Redis.Notifications;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
@@ -17,6 +18,11 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 {
     private const int BytesPerStep = 128;
 
+    /// <summary>Who has missed so many records probably goes through their neighbours too. So these come with each further one.</summary>
+    private const int MissesUntilReadAhead = 16;
+
+    private const int ReadAheadBytes = 32 << 10;
+
     private static readonly DataCommand TooManyKeys = new("", 1, DataFlags.None, default, static call =>
         call.FailAtLimit("ERR in a script this command needs a database of at most 10000 keys and 8 MiB"));
 
@@ -26,6 +32,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     private uint _ids;
     private ulong _picks;
     private long _touchedBytes;
+    private int _misses;
 
     /// <summary>That of the database; empty for the sharded key space.</summary>
     public required ReadOnlyMemory<byte> Prefix { get; init; }
@@ -51,6 +58,9 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     /// <inheritdoc cref="DataRun.PageMemory"/>
     public PageMemory? PageMemory { get; init; }
+
+    /// <summary>Says which keyspace notifications the changes get; null for none.</summary>
+    public KeyEvents? KeyEvents { get; init; }
 
     public bool IsDatabase => !Prefix.IsEmpty;
 
@@ -78,6 +88,19 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     /// <summary>How many records the last command has found.</summary>
     public int Found { get; private set; }
+
+    /// <summary>The last command of a script has changed a record.</summary>
+    public bool HasChanged { get; private set; }
+
+    /// <summary>The earliest expiry of the records that commands have found or listed; 0 if none expires.</summary>
+    public long DueMs { get; private set; }
+
+    /// <summary>How many random numbers the present command of the batch has drawn, with the calls of its script.</summary>
+    public uint Picks
+    {
+        get => (uint)_picks;
+        set => _picks = _picks - Picks + value;
+    }
 
     /// <summary>Its <see cref="Work"/>.</summary>
     public long LastWork { get; private set; }
@@ -108,6 +131,11 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         LastWork += Work.OfCommand + Work.OfRecords(_touchedBytes, arguments.Count) + (Call.Steps * Work.OfStep);
         Steps += outcome == RunOutcome.NotFetched ? 0 : Call.Steps + (Call.ReadBytes / BytesPerStep);
         Named = outcome == RunOutcome.NotFetched ? [.. command.KeysOf(arguments).Select(KeyOf).Where(key => !changes.Has(key))] : [];
+        if (KeyEvents is { } wanted && outcome == RunOutcome.Done && command.IsWrite && Reply.Last.Span is not [(byte)'-', ..])
+        {
+            AddEvents(wanted);
+        }
+
         return outcome;
     }
 
@@ -132,6 +160,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
             UndoAtLimit("ERR a reply may have 8 MiB, so this command was not executed");
         }
 
+        HasChanged = changes.Mark > _before.Changes;
         changes.ForgetUndo();
         StoredKeys = storedKeys;
         Reply.IsResp2 = wasResp2;
@@ -160,12 +189,27 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         _ = Call.FailAtLimit(error);
     }
 
+    /// <summary>A result depends on a record with this expiry.</summary>
+    public void NoteExpiry(long expiresAtMs)
+    {
+        if (expiresAtMs != 0 && (DueMs == 0 || expiresAtMs < DueMs))
+        {
+            DueMs = expiresAtMs;
+        }
+    }
+
     public bool MayUse(ReadOnlyMemory<byte> key) => RedisBatch.MayUse(KeyOf(key).Span, Slot);
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
         var isThere = changes.TryFind(Fetched(key), LogTimeMs, out record);
-        (Found, _touchedBytes) = isThere ? (Found + 1, _touchedBytes + record.Value.Length) : (Found, _touchedBytes);
+        if (isThere)
+        {
+            Found++;
+            _touchedBytes += record.Value.Length;
+            NoteExpiry(record.ExpiresAtMs);
+        }
+
         return isThere;
     }
 
@@ -183,6 +227,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public List<ReadOnlyMemory<byte>> AllKeys()
     {
         var keys = changes.KeysOf(Prefix, StoredKeys!, LogTimeMs);
+        keys.ForEach(key => NoteExpiry(changes.TryFind(key, LogTimeMs, out var record) ? record.ExpiresAtMs : 0));
         LastWork += (changes.Count + keys.Sum(static key => (long)key.Length)) * Work.OfCommand;
         return keys.ConvertAll(key => key[Prefix.Length..]);
     }
@@ -221,6 +266,29 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     private static long SizeOf(Record? record) =>
         record is { } there ? there.Key.Length + (Root.Read(there.Value)?.Bytes ?? there.Value.Length) : 0;
 
+    private void AddEvents(KeyEvents wanted)
+    {
+        var changed = changes.ChangedSince(_before.Changes, LogTimeMs);
+        new CommandEvents(Call, ChangeOf, Add).Notify();
+
+        KeyChange ChangeOf(ReadOnlyMemory<byte> name)
+        {
+            // A key that the command has not looked at may be on disk.
+            var key = KeyOf(name);
+            var record = default(Record);
+            var exists = (changes.Has(key) || store.Knows(key.Span)) && changes.TryFind(key, LogTimeMs, out record);
+            return new KeyChange(changed.GetValueOrDefault(key, exists), exists, changed.ContainsKey(key), record.ExpiresAtMs != 0);
+        }
+
+        void Add(KeyEventKinds kind, string name, ReadOnlyMemory<byte> key)
+        {
+            if (wanted.Wants(kind))
+            {
+                changes.Events.Add(new KeyEvent(kind, name, KeyOf(key).ToArray()));
+            }
+        }
+    }
+
     private void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
     {
         var bytes = record?.Value.Length ?? 0;
@@ -243,8 +311,20 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
     }
 
-    private ReadOnlyMemory<byte> Fetched(ReadOnlyMemory<byte> key) =>
-        Fetch(key = KeyOf(key)) ? key : throw new CommandInterruptedException(error: null);
+    private ReadOnlyMemory<byte> Fetched(ReadOnlyMemory<byte> key)
+    {
+        if (Fetch(key = KeyOf(key)))
+        {
+            return key;
+        }
+
+        if (++_misses > MissesUntilReadAhead)
+        {
+            store.Cache!.ReadAhead(Prefix.Span, key.Span, ReadAheadBytes);
+        }
+
+        throw new CommandInterruptedException(error: null);
+    }
 
     private bool Fetch(ReadOnlyMemory<byte> key)
     {

@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Redis.Notifications;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Apply;
@@ -8,6 +9,7 @@ using Flotilla.Shards.Drivers.Saving;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Drivers;
 
@@ -69,6 +71,7 @@ internal sealed class LogApplier(
             var epochBefore = Machine.Epochs.State;
             _bytesBeforeEntry = Machine.Records.Bytes;
             _wantsResults = writes.Applying(entry.Index, entry.Term, Output);
+            Machine.KeyEvents = Options.Channels?.Notified is { } kinds && kinds.IsOn() ? new KeyEvents(kinds) : null;
             var pause = Run.Begin(in entry, _wantsResults ? _results : null, Options.ApplyBytesPerFlush);
             Conclude(in entry, pause, epochBefore, clock);
             work += Run.WorkDone;
@@ -108,6 +111,12 @@ internal sealed class LogApplier(
         if (_wantsResults)
         {
             AnswerWrites();
+        }
+
+        // Only the replica that has proposed an entry publishes its events, also if it has handed its leadership over since.
+        if (Machine.KeyEvents is { Committed: [_, ..] events } && entry.Term == Context.LastProposed.Term)
+        {
+            Options.Channels!.Notify(events);
         }
 
         registers.NoteEpoch(epochBefore, clock);

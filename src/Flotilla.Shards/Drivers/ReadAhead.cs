@@ -103,7 +103,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
             // That is reported in the entry's turn, if it is committed.
         }
 
-        foreach (var key in _commands.SelectMany(static command => command.Keys()).Take(maxKeys))
+        foreach (var key in _commands.SelectMany(static command => command.KeysToBegin()).Take(maxKeys))
         {
             _next.Enqueue(key);
         }

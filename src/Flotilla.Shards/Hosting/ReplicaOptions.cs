@@ -29,6 +29,14 @@ public sealed record ReplicaOptions
     /// <summary>Runs scripts when this replica leads. The replicas of a node share it.</summary>
     public ScriptEngine Scripts { get; init; } = new();
 
+    /// <summary>The way to the subscribers of Redis channels; null if there are none.</summary>
+    public IChannels? Channels { get; init; }
+
+    /// <summary>
+    /// For the simulator: traces also have the reads and the digest, and a replica throws if a guard admits what the digest rejects.
+    /// </summary>
+    public bool AuditsScripts { get; init; }
+
     /// <summary>Bounds what long commands hold. The replicas of a node share it; null for no bound.</summary>
     public IWorkingMemory? WorkingMemory { get; init; }
 

@@ -19,6 +19,7 @@ namespace Flotilla.Shards.Image;
 /// slots       = runs of (epoch:varint  count:varint), 16384 slots in all; epoch 0: not owned
 /// ownership   = OwnershipCodec, in one or more pieces
 /// transactions = TransactionImage, in any number of pieces
+/// guards      = ScriptGuards, in any number of pieces
 /// sessions    = SessionBlocks
 /// keys        = KeyBlocks
 /// records     = RecordBlocks; a large record and its pieces stand among the others, in the order of keys
@@ -86,4 +87,7 @@ internal enum BlockKind : byte
 
     /// <summary>Parts and decisions, in any number of blocks after the ownership. Since format level 8.</summary>
     Transactions = 10,
+
+    /// <summary>The marks and holds of slots, in any number of blocks after the transactions. Since format level 9.</summary>
+    Guards = 11,
 }

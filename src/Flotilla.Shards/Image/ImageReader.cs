@@ -32,6 +32,7 @@ public sealed class ImageReader
     private readonly ArrayBufferWriter<byte> _value = new(); // of the current large record
     private readonly ArrayBufferWriter<byte> _ownershipBytes = new();
     private readonly ArrayBufferWriter<byte> _transactionBytes = new();
+    private readonly ArrayBufferWriter<byte> _guardBytes = new();
     private Ownership? _ownership;
     private Header _header;
     private SessionBlocksReader? _sessionBlocks;
@@ -182,6 +183,9 @@ public sealed class ImageReader
             case BlockKind.Transactions:
                 _transactionBytes.Write(reader.Take(reader.Remaining).Span);
                 break;
+            case BlockKind.Guards:
+                _guardBytes.Write(reader.Take(reader.Remaining).Span);
+                break;
             case BlockKind.Sessions:
                 _sessionBlocks!.Read(ref reader);
                 break;
@@ -206,8 +210,8 @@ public sealed class ImageReader
         reader.Require(reader.At > from, "it has no content");
     }
 
-    // The order is header, slots, ownership, transactions, sessions, keys, records, end. The four before the end may be missing. A
-    // record or session that was begun must be completed first.
+    // The order is header, slots, ownership, transactions, guards, sessions, keys, records, end. The five before the end may be missing.
+    // A record or session that was begun must be completed first.
     private bool MayFollow(BlockKind kind) => _last switch
     {
         null => kind == BlockKind.Header,
@@ -217,7 +221,8 @@ public sealed class ImageReader
         BlockKind.Slots when _header.Format > 2 => kind == BlockKind.Ownership,
         BlockKind.Ownership when kind == BlockKind.Ownership => true,
         BlockKind.Ownership or BlockKind.Transactions when kind == BlockKind.Transactions => true,
-        BlockKind.Slots or BlockKind.Ownership or BlockKind.Transactions or BlockKind.Sessions =>
+        BlockKind.Ownership or BlockKind.Transactions or BlockKind.Guards when kind == BlockKind.Guards => true,
+        BlockKind.Slots or BlockKind.Ownership or BlockKind.Transactions or BlockKind.Guards or BlockKind.Sessions =>
             kind is BlockKind.Sessions or BlockKind.Keys or BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
         BlockKind.Keys => kind is BlockKind.Keys or BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
         _ => kind is BlockKind.Records or BlockKind.LargeRecord or BlockKind.End,
@@ -306,6 +311,7 @@ public sealed class ImageReader
             _header.LastApplied, _header.LastTerm, _header.LogTimeMs, _header.Epochs, _header.Renewal, _header.Checksum);
         _machine.Store.Counts = _records.Counts;
         _machine.Transactions.Restore(TransactionImage.Decode(_transactionBytes.WrittenMemory));
+        _machine.Guards.Restore(_guardBytes.WrittenMemory);
     }
 
     private readonly record struct Header(

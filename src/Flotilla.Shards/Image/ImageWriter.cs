@@ -23,8 +23,8 @@ public sealed class ImageWriter
 
     private static readonly BlockKind[] Order =
     [
-        BlockKind.Header, BlockKind.Slots, BlockKind.Ownership, BlockKind.Transactions, BlockKind.Sessions, BlockKind.Keys,
-        BlockKind.Records, BlockKind.End,
+        BlockKind.Header, BlockKind.Slots, BlockKind.Ownership, BlockKind.Transactions, BlockKind.Guards, BlockKind.Sessions,
+        BlockKind.Keys, BlockKind.Records, BlockKind.End,
     ];
 
     private readonly StateImage _image;
@@ -36,6 +36,7 @@ public sealed class ImageWriter
     private int _next; // in Order
     private ReadOnlyMemory<byte> _ownership; // what is left of it
     private ReadOnlyMemory<byte> _transactions; // likewise
+    private ReadOnlyMemory<byte> _guards; // likewise
     private long _number;
 
     /// <summary>Creates a writer at the first block.</summary>
@@ -49,6 +50,7 @@ public sealed class ImageWriter
     {
         (_image, _recordCount) = (image, records.Count);
         (_ownership, _transactions) = (image.Ownership, image.Transactions.Encode());
+        _guards = image.Guards;
         _sessions = new SessionBlocks(image.Sessions);
         _keys = new KeyBlocks(keys);
         _keyCount = keys.Count;
@@ -85,6 +87,7 @@ public sealed class ImageWriter
                 BlockKind.Slots => WriteSlots(block.Span, at),
                 BlockKind.Ownership => WritePiece(block.Span, at, ref _ownership),
                 BlockKind.Transactions => WritePiece(block.Span, at, ref _transactions),
+                BlockKind.Guards => WritePiece(block.Span, at, ref _guards),
                 BlockKind.Sessions => _sessions.Write(block.Span, at),
                 BlockKind.Keys => _keys.Write(block.Span, at),
                 BlockKind.Records => _records.Write(block, at),

@@ -18,6 +18,9 @@ public enum BusyCause
     /// <summary>The <c>EntryBudget</c> has postponed the command. The leader proposes it again, so clients never see this.</summary>
     Postponed = 5,
 
-    /// <summary>Each time that a script ran, what it had read changed before its commit.</summary>
+    /// <summary>What a script had read has changed before its commit.</summary>
     OutdatedScript = 6,
+
+    /// <summary>What a script had read has expired before its commit. The leader runs it again, so clients never see this.</summary>
+    OverdueScript = 7,
 }

@@ -27,7 +27,12 @@ public sealed record EntryLimits
     };
 
     /// <summary>The limits of a leader whose members have much memory.</summary>
-    public static EntryLimits Default { get; } = Unnamed with { BudgetBytes = 16 << 20 };
+    public static EntryLimits Default { get; } = Unnamed with
+    {
+        BatchSteps = 16 * DataRun.MaxSteps,
+        BatchBytes = 64 << 20,
+        BudgetBytes = 16 << 20,
+    };
 
     /// <summary>The most steps of one Redis command, since the loop waits for it. An element is one step, a search eight.</summary>
     public required int CommandSteps { get; init; }
@@ -61,6 +66,9 @@ public sealed record EntryLimits
     /// </summary>
     public required long PartBytes { get; init; }
 
+    /// <summary><see cref="BatchBytes"/> as errors name it.</summary>
+    internal int BatchMebibytes => Math.Max(BatchBytes, Unnamed.BatchBytes) >> 20;
+
     /// <summary>With so many bytes of prepared changes, a shard prepares no more.</summary>
     internal long AllPartsBytes => Math.Clamp(PartBytes, 1, 8 << 20);
 
@@ -90,6 +98,7 @@ public sealed record EntryLimits
     /// <param name="replicas">How many replicas share a node's memory.</param>
     internal EntryLimits For(long maxBatchBytes, int replicas) => this with
     {
+        BatchBytes = (int)Math.Min(BatchBytes, Math.Max(Unnamed.BatchBytes, maxBatchBytes / 4)),
         NamedBytes = 2 * Math.Min(maxBatchBytes, long.MaxValue / 2),
         BudgetBytes = Math.Min(BudgetBytes, maxBatchBytes / 4),
         PartBytes = Math.Min(PartBytes, maxBatchBytes / replicas),

@@ -106,6 +106,11 @@ public readonly record struct ParsedCommand
         return Atomic is null ? [Command.Key] : [Command.Key, .. Atomic.Select(static one => one.Key)];
     }
 
+    /// <summary>Those of its <see cref="Keys"/> whose records must be in memory together when it begins.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> KeysToBegin() => Redis is { FetchesAsItRuns: true }
+        ? [Command.Key, .. Redis.Watched.Select(static one => one.Key), .. Redis.KeysToBegin().Select(static one => one.Key)]
+        : Keys();
+
     /// <summary>The slots of its keys at a replica, where only the step of a transaction has several.</summary>
     internal Slot[] Slots() => Step is null ? [Slot] : [.. Keys().Select(static key => Slot.Of(key.Span)).Distinct()];
 

@@ -1,3 +1,6 @@
+using Flotilla.Redis;
+using Flotilla.Topology;
+
 namespace Flotilla.Shards.Requests;
 
 /// <summary>Bounds of one page of an ordered scan of one shard, or the keys to read together.</summary>
@@ -22,6 +25,19 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     /// <summary>The count leaves out the records of Redis databases.</summary>
     public bool CountsNoDatabases { get; init; }
 
+    /// <summary>
+    /// Only the keys and types of a range are needed. So its records stay out of the cache, and values may be cut after their first bytes.
+    /// </summary>
+    public bool OmitsValues { get; init; }
+
+    /// <summary>Also asks for <see cref="ScanPage.Moment"/>.</summary>
+    public bool TellsMoment { get; init; }
+
     /// <summary>A range without keys.</summary>
     public static ScanRequest Nothing { get; } = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);
+
+    /// <summary>False if it certainly reads and counts no record of a slot.</summary>
+    internal bool MayRead(Slot slot) => Keys is { } keys
+        ? keys.Any(key => Slot.Of(key.Span) == slot)
+        : RedisDatabase.PrefixLength(Prefix.Span) == 0 || Slot.Of(Prefix.Span) == slot;
 }

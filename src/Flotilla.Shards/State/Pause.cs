@@ -11,4 +11,7 @@ public enum Pause
 
     /// <summary>It has requested records from the disk.</summary>
     ForRecords,
+
+    /// <summary>A script has asked other nodes how many subscribers a channel has.</summary>
+    ForSubscribers,
 }

@@ -70,6 +70,9 @@ public sealed class StateImage
     /// <summary>The parts and decisions.</summary>
     internal TransactionImage Transactions { get; init; } = TransactionImage.Empty;
 
+    /// <summary>The marks and holds of slots, encoded.</summary>
+    internal ReadOnlyMemory<byte> Guards { get; init; }
+
     /// <summary>The changes that the disk lacks; null if all records are in memory.</summary>
     public StoreCheckpoint? Changes { get; internal init; }
 

@@ -7,6 +7,7 @@ using Flotilla.Shards.State.Epochs;
 using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Shards.State.Moves;
 using Flotilla.Shards.State.Records;
+using Flotilla.Shards.State.Scripting;
 using Flotilla.Shards.State.Transactions;
 using Flotilla.Shards.State.Watching;
 using Flotilla.Topology;
@@ -57,6 +58,7 @@ public sealed partial class StateMachine
     {
         _store = new ChecksummedStore(store, checksum);
         Writer = new RecordWriter(this);
+        Guards = new ScriptGuards(this);
         MissingKeys = new MissingKeys(lastApplied);
         RemovalMarks = new RemovalMarks(lastApplied);
         Expiry = expiry;
@@ -73,7 +75,7 @@ public sealed partial class StateMachine
         IsConfigurationJoint = epochs.IsJoint;
         Renewal = renewal;
         MoveRules = new MoveRules(_store, expiry, staged, sessions, Lifetimes, ownership, Transactions);
-        expiry.IsLocked = key => Transactions.HolderOf(key) is not null;
+        expiry.IsLocked = key => Transactions.HolderOf(key) is not null || (Guards.Holds.Any && Guards.Holds.Has(Slot.Of(key)));
         expiry.Held = ownership.Held;
     }
 
@@ -111,10 +113,11 @@ public sealed partial class StateMachine
     public long ExpiringKeys => Expiry.Count - _store.Counts.Hidden.Expiring;
 
     /// <summary>
-    /// The log time at which the leader must enter the time, unless another entry comes before: for the next record that expires, or
-    /// for idempotency keys (<see cref="Lifetimes"/>). <see cref="long.MaxValue"/> for never.
+    /// The log time at which the leader must enter the time, unless another entry comes before: for the next record that expires, for
+    /// idempotency keys (<see cref="Lifetimes"/>), or for the end of a hold. <see cref="long.MaxValue"/> for never.
     /// </summary>
-    public long NextTimeMs => Epochs.State.IsRunning ? long.MaxValue : Math.Min(Expiry.NextMs, Lifetimes.NextMs(LogTimeMs));
+    public long NextTimeMs =>
+        Epochs.State.IsRunning ? long.MaxValue : Math.Min(Math.Min(Expiry.NextMs, Guards.Holds.NextEndMs), Lifetimes.NextMs(LogTimeMs));
 
     /// <summary>
     /// The group's format level as of <see cref="LastApplied"/>. After a restore, <c>Replica</c> sets it from the
@@ -138,6 +141,8 @@ public sealed partial class StateMachine
     internal RecordWriter Writer { get; }
 
     internal ExpiryIndex Expiry { get; }
+
+    internal ScriptGuards Guards { get; }
 
     internal SessionTable Sessions { get; }
 
@@ -177,8 +182,14 @@ public sealed partial class StateMachine
     /// <summary>Receives the changes of records, for watchers; null for none. Not part of the state.</summary>
     public EventLog? Events { get; set; }
 
+    /// <summary>Receives the keyspace notifications of the entry under way; null while they are off.</summary>
+    internal KeyEvents? KeyEvents { get; set; }
+
     /// <summary>A part of the entry after <see cref="LastApplied"/> is applied.</summary>
     public bool IsPaused { get; private set; }
+
+    /// <summary>The slot of a batch that has paused while its changes are written; null for none. All reads of it wait.</summary>
+    internal Slot? HalfWritten { get; set; }
 
     /// <summary>Prepares for the entry after <see cref="LastApplied"/>.</summary>
     internal void BeginEntry(in Entry entry)
@@ -191,6 +202,11 @@ public sealed partial class StateMachine
         if (LastEpochChange == EpochChange.Ended)
         {
             Epochs.Forget();
+        }
+
+        if (entry.Term != LastTerm)
+        {
+            Guards.Holds.EndAll();
         }
 
         Events?.Begin(entry.Index);
@@ -219,7 +235,7 @@ public sealed partial class StateMachine
     /// </summary>
     /// <param name="configuration">The group's configuration as of <see cref="LastApplied"/>, which becomes part of the
     /// image. Up to <see cref="StateImage.MaxConfigurationBytes"/>; must never change.</param>
-    /// <param name="forBackup">Leaves out what earlier releases can't read: renewal, checksum, transactions, long results.</param>
+    /// <param name="forBackup">Leaves out what 1.0.0 can't read: renewal, checksum, transactions, guards, long results.</param>
     /// <exception cref="InvalidOperationException"><see cref="MayTakeImage"/> is false.</exception>
     public StateImage TakeImage(ReadOnlyMemory<byte> configuration, bool forBackup = false)
     {
@@ -240,6 +256,7 @@ public sealed partial class StateMachine
             Renewal = forBackup ? default : Renewal,
             Checksum = forBackup ? 0 : _store.Checksum,
             Transactions = forBackup ? TransactionImage.Empty : Transactions.Snapshot(),
+            Guards = forBackup ? default : Guards.Encode(),
         };
     }
 
@@ -289,6 +306,7 @@ public sealed partial class StateMachine
             {
                 Slots = slots,
                 Count = request.Counts && !Expiry.MayBeDue(nowMs) ? _store.Counts.Of(slots, in request) : null,
+                Moment = request.TellsMoment ? ShardMoment.Of(this, slots) : default,
                 Absences = request.Keys is { } keys && Level >= FormatLevel.Transactions ? AbsencesOf(keys, page) | 1 : 0,
             }
             : null;
@@ -357,30 +375,7 @@ public sealed partial class StateMachine
     /// Equal on all replicas that have applied the same entries, which the simulator checks. Takes time linear in the data.
     /// </summary>
     /// <param name="records">A view of all records, if some are on disk.</param>
-    public ulong StateDigest(IRecordView? records = null)
-    {
-        var visitor = new DigestVisitor(new StableHash(0));
-        visitor.Hash.Add((ulong)LogTimeMs);
-        if (!Checksum.IsNone)
-        {
-            visitor.Hash.Add(Checksum.Value);
-        }
-
-        foreach (var (epoch, slots) in Ownership.Slots.Runs())
-        {
-            visitor.Hash.Add(((ulong)epoch.Value << 32) | (uint)slots);
-        }
-
-        visitor.Hash.Add([.. Ownership.Encoded, .. Transactions.Snapshot().Encode().Span]);
-        visitor.Hash.Add((ConfigurationIndex.Value << 1) | (IsConfigurationJoint ? 1UL : 0));
-        Epochs.AddTo(ref visitor.Hash);
-        visitor.Hash.Add(((ulong)Renewal.ModeEpoch << 32) | Renewal.Mark);
-        visitor.Hash.Add(Renewal.EventsFrom);
-        Sessions.AddTo(ref visitor.Hash);
-        IdempotencyKeys.AddTo(ref visitor.Hash);
-        (records ?? _store).Visit([], ref visitor);
-        return visitor.Hash.Value;
-    }
+    public ulong StateDigest(IRecordView? records = null) => StateHash.Of(this, records ?? _store);
 
     // See ScanPage.Absences. The page has its records in the order of the keys.
     private ulong AbsencesOf(IReadOnlyList<ReadOnlyMemory<byte>> keys, ScanPage page)
@@ -409,21 +404,5 @@ public sealed partial class StateMachine
     {
         ArgumentNullException.ThrowIfNull(slots);
         return SlotEpochs.Of(SlotSet.Of(slots), SlotEpoch.First);
-    }
-
-    private struct DigestVisitor(StableHash hash) : IRecordVisitor
-    {
-        public StableHash Hash = hash;
-
-        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
-        {
-            Hash.Add(key);
-            Hash.Add(value);
-            Hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
-            Hash.Add(version.Counter);
-            Hash.Add(version.Sub);
-            Hash.Add((ulong)expiresAtMs);
-            return true;
-        }
     }
 }

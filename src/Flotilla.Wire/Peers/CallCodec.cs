@@ -77,6 +77,8 @@ internal static class CallCodec
                     MaxBytes = (uint)request.Scan.MaxBytes,
                     Counts = request.Scan.Counts,
                     CountsNoDatabases = request.Scan.CountsNoDatabases,
+                    OmitsValues = request.Scan.OmitsValues,
+                    TellsMoment = request.Scan.TellsMoment,
                 };
                 proto.Scan.Keys.AddRange((request.Scan.Keys ?? []).Select(static key => Check.Wrap(key)));
                 break;
@@ -138,6 +140,8 @@ internal static class CallCodec
                         Keys = KeysOf(proto.Scan),
                         Counts = proto.Scan.Counts,
                         CountsNoDatabases = proto.Scan.CountsNoDatabases,
+                        OmitsValues = proto.Scan.OmitsValues,
+                        TellsMoment = proto.Scan.TellsMoment,
                     },
                     proto.Stale);
             case Proto.CallRequest.CallOneofCase.Inquiry:
@@ -296,6 +300,7 @@ internal static class CallCodec
     private static Proto.Page ToProto(ScanPage page)
     {
         var proto = new Proto.Page { Code = (uint)page.Code, More = page.More, Slots = SlotBits.Of(page.Slots), Absences = page.Absences };
+        proto.Moment = Check.Wrap(page.Moment);
         if (page.Count is { } count)
         {
             proto.Count = (ulong)count;
@@ -333,6 +338,7 @@ internal static class CallCodec
         {
             Slots = SlotBits.Read(proto.Slots),
             Absences = proto.Absences,
+            Moment = proto.Moment.IsEmpty ? default : proto.Moment.Memory,
             Count = proto.HasCount ? Check.NonNegative(proto.Count) : null,
         };
     }

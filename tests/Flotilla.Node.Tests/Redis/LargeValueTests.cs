@@ -14,7 +14,7 @@ public sealed class LargeValueTests
         Assert.EndsWith(":199 :200]", counted, StringComparison.Ordinal);
 
         var copied = await ExecuteAsync(client, Enumerable.Range(0, 200).Select(static i => $"COPY h {{h}}{i}"));
-        Assert.Equal("-EXECABORT Transaction discarded because of: it would write more than 16 MiB", copied);
+        Assert.Equal("-EXECABORT Transaction discarded because of: it would write more than 64 MiB", copied);
         Assert.Equal(":0", await client.AskAsync("EXISTS", "{h}0"));
     }
 

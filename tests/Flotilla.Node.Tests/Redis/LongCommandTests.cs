@@ -54,13 +54,13 @@ public sealed class LongCommandTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_transaction_has_up_to_10000_commands()
+    public async Task A_transaction_has_up_to_100000_commands()
     {
         using var client = await (await SimulatedCluster.StartAsync(1, shards: 1)).RedisToAsync(0);
-        Assert.EndsWith(":10000]", await MultiAsync("INCR n", 10_000), StringComparison.Ordinal);
-        Assert.EndsWith("+QUEUED -ERR -EXECABORT", await MultiAsync("INCR n", 10_001), StringComparison.Ordinal);
+        Assert.EndsWith(":100000]", await MultiAsync("INCR n", 100_000), StringComparison.Ordinal);
+        Assert.EndsWith("+QUEUED -ERR -EXECABORT", await MultiAsync("INCR n", 100_001), StringComparison.Ordinal);
         Assert.EndsWith("+QUEUED -ERR -EXECABORT", await MultiAsync("ROLE", 1001), StringComparison.Ordinal);
-        Assert.Equal("$10000 *[$master :0 *[]]", await AskAsync(client, "GET n", "ROLE"));
+        Assert.Equal("$100000 *[$master :0 *[]]", await AskAsync(client, "GET n", "ROLE"));
 
         Task<string> MultiAsync(string command, int count) => AskAsync(client, ["MULTI", .. Enumerable.Repeat(command, count), "EXEC"]);
     }

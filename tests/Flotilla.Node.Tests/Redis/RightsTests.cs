@@ -81,6 +81,44 @@ public sealed class RightsTests
         Assert.Equal(":0", await AskAsync(all, "DBSIZE"));
     });
 
+    [Fact]
+    public Task A_subscriber_hears_only_of_keys_that_it_may_read() => WithUserAsync(["read own"], async (ann, all) =>
+    {
+        Assert.Equal("-NOPERM", await AskAsync(ann, "CONFIG SET notify-keyspace-events KE$"));
+        Assert.Equal("+OK", await AskAsync(all, "CONFIG SET notify-keyspace-events KE$"));
+        Assert.Equal("+OK *[$psubscribe $* :1]", await AskAsync(ann, "CONFIG SET notify-keyspace-events KE$, PSUBSCRIBE *"));
+        Assert.Equal("+OK +OK", await AskAsync(all, "SET {own}secret v, SET own v"));
+        Assert.Equal("*[$pmessage $* $__keyspace@0__:own $set]", await ann.ReadAsync());
+        Assert.Equal("*[$pmessage $* $__keyevent@0__:set $own]", await ann.ReadAsync());
+    });
+
+    [Fact]
+    public async Task The_Sentinel_port_needs_TLS_and_a_user_like_the_others()
+    {
+        var folder = Directory.CreateTempSubdirectory("flotilla-rights-");
+        using var certificates = new TestCertificates();
+        try
+        {
+            await using var node = await RealNode.StartAsync(folder, options => options with
+            {
+                Gate = new GateOptions(AuthMode.On),
+                Credentials = certificates.NodeCredentials(),
+                RespSentinel = RealNode.AnyPort,
+            });
+            await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
+            using var client = await RedisConnection.OpenTlsAsync(node.RespSentinel!.Value.Port, certificates);
+            const string Ask = "SENTINEL get-master-addr-by-name flotilla";
+            Assert.Equal("-NOAUTH", await AskAsync(client, Ask));
+            await SignInAsync(new UserChanges(node.Access), client, "ann", ["read own"]);
+            await Eventually.IsTrueAsync(
+                async () => await AskAsync(client, Ask) == $"*[$127.0.0.1 ${node.Resp!.Value.Port}]", "the node names itself");
+        }
+        finally
+        {
+            folder.Delete(recursive: true);
+        }
+    }
+
     /// <summary>Runs a test with two clients: one with these rights, and one that may write all keys.</summary>
     private static async Task WithUserAsync(string[] rights, Func<RedisConnection, RedisConnection, Task> test)
     {
@@ -92,7 +130,7 @@ public sealed class RightsTests
             using var ann = await RedisConnection.OpenAsync(node.Resp!.Value);
             using var all = await RedisConnection.OpenAsync(node.Resp!.Value);
             await SignInAsync(new UserChanges(node.Access), ann, "ann", rights);
-            await SignInAsync(new UserChanges(node.Access), all, "all", ["write"]);
+            await SignInAsync(new UserChanges(node.Access), all, "all", ["write", "operate"]);
             await test(ann, all);
         }
         finally

@@ -29,7 +29,7 @@ public sealed class WholeRefusalTests
     public async Task A_transaction_or_script_that_meets_a_limit_changes_nothing(int database)
     {
         using var client = await StartAsync(database);
-        foreach (var command in BeyondLimits.Append(database == 0 ? "SORT {a}set BY nosort GET other*" : "KEYS *"))
+        foreach (var command in database == 0 ? [.. BeyondLimits, "SORT {a}set BY nosort GET other*"] : BeyondLimits)
         {
             var replies = await AskAsync(client, "MULTI", "LPOP {a}long", command, "DEL {a}text", "EXEC");
             Assert.True(replies.EndsWith(" -EXECABORT", StringComparison.Ordinal), command);
@@ -37,7 +37,7 @@ public sealed class WholeRefusalTests
             await AssertStoppedAsync(client, "pcall(redis.call, unpack(ARGV))", command);
         }
 
-        await AssertStoppedAsync(client, "redis.pcall(unpack(ARGV))", "DBSIZE");
+        await (database == 0 ? AssertStoppedAsync(client, "redis.pcall(unpack(ARGV))", "DBSIZE") : AssertNoListingAsync());
         await AssertStoppedAsync(client, "redis.call('geoadd', '{a}seen', 1, 1, 'x')");
         await AssertStoppedAsync(client, "redis.pcall('set', KEYS[1], string.rep('x', 5000))");
         await AssertStoppedAsync(client, "redis.pcall('set', string.rep('{a}', 2000), 'v')");
@@ -45,6 +45,9 @@ public sealed class WholeRefusalTests
         await AssertStoppedAsync(client, "pcall(loadstring, 'return 1' .. string.rep(' or 1', 5000))");
         await AssertStoppedAsync(client, "pcall(function() return coroutine.wrap(type) end)");
         await AssertStoppedAsync(client, "pcall(string.dump, function() end)");
+
+        async Task AssertNoListingAsync() =>
+            Assert.Matches(" -EXECABORT :30$", await AskAsync(client, "MULTI", "LPOP {a}long", "KEYS *", "EXEC", "LLEN {a}long"));
     }
 
     [SimulatedFact(Seeds = "1")]

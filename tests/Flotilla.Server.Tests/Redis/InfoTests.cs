@@ -61,7 +61,7 @@ public sealed class InfoTests : RedisTest
         _ = await subscriber.AskAsync("SUBSCRIBE", "news");
         Assert.Equal(":3", await AskAsync(other, "CLIENT ID"));
         Assert.Equal("2", await IdsAsync("TYPE pubsub"));
-        HasAll(await AskAsync(client, "CLIENT LIST ID 2"), " flags=P db=0 sub=1 psub=0 multi=-1 cmd=subscribe user=default ");
+        HasAll(await AskAsync(client, "CLIENT LIST ID 2"), " flags=P db=0 sub=1 psub=0 ssub=0 multi=-1 cmd=subscribe user=default ");
         Assert.Equal("1 3", await IdsAsync("TYPE normal"));
         Assert.Equal("3", await IdsAsync("ID 3 9"));
         Assert.Equal(":0 :0 :1", await AskAsync(client, "CLIENT KILL ID 1", "CLIENT KILL ID 3 TYPE pubsub", "CLIENT KILL TYPE normal"));

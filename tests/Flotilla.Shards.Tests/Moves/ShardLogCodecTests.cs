@@ -52,6 +52,7 @@ public sealed class ShardLogCodecTests
         new ShardLogEntry.Accept(Id, Attempt, 3, ((UInt128)1 << 120) + 2, 1000) { Renewal = new Renewal(300, 5, 0) },
         new ShardLogEntry.Yield(new ShardId(2), new GroupId(300), Slots),
         new ShardLogEntry.Bookmark(new LogIndex(9), new LogIndex(300), "a"u8.ToArray()),
+        new ShardLogEntry.Hold(new Slot(16383), 1_700_000_005_000),
     ];
 
     [Fact]
@@ -78,6 +79,7 @@ public sealed class ShardLogCodecTests
                 "15" + "AC0209" + "0402" + "03" + "02000000000000000000000000000001" + "E807" + "AC02" + "05",
                 "16" + "02" + "AC02" + slots,
                 "17" + "09" + "AC02" + "0161",
+                "18" + "FF7F" + "88F795FFBC31",
             ];
         Assert.Equal(
             string.Join('\n', expected),

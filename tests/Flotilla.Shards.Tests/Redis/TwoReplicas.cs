@@ -19,14 +19,15 @@ internal sealed class TwoReplicas
     private readonly CachedRecords _disk;
     private readonly EntryRun _coldRun;
 
-    public TwoReplicas(long cacheBytes = 4096)
+    public TwoReplicas(long cacheBytes = 4096, int level = FormatLevel.Newest)
     {
         _disk = new CachedRecords(cacheBytes);
-        Cold = new StateMachine(_disk.Cache, Words.AllSlots, level: FormatLevel.Newest);
+        Warm = new StateMachine(new BTree(), Words.AllSlots, level: level);
+        Cold = new StateMachine(_disk.Cache, Words.AllSlots, level: level);
         _coldRun = new EntryRun(Cold);
     }
 
-    public StateMachine Warm { get; } = new(new BTree(), Words.AllSlots, level: FormatLevel.Newest);
+    public StateMachine Warm { get; }
 
     public StateMachine Cold { get; }
 
@@ -37,6 +38,11 @@ internal sealed class TwoReplicas
     public EntryLimits Limits { get; set; } = EntryLimits.Unnamed;
 
     public BatchHead Head { get; set; } = new(BatchForm.Piece, "{redis:1}"u8.ToArray());
+
+    public Term Term { get; set; } = new(1);
+
+    /// <summary>Called whenever the replica with the small cache has paused in an entry.</summary>
+    public Action Paused { get; set; } = static () => { };
 
     /// <summary>How many reads the disk has answered.</summary>
     public long DiskReads { get; private set; }
@@ -64,10 +70,13 @@ internal sealed class TwoReplicas
     public string Multi(params string[] commands) =>
         Batches.Replies(Apply(RedisBatch.Of([.. commands.Select(Batches.ArgumentsOf)], [], Head with { Form = BatchForm.Transaction }))[0]);
 
-    public List<CommandResult> Apply(params Command[] commands)
+    public List<CommandResult> Apply(params Command[] commands) =>
+        ApplyPayload(CommandCodec.Encode(NowMs, Array.ConvertAll(commands, one => one with { MaxValueBytes = MaxValueBytes }), Limits));
+
+    /// <summary>Applies an entry of any kind of command.</summary>
+    public List<CommandResult> ApplyPayload(ReadOnlyMemory<byte> payload)
     {
-        var limited = Array.ConvertAll(commands, one => one with { MaxValueBytes = MaxValueBytes });
-        var entry = new Entry(Warm.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(NowMs, limited, Limits));
+        var entry = new Entry(Warm.LastApplied.Next, Term, EntryKind.Command, payload);
         var (warm, cold) = (new List<CommandResult>(), new List<CommandResult>());
         new EntryRun(Warm).Begin(in entry, warm);
         _coldRun.Begin(in entry, cold, work: 1);
@@ -75,6 +84,7 @@ internal sealed class TwoReplicas
         {
             if (Cold.IsPaused)
             {
+                Paused();
                 _coldRun.Resume(work: 1);
             }
 
@@ -83,6 +93,15 @@ internal sealed class TwoReplicas
         Assert.Equal(warm.Select(Words.Printed), cold.Select(Words.Printed), StringComparer.Ordinal);
         Assert.Equal(Warm.Checksum, Cold.Checksum);
         return warm;
+    }
+
+    /// <summary>Whether a read at the replica with the small cache gets no answer, although it has all that it asks of the disk.</summary>
+    public bool ReadWaits(string command)
+    {
+        var piece = RedisBatch.Of([Batches.ArgumentsOf(command)], [], Head);
+        var read = new RedisRead(RedisBatch.Decode(in piece), Topology.Slot.Of(piece.Key.Span));
+        var budget = int.MaxValue;
+        return read.Run(Cold, NowMs, ref budget, out _).State != ReadState.Answered && _disk.Serve() == 0;
     }
 
     /// <summary>Lets time pass until all garbage is gone. Returns the number of pages that are left.</summary>

@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Primitives;
 using Flotilla.Scripts;
 using Flotilla.Shards.Admission.Scripting;
 using Flotilla.Shards.Hosting;
@@ -10,19 +11,25 @@ using Flotilla.Shards.Tests.Redis;
 namespace Flotilla.Shards.Tests.Scripting;
 
 /// <summary>Runs scripts at the one of <see cref="TwoReplicas"/> that has a small cache, and applies their traces at both.</summary>
-internal sealed class ScriptedReplicas(ScriptEngine? engine = null)
+internal sealed class ScriptedReplicas(ScriptEngine? engine = null, int level = FormatLevel.Newest)
 {
     private readonly ReplicaOptions _options = new() { Scripts = engine ?? new() };
+    private ulong _rounds;
 
-    public TwoReplicas Replicas { get; } = new() { Head = new(BatchForm.Piece, "{redis:1}"u8.ToArray(), IsResp2: true) };
+    public TwoReplicas Replicas { get; } = new(level: level) { Head = new(BatchForm.Piece, "{redis:1}"u8.ToArray(), IsResp2: true) };
 
     public static Command Eval(string script, BatchHead head, string key = "key") => RedisBatch.Of(
         [[.. new[] { "EVAL", script, "1", key, "argument" }.Select(static word => (ReadOnlyMemory<byte>)Encoding.UTF8.GetBytes(word))]],
         [], head);
 
-    /// <summary>The reply with a bar for each end of a line; empty if the script has not run.</summary>
+    /// <summary>The reply with a bar for each end of a line; empty if the script has not run; or why its guard has failed.</summary>
     public static string Shown(CommandResult result)
     {
+        if (result.Reason is Reason.Busy busy)
+        {
+            return $"{busy.Cause}";
+        }
+
         var replies = result.Value;
         Assert.Equal(ResultCode.Ok, result.Code);
         var hasMore = RedisBatch.TryTakeReply(ref replies, out var reply, out _);
@@ -42,7 +49,11 @@ internal sealed class ScriptedReplicas(ScriptEngine? engine = null)
     /// <summary>What one round puts into the log.</summary>
     public Command[] Trace(params string[] scripts)
     {
-        var round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000) { Limits = Replicas.Limits };
+        var round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000)
+        {
+            Name = (default, ++_rounds),
+            Limits = Replicas.Limits,
+        };
         return Array.ConvertAll(scripts, script =>
         {
             var eval = ParsedCommand.Of(Eval(script, Replicas.Head) with { MaxValueBytes = 1 << 20 });

@@ -21,24 +21,19 @@ public sealed class TraceTests
     private readonly ScriptedReplicas _shard = new();
 
     [Fact]
-    public void A_trace_has_no_effect_where_its_script_would_have_read_something_else()
+    public void A_trace_has_only_the_commands_that_have_changed_something()
     {
-        var traces = _shard.Trace(Count, Count, "return redis.call('get', 'key')");
-        Assert.Equal("", _shard.Apply(traces[1]));
-        Assert.Equal("", _shard.Apply(traces[2]));
-        Assert.Equal([":1|", ":2|", "$1|2|"], traces.Select(_shard.Apply), StringComparer.Ordinal);
+        _ = _shard.Run("for i = 1, 500 do redis.call('rpush', 'list', ('x'):rep(100)) end");
+        var trace = _shard.Trace("for i = 1, 1000 do redis.call('lindex', 'list', i) redis.call('del', i) end redis.call('incr', 'n')")[0];
+        Assert.Equal(["incr"], RedisBatch.Decode(in trace).Expanded.Select(static call => call.Command.Name), StringComparer.Ordinal);
     }
 
     [Fact]
-    public void A_trace_keeps_its_time_but_does_not_bring_back_what_has_expired()
+    public void Replicas_pop_the_member_that_the_script_saw_after_reads_that_draw_numbers()
     {
-        // More expire than one entry removes, so the lock is still stored.
-        _ = _shard.Run("for i = 1, 1100 do redis.call('set', i, 1, 'px', 90) end redis.call('set', 'lock', 1, 'px', 100)");
-        var traces = _shard.Trace("return redis.call('pttl', 'lock')", "return redis.call('pexpire', 'lock', 5000)");
-        _shard.Replicas.NowMs += 50;
-        Assert.Equal(":100|", _shard.Apply(traces[0]));
-        _shard.Replicas.NowMs += 50;
-        Assert.Equal("", _shard.Apply(traces[1]));
+        _ = _shard.Run("for i = 1, 100 do redis.call('sadd', 's', 'm' .. i) end");
+        _ = _shard.Run("for i = 1, 50 do redis.call('srandmember', 's') redis.call('sadd', 't', redis.call('spop', 's')) end");
+        Assert.Equal(":100|", _shard.Run("return #redis.call('sunion', 's', 't')"));
     }
 
     [Fact]
@@ -139,6 +134,16 @@ public sealed class TraceTests
         engine.RestsUntilMs = engine.ClockMs() + 100;
         Assert.Equal(":1|", Shown(fleet.Result(fleet.Execute(fleet.Leader, Eval(Count, Sharded)))));
         Assert.InRange(engine.ClockMs() - engine.RestsUntilMs, 0, 20);
+    }
+
+    [Fact]
+    public void Below_the_level_of_guards_a_trace_has_no_effect_where_its_script_would_have_read_something_else()
+    {
+        var shard = new ScriptedReplicas(level: FormatLevel.Collections);
+        var traces = shard.Trace(Count, Count, "return redis.call('get', 'key')");
+        Assert.Equal("", shard.Apply(traces[1]));
+        Assert.Equal("", shard.Apply(traces[2]));
+        Assert.Equal([":1|", ":2|", "$1|2|"], traces.Select(shard.Apply), StringComparer.Ordinal);
     }
 
     [Fact]

@@ -106,13 +106,13 @@ public sealed class RedisRead : IDataRecords
         CommandResult? refusal = null;
         for (; Answered < Count && (refusal = machine.SlotRefusal(_commands[Answered].Slot, stale: false)) is null; Answered++)
         {
-            var (command, _, first, count) = _commands[Answered];
+            var (command, slot, first, count) = _commands[Answered];
             if (budget <= 0)
             {
                 return new(ReadState.AwaitsTurn);
             }
 
-            var records = IsLong && LacksTurn ? RangeFetch.WaitsForDisk : Fetch(machine.Store);
+            var records = (IsLong && LacksTurn) || machine.HalfWritten == slot ? RangeFetch.WaitsForDisk : Fetch(machine.Store);
             if (records == RangeFetch.WaitsForDisk)
             {
                 return new(ReadState.AwaitsDisk);
@@ -178,6 +178,7 @@ public sealed class RedisRead : IDataRecords
         }
 
         _hasMetLock |= _machine!.HoldsUp(Head.Prefix.IsEmpty ? key : Head.Prefix, FirstLook);
+        _hasMetLock |= _machine.Guards.Holds.Any && _machine.Guards.Holds.Keeps(KeyOf(key.Span));
         if (!_machine.Store.TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
         {
             return false;

@@ -2,6 +2,7 @@ using Flotilla.Primitives;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Reads;
 
@@ -44,9 +45,14 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Locked);
         }
 
-        if (!Machine.Store.Fetch(read.Key.Span))
+        if ((Machine.HalfWritten is { } slot && Slot.Of(read.Key.Span) == slot) || !Machine.Store.Fetch(read.Key.Span))
         {
             return new(ReadState.AwaitsDisk);
+        }
+
+        if (!stale && Machine.Guards.Holds.Keeps(read.Key.Span))
+        {
+            return new(ReadState.Locked);
         }
 
         var result = Machine.Get(read.Key, stale, out var expiresAtMs);
@@ -86,7 +92,13 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Locked, Obstacle: same.Attempt);
         }
 
-        if (Machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
+        if (!stale && Machine.Guards.Holds.Concern(request))
+        {
+            return new(ReadState.Locked);
+        }
+
+        if ((Machine.HalfWritten is { } slot && request.MayRead(slot))
+            || Machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
         {
             return new(ReadState.AwaitsDisk);
         }

@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Scripts;
@@ -6,6 +7,7 @@ using Flotilla.Shards.Apply;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 
@@ -15,6 +17,8 @@ namespace Flotilla.Shards.Admission.Scripting;
 internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOptions options) : IScriptHost
 {
     private const int MaxMessages = 10_000;
+    private const int MaxChanges = 250_000;
+    private const int BytesPerChange = 200;
     private const long MicrosecondsPerSecond = 1_000_000;
     private const string NoRight = "ERR ACL failure in script: No permissions to access a ";
     private const string OtherSlot = "Script attempted to access keys that do not hash to the same slot. Declare a key and give all "
@@ -27,6 +31,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private bool _hasWritten;
     private string? _missing; // The name of the last command, if only Redis has it.
     private string? _limit; // The one that a command has met.
+    private IEnumerator<Pause>? _steps; // Those of the present command, if it pauses within itself.
+    private Dictionary<ReadOnlyMemory<byte>, int>? _subscribers; // by channel
+    private long _work; // of the present command since its last pause
 
     /// <summary>See <see cref="ScriptRights"/>.</summary>
     public required ReadOnlyMemory<byte> Rights { get; init; }
@@ -39,26 +46,43 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>What <c>TIME</c> answers.</summary>
     public required long NowMicroseconds { get; init; }
 
-    /// <summary>The room for its trace in the log entry.</summary>
-    public required int MaxTraceBytes { get; init; }
+    /// <summary>The most bytes of its batch in the log.</summary>
+    public required int MaxLoggedBytes { get; init; }
 
-    public long LastSteps => records.LastWork;
+    /// <summary>The bytes of the batch beside this trace.</summary>
+    public required int OtherLoggedBytes { get; init; }
 
-    public long HeldBytes => changes.Bytes + (2L * TraceBytes);
+    /// <summary>Lists keys at the leader alone. Null if the batch has no guard, so that replicas must repeat all commands.</summary>
+    public required ScriptListing? Listing { get; init; }
+
+    /// <summary>Why a command has paused within itself; null if none has. Other commands pause only for what the workspace lacks.</summary>
+    public Pause? Pause => _steps?.Current;
+
+    public long LastSteps => _work + (Listing?.Work ?? 0);
+
+    public long HeldBytes => MemoryOf(changes) + (2L * TraceBytes);
 
     /// <summary>Why the script must be stopped; null if it need not.</summary>
     public string? Exceeded =>
-        TraceBytes > MaxTraceBytes ? "its commands, messages and reply exceed the limit of 4 MiB"
-        : changes.Bytes > records.Limits.BatchBytes ? "its writes exceed the limit of 16 MiB"
+        TraceBytes + OtherLoggedBytes > MaxLoggedBytes ? $"its commands, messages and reply exceed the limit of {MaxLoggedBytes >> 20} MiB"
+        : changes.Bytes > records.Limits.BatchBytes ? $"its writes exceed the limit of {records.Limits.BatchMebibytes} MiB"
+        : changes.Count > MaxChanges ? $"its writes exceed the limit of {MaxChanges} keys and pages"
         : _messages > MaxMessages ? $"its messages exceed the limit of {MaxMessages}"
         : Growth is { IsRefused: true } ? "there is no room for its writes"
-        : _limit;
+        : _limit ?? Listing?.Exceeded;
 
     private int TraceBytes => ScriptTrace.FrameBytes + _calls.Length + _reply.Length;
 
-    public bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, out ReadOnlyMemory<byte> reply)
+    private bool LogsReads => Listing is null || options.AuditsScripts;
+
+    /// <summary>About the memory of undecided changes.</summary>
+    public static long MemoryOf(ChangeSet changes) => changes.Bytes + ((long)changes.Count * BytesPerChange);
+
+    public bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, bool usesReply, out ReadOnlyMemory<byte> reply)
     {
         reply = default;
+        _work = 0;
+        Listing?.Work = 0;
         var known = ScriptCommands.Find(command[0].Span);
         _missing = known is null && ScriptCommands.IsMissing(command[0]) ? Encoding.ASCII.GetString(command[0].Span) : null;
         if ((known is null ? ScriptCommands.RefusalOf(command[0]) : RefusalOf(known, command)) is { } refusal)
@@ -68,17 +92,21 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         }
 
         var call = new ScriptCall(known!, command, isResp2);
-        _limit = LimitOf(call.Command, command);
-        Growth?.BeforeCall(in call);
-        if (Exceeded is not null || !records.TryRun(call))
+        if (_steps is null)
+        {
+            _limit = LimitOf(call.Command, command);
+            Growth?.BeforeCall(in call);
+            _steps = Exceeded is null ? StepsOf(call, usesReply)?.GetEnumerator() : null;
+        }
+
+        if (Exceeded is not null || (_steps is null ? !TryRun(in call) : _steps.MoveNext()))
         {
             return false;
         }
 
-        _limit = records.Exceeded;
+        _steps = null;
         _hasWritten |= call.Command.IsWrite;
         Growth?.AfterCall(in call);
-        Note(in call);
         reply = records.Reply.Last;
         return Exceeded is null;
     }
@@ -97,33 +125,117 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
         Growth?.End();
         _reply.Append(reply);
-        return new ScriptTrace(records.NowMs, IsStopped: false, _digest.Value, _reply.Written, _calls.Written);
+        return new ScriptTrace(records.NowMs, IsStopped: false, LogsReads ? _digest.Value : 0, _reply.Written, _calls.Written);
     }
 
-    private void Note(in ScriptCall call)
+    // Runs a command of the interpreter, and notes it for the trace. False if it has requested records from the disk.
+    private bool TryRun(in ScriptCall call)
     {
-        switch (call.Command.Name)
+        var picks = Listing is null ? 0 : records.Picks;
+        var hasRun = records.TryRun(call);
+        _work += records.LastWork;
+        _limit = hasRun ? records.Exceeded : null;
+        if (hasRun && call.Command.Name == "time")
         {
-            case "time":
-                records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));
-                records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds % MicrosecondsPerSecond}"));
-                break;
-            case "publish":
-                ScriptReply.AddMessage(_reply, call.Arguments[1].Span, call.Arguments[2].Span);
-                _messages++;
-                break;
-            default:
-                ScriptTrace.AddCall(_calls, in call);
-                _digest.Add(records.Reply.Last.Span);
-                break;
+            records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds / MicrosecondsPerSecond}"));
+            records.Reply.Bytes(Encoding.ASCII.GetBytes($"{NowMicroseconds % MicrosecondsPerSecond}"));
         }
+        else if (hasRun && (LogsReads || records.HasChanged))
+        {
+            ScriptTrace.AddCall(_calls, call with { Picks = picks });
+            _digest.Add(records.Reply.Last.Span);
+        }
+
+        return hasRun;
+    }
+
+    // The steps of a command that pauses within itself, and writes its reply at the end. Null for other commands.
+    private IEnumerable<Pause>? StepsOf(ScriptCall call, bool usesReply) => call.Command.Name switch
+    {
+        "publish" or "spublish" => Publish(ScriptCommands.ChannelOf(call.Command, call.Arguments), call.Arguments[2], usesReply),
+        _ when Listing is null => null,
+        "del" or "unlink" when call.Arguments.Length > 2 => Delete(call.Command, call.Arguments[1..]),
+        "flushdb" => Flush(call.Arguments),
+        "scan" => Listing.Scan(call.Arguments),
+        "keys" => Listing.Keys(call.Arguments[1]),
+        "dbsize" => Listing.Count(),
+        _ => null,
+    };
+
+    // The client's node sends the message after the commit. Other nodes are asked only if the script looks at the count.
+    private IEnumerable<Pause> Publish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message, bool usesReply)
+    {
+        ScriptReply.AddMessage(_reply, channel.Span, message.Span);
+        _messages++;
+        var count = 0;
+        if (usesReply && options.Channels is { } all && !(_subscribers ??= new(SameBytes.Instance)).TryGetValue(channel, out count))
+        {
+            var answer = all.AskForCount(channel);
+            while (answer() is null)
+            {
+                yield return State.Pause.ForSubscribers;
+            }
+
+            _subscribers[channel] = count = answer().GetValueOrDefault();
+        }
+
+        BeginReply().Number(count);
+    }
+
+    // Key by key, so that the records need not be in memory together, and the trace has only the keys that existed.
+    private IEnumerable<Pause> Delete(DataCommand command, IReadOnlyList<ReadOnlyMemory<byte>> keys)
+    {
+        ReadOnlyMemory<byte> name = Encoding.ASCII.GetBytes(command.Name);
+        var count = 0;
+        for (var i = 0; i < keys.Count && Exceeded is null; i++)
+        {
+            while (!TryRun(new ScriptCall(command, [name, keys[i]], IsResp2: true)))
+            {
+                records.Prefetch(keys.Skip(i).Take(ChecksummedStore.FetchedTogether).Select(static key => key.ToArray()));
+                yield return State.Pause.ForRecords;
+            }
+
+            count += records.Found;
+            if (_work > ScriptListing.WorkPerStep)
+            {
+                yield return State.Pause.ForOthers;
+            }
+        }
+
+        BeginReply().Number(count);
+    }
+
+    private IEnumerable<Pause> Flush(ReadOnlyMemory<byte>[] arguments)
+    {
+        if (arguments is not ([_] or [_, _]) || (arguments is [_, var option] && !IsOptionOfFlush(option.Span)))
+        {
+            BeginReply().Error(DataErrors.Syntax);
+            yield break;
+        }
+
+        var keys = new List<ReadOnlyMemory<byte>>();
+        foreach (var pause in Listing!.List(keys, most: MaxChanges + 1).Concat(Delete(DataCommand.Find("del"u8)!, keys)))
+        {
+            yield return pause;
+        }
+
+        BeginReply().Ok();
+
+        static bool IsOptionOfFlush(ReadOnlySpan<byte> word) =>
+            Ascii.EqualsIgnoreCase(word, "sync"u8) || Ascii.EqualsIgnoreCase(word, "async"u8);
+    }
+
+    private ReplyWriter BeginReply()
+    {
+        records.Reply.Begin(RedisBatch.MaxReplyBytes);
+        return records.Reply;
     }
 
     // An error that Redis has too. The script may catch it.
     private string? RefusalOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         !command.Accepts(arguments.Length) ? "ERR Wrong number of args calling Redis command from script"
         : command.IsWrite && !MayWrite ? "ERR Write commands are not allowed from read-only scripts."
-        : !HasRights(command, arguments) ? NoRight + (command.Name == "publish" ? "channel" : "key")
+        : !HasRights(command, arguments) ? NoRight + (ScriptCommands.Publishes(command) ? "channel" : "key")
         : null;
 
     // Why a command can't run, although a single Redis would run it. That stops the script.
@@ -148,7 +260,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         for (var (keys, at) = (command.KeysAmong(arguments), 1); at < arguments.Length; at++)
         {
             var longest = keys.Contains(at) ? longestKey
-                : at == 1 && command.Name == "publish" ? options.MaxKeyBytes : records.MaxValueBytes;
+                : at == 1 && ScriptCommands.Publishes(command) ? options.MaxKeyBytes : records.MaxValueBytes;
             if (arguments[at].Length > longest || at >= RedisBatch.MaxArguments)
             {
                 return $"a key has up to {options.MaxKeyBytes} bytes, a value up to {records.MaxValueBytes}, "
@@ -180,9 +292,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments)
     {
-        if (command.Name == "publish")
+        if (ScriptCommands.Publishes(command))
         {
-            return ScriptRights.AllowChannel(Rights, arguments[1].Span);
+            return !HiddenRange.Contains(arguments[1].Span) && ScriptRights.AllowChannel(Rights, arguments[1].Span);
         }
 
         return Rights.IsEmpty || command.NeededRights(arguments)

@@ -4,14 +4,15 @@ using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Memory;
 using Flotilla.Shards.Requests;
-using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Scripting;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// The writes that wait at the leader because of scripts: one line for each slot. Safety rests on <see cref="ScriptTrace"/> alone. The
+/// The writes that wait at the leader because of scripts: one line for each slot. Safety rests on <see cref="ScriptGuards"/> alone. The
 /// lines only see to it that scripts read what their traces will find, so that they need not run again.
 /// </summary>
 /// <remarks>
@@ -20,6 +21,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// the lines of all its slots (<see cref="SpanningWrites"/>), unless they wait for its reservation.</item>
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
+/// <item>If a record that a script has read expires before its commit, the script runs again while its slot's time is held.</item>
 /// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
 /// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
 /// </list>
@@ -33,6 +35,9 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>A round waits so long for the transactions in its slot, which would spoil its traces. They may be stuck.</summary>
     private const double LockWaitMs = 250;
 
+    /// <summary>A script that waits for a count of subscribers looks so often.</summary>
+    private const double LookEveryMs = 1;
+
     /// <summary>Each takes memory while it pauses.</summary>
     private const int MaxRounds = 16;
 
@@ -43,11 +48,13 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     private readonly Queue<Line> _turns = new();
     private readonly SpanningWrites _spanning = new();
     private readonly List<Line> _running = []; // Those with a round, oldest first.
+    private readonly ListingCursors _cursors = new();
     private Line? _needsMuch; // Only its round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
     private long _stampMs;
     private long _lastMicroseconds;
+    private ulong _rounds;
 
     public WaitReason WaitsFor => WaitReason.Scripts;
 
@@ -60,7 +67,12 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>The memory of these rounds.</summary>
     public long RunningBytes => IsRunning ? _running.Sum(static line => line.Round!.HeldBytes) : 0;
 
-    public Instant NextRelease => HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
+    public Instant NextRelease =>
+        HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Earliest(_restEnd, _lockWaitEnd, NextLook);
+
+    private Instant NextLook => _running.Exists(static line => line.Steps!.Current == Pause.ForSubscribers)
+        ? Now.PlusMs(LookEveryMs)
+        : Instant.Never;
 
     private bool Rests => _restEnd != Instant.Never;
 
@@ -206,18 +218,28 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     }
 
     private bool MayRun(Line line) => !claim.Waits
-        && (line.Round is null ? line.Awaited <= LastApplied && _running.Count < MaxRounds && !claim.IsOverdue : !line.AwaitsRecords)
+        && (line.Round is null ? line.Awaited <= LastApplied && _running.Count < MaxRounds && !claim.IsOverdue : !IsWaiting(line))
         && (RunningBytes <= MaxRunningBytes || line == (_needsMuch ?? _running[0]));
+
+    private bool IsWaiting(Line line) => line.AwaitsRecords || Now < line.LookAt;
 
     // False if the round has ended.
     private bool Continue(Line line, ref double usedMs)
     {
         if (line.Round is null)
         {
+            if (TryHold(line))
+            {
+                return true;
+            }
+
             line.Round = new ScriptRound(Machine, Options, MicrosecondsAt)
             {
+                Name = (Raft.Term, ++_rounds),
+                Cursors = _cursors,
                 MayNeedMuch = () => (_needsMuch ??= line) == line,
                 Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
+                MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
                 Shortage = room.ShortageForScripts(),
             };
             line.Steps = StepsOf(line, line.Round);
@@ -226,23 +248,55 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
 
         var beforeMs = usedMs - line.Round.UsedMs;
         var goesOn = true;
-        while (goesOn && usedMs < MsPerFlush && !line.AwaitsRecords)
+        while (goesOn && usedMs < MsPerFlush && !IsWaiting(line))
         {
             goesOn = line.Steps!.MoveNext();
             usedMs = beforeMs + line.Round.UsedMs;
             line.AwaitsRecords = line.Steps.Current == Pause.ForRecords;
+            line.LookAt = line.Steps.Current == Pause.ForSubscribers ? Now.PlusMs(LookEveryMs) : default;
         }
 
         return goesOn;
     }
 
+    // Proposes a hold if the first script needs one. The round begins when that is applied.
+    private bool TryHold(Line line)
+    {
+        var first = line.Scripts.Peek();
+        if (first.Script is not { NeedsHold: true } script)
+        {
+            return false;
+        }
+
+        script.NeedsHold = false;
+        if (ProposeHold(line.Slot, untilMs: _stampMs + (long)first.Deadline.MsSince(Now)) is not { } index)
+        {
+            return false;
+        }
+
+        line.Awaited = index;
+        line.HeldFor = first;
+        return true;
+    }
+
+    private LogIndex? ProposeHold(Slot slot, long untilMs) => Raft.AcceptsProposals
+        ? Context.Propose(ShardLogCodec.Encode(_stampMs, new ShardLogEntry.Hold(slot, untilMs)), _stampMs, Now)
+        : null;
+
     private IEnumerator<Pause> StepsOf(Line line, ScriptRound round)
     {
         while (!round.IsOver && line.Scripts.TryPeek(out var next))
         {
-            foreach (var pause in round.Run(next.Parsed, _stampMs))
+            var isHeld = line.HeldFor == next && Machine.Guards.Holds.Has(line.Slot);
+            foreach (var pause in round.Run(next.Parsed, isHeld ? Machine.Guards.Holds.TimeOf(line.Slot) : _stampMs))
             {
                 yield return pause;
+            }
+
+            if (round.Outdated is { } cause)
+            {
+                (next.Script ??= new ScriptRequest(next.Command)).NeedsHold = cause == BusyCause.OverdueScript;
+                yield break;
             }
 
             line.Scripts.Dequeue();
@@ -252,7 +306,9 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
             }
             else
             {
-                next.Parsed = ParsedCommand.Of(round.Result);
+                var traced = ParsedCommand.Of(round.Result);
+                next.Script = traced.Redis!.Head.Guard is null ? null : next.Script ?? new ScriptRequest(next.Command);
+                next.Parsed = traced;
                 line.Traced.Enqueue(next);
             }
         }
@@ -267,6 +323,12 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         {
             _needsMuch = null;
             Fetched();
+        }
+
+        // A script that goes into the log ends its hold itself.
+        if (line.HeldFor is not null && line.Traced.Count == 0)
+        {
+            _ = ProposeHold(line.Slot, untilMs: 0);
         }
 
         line.ForgetRound();
@@ -312,6 +374,12 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
 
         public bool AwaitsRecords { get; set; }
 
+        /// <summary>When its script looks for a count of subscribers again.</summary>
+        public Instant LookAt { get; set; }
+
+        /// <summary>The script for which a hold was proposed; null for none.</summary>
+        public HeldWrite? HeldFor { get; set; }
+
         public void ForgetRound()
         {
             Round?.Abandon();
@@ -320,6 +388,8 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
             Awaited = null;
             LockWaitEnd = null;
             AwaitsRecords = false;
+            LookAt = default;
+            HeldFor = null;
         }
     }
 }

@@ -1,5 +1,6 @@
 using System.Text;
 using Flotilla.Primitives;
+using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Shards.Apply;
@@ -9,6 +10,7 @@ using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Admission.Scripting;
@@ -25,6 +27,11 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>Room for the error of a script, should it be stopped.</summary>
     private const int ErrorBytes = 1024;
 
+    /// <summary>The most bytes of a guard.</summary>
+    private const int GuardBytes = 32;
+
+    private const string NamesTooMuch = "the records of one command exceed the limit of 16 MiB";
+
     /// <summary>The changes of earlier scripts count towards a script's limit, so they may take only this part of it.</summary>
     private const int SharedPart = 64;
 
@@ -35,6 +42,18 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private bool _namesTooMuch; // The records of the last command don't fit into memory together.
     private ulong _batches;
     private int _loggedBytes;
+    private ulong? _firstMark; // Null before the first batch, and below the level of guards.
+    private ulong _nextMark; // The next batch expects it.
+    private long _dueMs = long.MaxValue; // the first expiry of a record that earlier batches have read
+
+    /// <summary>No other round of its shard has the same.</summary>
+    public (Term Term, ulong Number) Name { get; init; }
+
+    /// <summary>The cursors of <c>SCAN</c>, which outlast it.</summary>
+    public ListingCursors Cursors { get; init; } = new();
+
+    /// <summary>The most bytes of a batch with its traces.</summary>
+    public int MaxLoggedBytes { get; init; } = RedisBatch.MaxBytes;
 
     /// <summary>Asks whether it may keep many pages in memory while it waits for the disk.</summary>
     public Func<bool> MayNeedMuch { get; init; } = static () => true;
@@ -49,18 +68,21 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     public double UsedMs { get; private set; }
 
     /// <summary>The memory of its changes and its script, as far as the engine does not bound it.</summary>
-    public long HeldBytes => _changes.Bytes + (_run?.UnsharedBytes ?? 0);
+    public long HeldBytes => ScriptHost.MemoryOf(_changes) + (_run?.UnsharedBytes ?? 0);
 
     /// <summary>Later scripts wait for the next round.</summary>
     public bool IsOver =>
-        _isSpoilt || _namesTooMuch || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
-        || _changes.Bytes > Limits.BatchBytes / SharedPart;
+        _isSpoilt || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
+        || ScriptHost.MemoryOf(_changes) > Limits.BatchBytes / SharedPart;
 
     /// <summary>What goes into the log for the last batch.</summary>
     public Command Result { get; private set; }
 
     /// <summary>The answer for the last batch if it stays out of the log; otherwise null.</summary>
     public CommandResult? Refusal { get; private set; }
+
+    /// <summary>Why the last batch was given up, and must run again in another round; null if it was not.</summary>
+    public BusyCause? Outdated { get; private set; }
 
     /// <summary>Runs a batch. It offers a pause after each turn of a script and each other command.</summary>
     public IEnumerable<Pause> Run(ParsedCommand parsed, long nowMs)
@@ -75,6 +97,11 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield break; // The log has the answer.
         }
 
+        if (_batches == 0 && machine.Level >= FormatLevel.ScriptGuards)
+        {
+            _firstMark = _nextMark = machine.Guards.MarkOf(slot);
+        }
+
         var records = new Workspace(machine.Store, _changes)
         {
             Prefix = batch.Head.Prefix,
@@ -86,13 +113,55 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             CountsGrowth = Shortage is not null,
             Version = new Version(0, 0, ulong.MaxValue, ++_batches),
         };
-        var (logged, bytes) = (batch.Commands.Select(static one => one.Arguments).ToArray(), command.Value.Length);
-        var meetsLimit = false;
+
+        // After each pause the store may be another: its pages need no longer fit the roots among the changes.
+        using var steps = RunCommands(batch, records).GetEnumerator();
+        while ((Outdated = CauseToGiveUp(records)) is null && steps.MoveNext())
+        {
+            yield return steps.Current;
+        }
+
+        if (Outdated is not null)
+        {
+            Abandon();
+            _isSpoilt = true;
+        }
+    }
+
+    /// <summary>Frees the memory of a script that is under way.</summary>
+    public void Abandon()
+    {
+        _run?.Stop("nobody waits for it");
+        _run = null;
+    }
+
+    // The guard would fail for this cause, so there is no need to go on.
+    private BusyCause? CauseToGiveUp(Workspace records)
+    {
+        if (_firstMark is not { } mark)
+        {
+            return null;
+        }
+
+        var nowMs = Math.Max(machine.Guards.Holds.TimeOf(records.Slot), records.NowMs);
+        if (mark != machine.Guards.MarkOf(records.Slot) || machine.SlotRefusal(records.Slot, stale: false) is not null || _dueMs <= nowMs)
+        {
+            return BusyCause.OutdatedScript;
+        }
+
+        return LogTime.IsExpired(records.DueMs, nowMs) ? BusyCause.OverdueScript : null;
+    }
+
+    private IEnumerable<Pause> RunCommands(DecodedBatch batch, Workspace records)
+    {
+        var logged = batch.Commands.Select(static one => one.Arguments).ToArray();
+        var bytes = Result.Value.Length + GuardBytes;
         for (var i = 0; i < logged.Length && !_isSpoilt; i++)
         {
             var call = new ScriptCall(batch.Commands[i].Command, logged[i], batch.Head.IsResp2);
             if (call.Command.IsScript && batch.Head.Form == BatchForm.Piece && i > 0 && IsOver)
             {
+                _isSpoilt = true;
                 break;
             }
 
@@ -103,13 +172,17 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
                 yield return pause;
             }
 
+            if (_namesTooMuch && !call.Command.IsScript && batch.Head.Form != BatchForm.Piece)
+            {
+                Refusal = ExceededLimit.Refusal(NamesTooMuch);
+            }
+
             if (Refusal is not null)
             {
-                _isSpoilt = i > 0 || records.WrittenBytes > 0 || records.GrownBytes != 0;
+                _isSpoilt |= i > 0 || records.WrittenBytes > 0 || records.GrownBytes != 0;
                 yield break;
             }
 
-            meetsLimit |= records.Exceeded is not null;
             if (call.Command.IsScript && _trace is not null)
             {
                 logged[i] = _trace.ToCommand();
@@ -117,33 +190,49 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             }
         }
 
-        _isSpoilt |= batch.Watched.Count > 0 || meetsLimit || bytes > RedisBatch.MaxBytes;
+        _isSpoilt |= batch.Watched.Count > 0 || bytes > MaxLoggedBytes;
         _loggedBytes += bytes;
-        if (bytes <= RedisBatch.MaxBytes)
+        if (bytes > MaxLoggedBytes)
         {
-            Result = command with { Value = RedisBatchCodec.Encode(batch.Head with { Rights = default }, logged, batch.Watched) };
+            Refusal = ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(MaxLoggedBytes));
+            yield break;
         }
-        else
-        {
-            Refusal = CommandResult.Of(ResultCode.TooLarge);
-        }
+
+        var head = batch.Head with { Rights = default, Guard = _firstMark is null ? null : NextGuard(records) };
+        Result = Result with { Value = RedisBatchCodec.Encode(head, logged, batch.Watched) };
     }
 
-    /// <summary>Frees the memory of a script that is under way.</summary>
-    public void Abandon() => _run?.Stop("nobody waits for it");
+    private ScriptGuard NextGuard(Workspace records)
+    {
+        var next = new StableHash(_nextMark);
+        next.Add(Name.Term.Value);
+        next.Add(Name.Number);
+        var guard = new ScriptGuard(_nextMark, next.Value, records.DueMs);
+        _nextMark = machine.Guards.MarkAfter(records.Slot, guard.Next);
+        _dueMs = records.DueMs == 0 ? _dueMs : Math.Min(_dueMs, records.DueMs);
+        return guard;
+    }
 
+    // If a write meets a limit here, replicas may yet run it. So no later script of the batch runs.
     private IEnumerable<Pause> RunCommand(ScriptCall call, Workspace records)
     {
-        while (call.Command.IsWrite && _changes.Bytes <= Limits.BatchBytes && records.Steps <= Limits.BatchSteps
-            && !_namesTooMuch && !records.TryRun(call))
+        if (call.Command.IsWrite)
         {
-            foreach (var pause in Fetch(records))
+            _isSpoilt = _changes.Bytes > Limits.BatchBytes || records.Steps > Limits.BatchSteps;
+            while (!_isSpoilt && !records.TryRun(call))
             {
-                yield return pause;
+                foreach (var pause in Fetch(records))
+                {
+                    yield return pause;
+                }
+
+                _isSpoilt = _namesTooMuch;
             }
+
+            _isSpoilt |= records.Exceeded is not null;
+            UsedMs += records.LastWork / WorkPerMs;
         }
 
-        UsedMs += records.LastWork / WorkPerMs;
         yield return Pause.ForOthers;
     }
 
@@ -167,7 +256,9 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             MayWrite = call.Command.IsWrite && script.Writes != false,
             Growth = Shortage is null ? null : new ScriptGrowth(records, Shortage, script.AllowsOom),
             NowMicroseconds = microsecondsAt(records.NowMs),
-            MaxTraceBytes = RedisBatch.MaxBytes - ErrorBytes - otherBytes,
+            MaxLoggedBytes = MaxLoggedBytes,
+            OtherLoggedBytes = ErrorBytes + otherBytes,
+            Listing = _firstMark is null ? null : new ScriptListing(machine.Store, _changes, records, Cursors),
         };
         var run = _run = new ScriptRun(engine, script, host, arguments.AsMemory(3), call.Command.KeysAmong(arguments).Count)
         {
@@ -178,7 +269,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         {
             var state = Continue(run, host, records.NowMs);
             UsedMs = beforeMs + run.UsedMs;
-            foreach (var pause in state == ScriptState.Waiting ? Fetch(records) : [Pause.ForOthers])
+            var pauses = state != ScriptState.Waiting ? [Pause.ForOthers] : host.Pause is { } own ? [own] : Fetch(records);
+            foreach (var pause in pauses)
             {
                 yield return pause;
             }
@@ -186,6 +278,10 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
         Refusal = host.Growth is { IsRefused: true } ? Shortage!.Refusal : null;
         _isSpoilt = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
+        if (_trace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)
+        {
+            _trace = null; // Its node sends it again with more room for the reply. Until then the log needs no trace.
+        }
     }
 
     private Script? Compile(ReadOnlySpan<byte> text, out string error)
@@ -200,7 +296,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     {
         var state = _namesTooMuch ? ScriptState.Stopped : run.Continue();
         _trace = state == ScriptState.Done ? host.End(run.Reply.Span) : null;
-        if ((_namesTooMuch ? "the records of one command exceed the limit of 16 MiB" : host.Exceeded) is { } limit)
+        if ((_namesTooMuch ? NamesTooMuch : host.Exceeded) is { } limit)
         {
             run.Stop(limit);
             state = ScriptState.Stopped;

@@ -52,6 +52,9 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     /// <summary>The limits for entries that follow from <see cref="LimitBatches"/>.</summary>
     public EntryLimits Limits { get; private set; } = context.Options.Limits.For(long.MaxValue, replicas: 1);
 
+    /// <summary>The most bytes of a Redis batch in the log.</summary>
+    public int MaxLoggedBytes => Raft.Level >= FormatLevel.LargeBatches ? LargeBatch.MaxBytesFor(_maxBatchBytes) : RedisBatch.MaxBytes;
+
     private long MaxRoundWork => (long)FlushesPerRound * Options.ApplyBytesPerFlush;
 
     private long HeavyWork => Math.Max(1, Options.ApplyBytesPerFlush / HeavyPerFlush);
@@ -78,6 +81,11 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
     public Verdict Admit(in PendingWrite write)
     {
         var command = write.Parsed;
+        if (command.Redis is { IsLarge: true } && command.Command.Value.Length > LargeBatch.MaxBytesFor(_maxBatchBytes))
+        {
+            return new Verdict.Refuse(ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(LargeBatch.MaxBytesFor(_maxBatchBytes))));
+        }
+
         var work = WorkOf(in command);
         var mayBeCut = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
             && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
@@ -253,7 +261,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         }
 
         var wholeShardFits = Machine.Store.Cache is not { IsWhole: false } && Machine.Records.Bytes <= Limits.NamedBytes;
-        return wholeShardFits ? null : new NamedRecords(command.Keys());
+        return wholeShardFits ? null : new NamedRecords(command.KeysToBegin());
     }
 
     private void LeaveSlots(Waiter waiter)

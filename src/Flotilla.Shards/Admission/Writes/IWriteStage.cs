@@ -5,7 +5,20 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>A write on its way into the log. The memory of its command does not change until its answer.</summary>
-internal readonly record struct PendingWrite(RequestId Id, ParsedCommand Parsed, Instant Deadline);
+internal readonly record struct PendingWrite(RequestId Id, ParsedCommand Parsed, Instant Deadline)
+{
+    /// <summary>The request as it came, once its scripts were replaced by traces; otherwise null.</summary>
+    public ScriptRequest? Script { get; init; }
+}
+
+/// <summary>A batch with scripts as it came. The leader keeps it, to run them again if their guard fails.</summary>
+internal sealed class ScriptRequest(Command command)
+{
+    public Command Command => command;
+
+    /// <summary>A record that it has read has expired before its commit. So the time of its slot is held for its next run.</summary>
+    public bool NeedsHold { get; set; }
+}
 
 /// <summary>What a stage says about a write that arrives.</summary>
 internal abstract record Verdict

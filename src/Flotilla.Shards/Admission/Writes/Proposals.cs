@@ -24,7 +24,8 @@ namespace Flotilla.Shards.Admission.Writes;
 /// <item>Every wait ends. A gathered write is proposed or refused in the next flush at which the leader waits for no
 /// disk write and is not behind, or refused at its deadline. A proposed write ends when its index is applied, or at its
 /// deadline. The replica limits deadlines, and its own next deadline is never after the earliest of them.</item>
-/// <item>A write that its entry has postponed (<see cref="EntryBudget"/>) has had no effect, so it counts as not proposed again.</item>
+/// <item>A write that its entry has postponed (<see cref="EntryBudget"/>) has had no effect, so it counts as not proposed again.
+/// Likewise a script whose guard has failed.</item>
 /// <item>The number of writes is bounded. The replica admits no more than its limit, and forgets entries that nobody waits for.</item>
 /// </list>
 /// </remarks>
@@ -73,11 +74,11 @@ internal sealed class Proposals(ReplicaOptions options)
     public CommandResult? Refusal { get; private set; }
 
     /// <summary>Adds a write. Its key and value are read at the next <see cref="Propose"/>.</summary>
-    public void Gather(RequestId id, in Command command, Instant deadline)
+    public void Gather(RequestId id, in Command command, Instant deadline, ScriptRequest? script = null)
     {
         var bytes = CommandCodec.SizeOf(in command);
         _commands.Add(command);
-        _gathered.Add(new Waiter(id, deadline, Answered: false, BeginsEntry: _endsEntry, bytes));
+        _gathered.Add(new Waiter(id, deadline, Answered: false, BeginsEntry: _endsEntry, bytes, script));
         _endsEntry = false;
         _gatheredBytes += bytes;
         EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
@@ -333,14 +334,21 @@ internal sealed class Proposals(ReplicaOptions options)
             }
 
             _open--;
-            if (results[i].Reason is Reason.Busy(BusyCause.Postponed))
+            var (id, deadline, _, _, _, script) = waiters[i];
+            var cause = (results[i].Reason as Reason.Busy)?.Cause;
+            if (cause == BusyCause.Postponed)
             {
                 commands ??= entry.ReadCommands();
-                Postponed.Enqueue(new PendingWrite(waiters[i].Id, commands[i], waiters[i].Deadline));
+                Postponed.Enqueue(new PendingWrite(id, commands[i], deadline) { Script = script });
+            }
+            else if (cause is BusyCause.OutdatedScript or BusyCause.OverdueScript && script is not null)
+            {
+                script.NeedsHold = cause == BusyCause.OverdueScript;
+                Postponed.Enqueue(new PendingWrite(id, ParsedCommand.Of(script.Command), deadline) { Script = script });
             }
             else
             {
-                output.Replies.Add((waiters[i].Id, results[i]));
+                output.Replies.Add((id, results[i]));
             }
         }
 
@@ -423,7 +431,8 @@ internal sealed class Proposals(ReplicaOptions options)
         }
     }
 
-    private readonly record struct Waiter(RequestId Id, Instant Deadline, bool Answered, bool BeginsEntry, int Bytes);
+    private readonly record struct Waiter(
+        RequestId Id, Instant Deadline, bool Answered, bool BeginsEntry, int Bytes, ScriptRequest? Script);
 
     private sealed class ProposedEntry
     {

@@ -84,7 +84,7 @@ internal sealed class WritePath : ReplicaPart
         }
 
         _held.Remove(write);
-        Admit(new PendingWrite(write.Id, write.Parsed, write.ClientDeadline), Array.IndexOf(_stages, stage) + 1);
+        Admit(new PendingWrite(write.Id, write.Parsed, write.ClientDeadline) { Script = write.Script }, Array.IndexOf(_stages, stage) + 1);
     }
 
     /// <summary>A stage refuses a write that has waited there.</summary>
@@ -176,10 +176,11 @@ internal sealed class WritePath : ReplicaPart
             }
         }
 
-        Proposals.Gather(write.Id, write.Parsed.Command, write.Deadline);
+        Proposals.Gather(write.Id, write.Parsed.Command, write.Deadline, write.Script);
     }
 
-    // Postponed writes are measured again. They begin an entry, so that newer ones can't spend its budget again.
+    // Postponed writes are measured again. They begin an entry, so that newer ones can't spend its budget again. A script whose
+    // guard has failed comes back without one, and runs again.
     private void AdmitPostponed()
     {
         if (Proposals.Postponed.Count > 0)
@@ -190,7 +191,8 @@ internal sealed class WritePath : ReplicaPart
         while (Proposals.Postponed.TryDequeue(out var write))
         {
             Scripts.AwaitAgain(write.Parsed);
-            Admit(in write, Array.IndexOf(_stages, Heavy));
+            var runsAgain = write.Script is not null && write.Parsed.Redis!.Head.Guard is null;
+            Admit(in write, Array.IndexOf(_stages, runsAgain ? Scripts : Heavy));
         }
     }
 

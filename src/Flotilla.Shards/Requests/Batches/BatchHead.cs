@@ -33,4 +33,7 @@ public readonly record struct BatchHead(
 
     /// <summary>The <see cref="ScriptRights"/> for its scripts.</summary>
     public ReadOnlyMemory<byte> Rights { get; init; }
+
+    /// <summary>What the leader adds when it has run the scripts, since <see cref="FormatLevel.ScriptGuards"/>; otherwise null.</summary>
+    public ScriptGuard? Guard { get; init; }
 }

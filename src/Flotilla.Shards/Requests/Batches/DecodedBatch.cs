@@ -1,3 +1,4 @@
+using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Shards.Requests.Scripting;
 using Version = Flotilla.Data.Version;
@@ -13,12 +14,27 @@ public sealed record DecodedBatch(
     IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Watched,
     IReadOnlyList<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Commands)
 {
+    /// <summary>Commands with up to so many keys fetch their records as they run, in a batch that <see cref="FetchesAsItRuns"/>.</summary>
+    private const int FewKeys = 4;
+
+    /// <summary>So many of its first commands get their records beforehand, so that these reads overlap.</summary>
+    private const int FirstCommands = 64;
+
+    /// <summary>It needs the limits of a <see cref="LargeBatch"/>.</summary>
+    public bool IsLarge { get; init; }
+
+    /// <summary>
+    /// Its records need not be in memory together, and it pauses while its changes are written. Earlier levels have no such batches.
+    /// </summary>
+    public bool FetchesAsItRuns => IsLarge || Head.Guard is not null;
+
     /// <summary>The commands, with the calls of each script's trace in its place.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Expanded =>
         Head.HasScripts ? Commands.SelectMany(ScriptTrace.Expand) : Commands;
 
     /// <summary>The lowest format level at which replicas can run it.</summary>
-    public int Level => Math.Max(RedisBatch.LevelOf(Head.Form), Commands.Max(static one => one.Command.Level));
+    public int Level => Math.Max(
+        FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form), Commands.Max(static one => one.Command.Level));
 
     /// <summary>A command works on the whole database.</summary>
     public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static one => one.Command.IsOfDatabase);
@@ -27,9 +43,17 @@ public sealed record DecodedBatch(
     public bool ReadsByPattern => Expanded.Any(static one => one.Command.FindPrefixes?.Invoke(one.Arguments).Any() == true);
 
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
-    public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys()
+    public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys() => KeysOf(Expanded);
+
+    /// <summary>Those of the <see cref="Keys"/> whose records must be in memory together when it begins. Part of the format.</summary>
+    public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> KeysToBegin() => FetchesAsItRuns
+        ? KeysOf(Expanded.Where(static (one, i) => i < FirstCommands || one.Command.KeysAmong(one.Arguments).Count > FewKeys))
+        : Keys();
+
+    private IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> KeysOf(
+        IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> commands)
     {
-        foreach (var (command, arguments) in Expanded)
+        foreach (var (command, arguments) in commands)
         {
             foreach (var key in command.IsOfDatabase ? [default] : command.KeysOf(arguments))
             {

@@ -18,8 +18,9 @@ namespace Flotilla.Shards.Requests.Batches;
 /// loses its later commands or its long replies.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
-/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [rights:bytes]
-///            since format level 8; flags: 1 for RESP2, 2 for scripts, which have rights
+/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [rights:bytes]   [guard]
+///            since format level 8; flags: 1 for RESP2, 2 for scripts, which have rights, and since level 9 4 for a guard
+/// guard    = mark:u64   next:u64   due:varint (ScriptGuard)
 /// command  = arguments:varint   arguments × bytes              the first is the name
 /// replies  = (reply:bytes  [found:varint]) …                   found: only of a piece; a reply is empty if it was not kept
 /// </code>
@@ -29,7 +30,7 @@ public static class RedisBatch
     /// <summary>The most commands of a piece, and of a batch without a head.</summary>
     public const int MaxCommands = 1000;
 
-    /// <summary>The most commands of a <see cref="BatchForm.Transaction"/>.</summary>
+    /// <summary>The most commands of a <see cref="BatchForm.Transaction"/> that is no <see cref="LargeBatch"/>.</summary>
     public const int MaxTransactionCommands = 10_000;
 
     /// <summary>The most of them that work on a whole database.</summary>
@@ -48,7 +49,7 @@ public static class RedisBatch
     internal const long MaxCopiedBytes = 1 << 30;
 
     /// <summary>The longest value of a result.</summary>
-    internal const int MaxResultBytes = MaxReplyBytes + (MaxTransactionCommands * ReplyWriter.FrameBytes);
+    internal const int MaxResultBytes = MaxReplyBytes + (LargeBatch.MaxCommands * ReplyWriter.FrameBytes);
 
     private static readonly ReadOnlyMemory<byte> NotKept =
         "-ERR The command was executed, but its reply was too long to keep\r\n"u8.ToArray();
@@ -131,6 +132,9 @@ public static class RedisBatch
     /// <summary>The parts of a batch.</summary>
     /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
     public static DecodedBatch Decode(in Command batch) => RedisBatchCodec.Decode(batch.Value);
+
+    /// <summary>Whether a valid batch has scripts. It reads only the head.</summary>
+    public static bool HasScripts(in Command batch) => RedisBatchCodec.HeadOf(batch.Value).HasScripts;
 
     /// <summary>The form of a batch; null for another command.</summary>
     internal static BatchForm? FormOf(in Command command) =>

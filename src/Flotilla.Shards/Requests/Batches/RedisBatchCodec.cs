@@ -1,5 +1,7 @@
+using System.Buffers.Binary;
 using Flotilla.Primitives;
 using Flotilla.Redis;
+using Flotilla.Shards.Requests.Scripting;
 using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests.Batches;
@@ -11,6 +13,7 @@ internal static class RedisBatchCodec
     private const int FormAt = 2;
     private const int Resp2Flag = 1;
     private const int ScriptsFlag = 2;
+    private const int GuardFlag = 4;
 
     /// <summary>The form of a batch, without a look at the rest.</summary>
     public static BatchForm FormOf(ReadOnlySpan<byte> batch) => batch is [0, 0, var form, ..] ? (BatchForm)form : BatchForm.Earlier;
@@ -32,7 +35,8 @@ internal static class RedisBatchCodec
     {
         var size = Encoded.VarintSize((uint)watched.Count) + (head.Form == BatchForm.Earlier ? 0
             : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + 1
-                + (head.HasScripts ? Encoded.BytesSize(head.Rights.Length) : 0));
+                + (head.HasScripts ? Encoded.BytesSize(head.Rights.Length) : 0)
+                + (head.Guard is null ? 0 : (2 * sizeof(ulong)) + Encoded.VarintSize((ulong)head.Guard.DueMs)));
         foreach (var (key, version) in watched)
         {
             size = checked(size + Encoded.BytesSize(key.Length) + VersionEncoding.SizeOf(version));
@@ -48,8 +52,10 @@ internal static class RedisBatchCodec
         {
             bytes[FormAt] = (byte)head.Form;
             at = Encoded.WriteVarint(bytes, Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span), (uint)head.ReplyBytes);
-            bytes[at++] = (byte)((head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0));
+            var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag);
+            bytes[at++] = (byte)flags;
             at = head.HasScripts ? Encoded.WriteBytes(bytes, at, head.Rights.Span) : at;
+            at = head.Guard is { } guard ? Write(bytes, at, guard) : at;
         }
 
         at = Encoded.WriteVarint(bytes, at, (uint)watched.Count);
@@ -86,17 +92,29 @@ internal static class RedisBatchCodec
             watched.Add((key, version));
         }
 
-        var (count, most) = (0, RedisBatch.MaxArguments);
-        var maxCommands = head.Form is BatchForm.Earlier or BatchForm.Piece ? RedisBatch.MaxCommands : RedisBatch.MaxTransactionCommands;
+        var maxCommands = head.Form is BatchForm.Earlier or BatchForm.Piece ? RedisBatch.MaxCommands : LargeBatch.MaxCommands;
+        var maxArguments = head.Form == BatchForm.Earlier ? RedisBatch.MaxArguments : LargeBatch.MaxArguments;
+        var allArguments = 0;
         do
         {
-            reader.Require(++count <= maxCommands, "there are too many commands");
-            var arguments = new ReadOnlyMemory<byte>[reader.Int32(1, Math.Min(most, reader.Remaining))];
-            most -= arguments.Length;
+            reader.Require(commands.Count < maxCommands, "there are too many commands");
+            var arguments = new ReadOnlyMemory<byte>[reader.Int32(1, Math.Min(maxArguments - allArguments, reader.Remaining))];
+            allArguments += arguments.Length;
             commands.Add((ReadCommand(ref reader, in head, arguments), arguments));
         }
         while (reader.Remaining > 0);
-        return new DecodedBatch(head, watched, commands);
+        return new DecodedBatch(head, watched, commands)
+        {
+            IsLarge = commands.Count > RedisBatch.MaxTransactionCommands || allArguments > RedisBatch.MaxArguments
+                || batch.Length > RedisBatch.MaxBytes,
+        };
+    }
+
+    private static int Write(Span<byte> to, int at, ScriptGuard guard)
+    {
+        BinaryPrimitives.WriteUInt64LittleEndian(to[at..], guard.Mark);
+        BinaryPrimitives.WriteUInt64LittleEndian(to[(at + sizeof(ulong))..], guard.Next);
+        return Encoded.WriteVarint(to, at + (2 * sizeof(ulong)), (ulong)guard.DueMs);
     }
 
     private static BatchHead ReadHead(ref EncodedReader<MalformedPayloadException> reader, BatchForm form)
@@ -108,11 +126,14 @@ internal static class RedisBatchCodec
 
         _ = reader.Take(FormAt + 1);
         var (prefix, replyBytes) = (reader.Bytes(), reader.Int32(1, RedisBatch.MaxReplyBytes));
-        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag);
+        var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag);
         reader.Require(form <= BatchForm.Spoilt, "there is no such form of a Redis batch");
         reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
         var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0);
-        return (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Rights = reader.Bytes() };
+        head = (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Rights = reader.Bytes() };
+        return (flags & GuardFlag) == 0
+            ? head
+            : head with { Guard = new ScriptGuard(reader.UInt64(), reader.UInt64(), (long)reader.Varint(long.MaxValue)) };
     }
 
     private static DataCommand ReadCommand(

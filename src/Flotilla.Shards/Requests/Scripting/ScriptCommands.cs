@@ -1,4 +1,5 @@
 using System.Text;
+using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Redis.Keys;
 
@@ -13,13 +14,15 @@ internal static class ScriptCommands
         Keyless("echo", 2, static call => call.Reply.Bytes(call[1].Span)),
         Keyless("ping", -1, Ping),
         Keyless("publish", 3, static call => call.Reply.Number(0)),
+        Keyless("spublish", 3, static call => call.Reply.Number(0)) with { Level = FormatLevel.ReservedChannels },
         Keyless("time", 1, static call => call.Reply.Array(2)), // The ScriptHost adds both numbers.
     ]);
 
     private static readonly string[] Forbidden =
     [
         "auth", "client", "cluster", "command", "config", "discard", "exec", "flushall", "hello", "info", "multi", "psubscribe", "pubsub",
-        "punsubscribe", "quit", "randomkey", "reset", "role", "script", "select", "subscribe", "unsubscribe", "unwatch", "wait", "watch",
+        "punsubscribe", "quit", "randomkey", "reset", "role", "script", "select", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe",
+        "unwatch", "wait", "watch",
     ];
 
     // Scripts of Redis 7.2 can call these.
@@ -27,7 +30,7 @@ internal static class ScriptCommands
     [
         "cluster", "command", "dump", "flushall", "geoadd", "geodist", "geohash", "geopos", "georadius", "georadius_ro",
         "georadiusbymember", "georadiusbymember_ro", "geosearch", "geosearchstore", "info", "lastsave", "migrate", "move",
-        "pubsub", "randomkey", "restore", "select", "slowlog", "spublish", "swapdb", "wait",
+        "pubsub", "randomkey", "restore", "select", "slowlog", "swapdb", "wait",
     ];
 
     /// <summary>Whether Redis would run a command that <see cref="Find"/> does not know.</summary>
@@ -35,6 +38,13 @@ internal static class ScriptCommands
 
     public static DataCommand? Find(ReadOnlySpan<byte> name) =>
         DataCommand.Find(name) is { Group: not DataCommands.ScriptingGroup } command ? command : Own.Find(name);
+
+    /// <summary>Whether a command is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
+    public static bool Publishes(DataCommand command) => command.Name is "publish" or "spublish";
+
+    /// <summary>The channel of such a command, as nodes name it.</summary>
+    public static ReadOnlyMemory<byte> ChannelOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
+        command.Name == "spublish" ? ChannelNames.OfSharded(arguments[1].Span) : arguments[1];
 
     /// <summary>The error for a name that <see cref="Find"/> does not know.</summary>
     public static string RefusalOf(ReadOnlyMemory<byte> name) =>
@@ -57,7 +67,7 @@ internal static class ScriptCommands
         }
     }
 
-    // All keys in one step, which a cursor allows: COUNT is a hint.
+    // For batches without a guard. All keys come in one step.
     private static void Scan(DataRun call)
     {
         (ReadOnlyMemory<byte> pattern, string? type) = ("*"u8.ToArray(), null);

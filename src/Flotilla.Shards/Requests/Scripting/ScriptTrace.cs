@@ -8,10 +8,11 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// <summary>What stands in the log for a script that the leader has run. Replicas repeat its commands, and run no Lua.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A script learns about records only from the replies to its commands. The trace has all these commands, and a digest of the
-/// replies.</item>
-/// <item>The trace takes effect only if its commands get the same replies at its place in the log. Then the script would have done the
-/// same there. So it is atomic and linearizable, whatever its leader knew, and also if it only reads.</item>
+/// <item>The trace has the commands that have changed records, each with the state of chance that it saw. Its batch has a
+/// <see cref="ScriptGuard"/>, and runs only on the state that the leader saw. So the script is atomic and linearizable, whatever its leader
+/// knew, and also if it only reads. No reply of a command decides anything.</item>
+/// <item>Below <see cref="FormatLevel.ScriptGuards"/> a batch has no guard. The trace then has all commands, and a digest of their replies.
+/// It takes effect only if they get the same replies at its place in the log.</item>
 /// <item>Otherwise it counts as not run, like a script that is in the log without a trace. Its batch ends before it, and the client's
 /// node sends the rest under a new name.</item>
 /// <item>A batch keeps its name when its scripts are replaced. So of all attempts, at any leader or shard, one has an effect.</item>
@@ -20,12 +21,12 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// </list>
 /// <code>
 /// trace = nowMs:i64   isStopped:u8   digest:u64   reply:bytes (ScriptReply)   call …
-/// call  = isResp2:u8   arguments:varint   arguments × bytes
+/// call  = (2 × picks + isResp2):varint   arguments:varint   arguments × bytes
 /// </code>
 /// </remarks>
 /// <param name="NowMs">The time that the script has seen.</param>
 /// <param name="IsStopped">It has exceeded a limit, so it has no calls, and its transaction fails.</param>
-/// <param name="Digest">Of the replies to its calls.</param>
+/// <param name="Digest">Of the replies to its calls; 0 if it has only the writes.</param>
 /// <param name="Reply">What it has returned.</param>
 /// <param name="Calls">Its commands for records.</param>
 internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, ReadOnlyMemory<byte> Reply, ReadOnlyMemory<byte> Calls)
@@ -58,7 +59,7 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
 
     public static void AddCall(EncodedWriter calls, in ScriptCall call)
     {
-        calls.Varint(call.IsResp2 ? 1u : 0);
+        calls.Varint((2UL * call.Picks) + (call.IsResp2 ? 1u : 0));
         calls.Varint((uint)call.Arguments.Length);
         foreach (var argument in call.Arguments)
         {
@@ -88,7 +89,8 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
     private static ScriptCall TakeCall(ref ReadOnlyMemory<byte> rest)
     {
         var reader = new EncodedReader<MalformedPayloadException>(rest);
-        var (isResp2, arguments) = (reader.Byte() == 1, new ReadOnlyMemory<byte>[reader.Int32(1, reader.Remaining)]);
+        var head = reader.Varint(ulong.MaxValue);
+        var arguments = new ReadOnlyMemory<byte>[reader.Int32(1, reader.Remaining)];
         for (var i = 0; i < arguments.Length; i++)
         {
             arguments[i] = reader.Bytes();
@@ -97,6 +99,6 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
         var command = ScriptCommands.Find(arguments[0].Span);
         reader.Require(command?.Accepts(arguments.Length) == true, "a script has called an unknown command");
         rest = rest[reader.At..];
-        return new(command!, arguments, isResp2);
+        return new(command!, arguments, IsResp2: head % 2 == 1) { Picks = (uint)(head / 2) };
     }
 }

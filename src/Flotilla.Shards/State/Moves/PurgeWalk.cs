@@ -129,7 +129,7 @@ internal sealed class PurgeWalk
 
             if (slots.Contains(Slot.Of(key)))
             {
-                Found.Add((key.ToArray(), RecordSelection.DecodeLength(value), expiresAtMs));
+                Found.Add((key.ToArray(), RecordSelection.LengthOf(value), expiresAtMs));
             }
 
             return true;

@@ -32,6 +32,7 @@ namespace Flotilla.Shards.State.Moves;
 ///   21 Accept   as 10, and then  modeEpoch:varint  id:varint (not 0): the source's renewal   since format level 6
 ///   22 Yield    ownerShard:varint (1 or more)  owner:varint  slots                 since format level 7
 ///   23 Bookmark move:varint  through:varint  from:bytes                            since format level 9
+///   24 Hold     slot:varint  until:varint (ms)                                     since format level 9
 /// id      = source:varint  begin:varint             attempt = term:varint  number:varint
 /// set     = ranges:varint  ranges × (gap:varint  length:varint (1 or more))    gap: slots that are not in it before the range
 /// slots   = set   runs of (epoch:varint (1 or more)  count:varint), neighbours with different epochs, over the set's slots
@@ -163,6 +164,11 @@ public static class ShardLogCodec
                 writer.Varint(s.Through.Value);
                 writer.Bytes(s.From.Span);
                 break;
+            case ShardLogEntry.Hold s:
+                writer.Byte(24);
+                writer.Varint(s.Slot.Value);
+                writer.Varint((ulong)s.UntilMs);
+                break;
             default:
                 throw new InvalidOperationException($"{step.GetType().Name} is not encoded.");
         }
@@ -265,6 +271,8 @@ public static class ShardLogCodec
                 return new ShardLogEntry.Yield(owner, new GroupId(reader.Varint(ulong.MaxValue)), reader.Slots());
             case 23:
                 return new ShardLogEntry.Bookmark(reader.Index(), reader.Index(), reader.Bytes());
+            case 24:
+                return new ShardLogEntry.Hold(new Slot((ushort)reader.Varint(Slot.Count - 1)), (long)reader.Varint(long.MaxValue));
             default:
                 throw new MalformedPayloadException($"there is no step of kind {kind}", reader.At - 1);
         }

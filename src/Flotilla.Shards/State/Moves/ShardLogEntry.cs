@@ -139,6 +139,13 @@ public abstract record ShardLogEntry
     public sealed record Renew(uint Above, ulong Id) : ShardLogEntry;
 
     /// <summary>
+    /// Holds the time of a slot for a script (<c>HeldSlots</c>). Only at format level <see cref="FormatLevel.ScriptGuards"/> and above.
+    /// </summary>
+    /// <param name="Slot">The slot.</param>
+    /// <param name="UntilMs">The log time at which the hold ends at the latest. 0 ends an earlier one.</param>
+    public sealed record Hold(Slot Slot, long UntilMs) : ShardLogEntry;
+
+    /// <summary>
     /// Gives up slots that another shard has under higher epochs (<c>MissedMoves</c>). Only at format level
     /// <see cref="FormatLevel.Recovery"/> and above.
     /// </summary>

@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using Flotilla.Data;
 using Flotilla.Primitives;
+using Flotilla.Redis.Notifications;
 using Flotilla.Shards.Requests;
 using Version = Flotilla.Data.Version;
 
@@ -17,6 +18,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     private readonly Dictionary<ReadOnlyMemory<byte>, int> _indexes = new(SameBytes.Instance);
     private readonly List<Change> _changes = [];
     private readonly List<(int Index, Change? Before, long Bytes)> _undo = [];
+    private SortedSet<ReadOnlyMemory<byte>>? _written; // Null until a script lists keys.
 
     /// <summary>The number of changed keys.</summary>
     public int Count => _changes.Count;
@@ -30,6 +32,34 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>The changed keys that the store may have.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> StoredKeys => _changes.Where(static one => !one.IsNew).Select(static one => one.Key);
 
+    /// <summary>The changes, in the order of their first writes.</summary>
+    public IReadOnlyList<Change> All => _changes;
+
+    /// <summary>The keyspace notifications of the Redis commands that have made the changes.</summary>
+    public List<KeyEvent> Events { get; } = [];
+
+    /// <summary>The keys that were changed since a <see cref="Mark"/>, each with whether it had a record before.</summary>
+    public Dictionary<ReadOnlyMemory<byte>, bool> ChangedSince(int mark, long nowMs)
+    {
+        var changed = new Dictionary<ReadOnlyMemory<byte>, bool>(SameBytes.Instance);
+        foreach (var (index, before, _) in _undo.Skip(mark))
+        {
+            if (_changes[index].Key is var key && !HiddenRange.Contains(key.Span) && !changed.ContainsKey(key))
+            {
+                changed[key] = before is null ? TryFindStored(key, nowMs, out _) : before.Record is not null;
+            }
+        }
+
+        return changed;
+    }
+
+    /// <summary>The keys from one up to another that were written, in order. They may have been removed again.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> WrittenKeys(ReadOnlyMemory<byte> from, ReadOnlyMemory<byte> end)
+    {
+        _written ??= new(_changes.Where(static one => one.WasWritten).Select(static one => one.Key), BytewiseOrder.Instance);
+        return _written.GetViewBetween(from, end).Where(key => !key.Span.SequenceEqual(end.Span) && Has(key));
+    }
+
     public bool Has(ReadOnlyMemory<byte> key) => Count > 0 && _indexes.ContainsKey(key);
 
     /// <summary>Finds a record that has not expired. A stored one that has is returned nevertheless.</summary>
@@ -41,12 +71,17 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
             return _changes[index].Record is not null;
         }
 
-        return store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
+        return TryFindStored(key, nowMs, out record);
     }
 
     /// <summary>Writes a record, or with null removes it. <see cref="Change"/> explains the last two arguments.</summary>
     public void Set(ReadOnlyMemory<byte> key, in Record? record, bool isNew = false, int pageBytes = 0)
     {
+        if (record is not null)
+        {
+            _written?.Add(key);
+        }
+
         ref var index = ref CollectionsMarshal.GetValueRefOrAddDefault(_indexes, key, out var isChanged);
         if (!isChanged)
         {
@@ -131,14 +166,20 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         _indexes.Clear();
         _changes.Clear();
         _undo.Clear();
+        _written = null;
+        Events.Clear();
         Bytes = 0;
         if (_changes.Capacity > RetainedChanges)
         {
             _indexes.TrimExcess();
             _changes.TrimExcess();
             _undo.TrimExcess();
+            Events.TrimExcess();
         }
     }
+
+    private bool TryFindStored(ReadOnlyMemory<byte> key, long nowMs, out Record record) =>
+        store.TryGet(key.Span, out record) && !LogTime.IsExpired(record.ExpiresAtMs, nowMs);
 
     /// <summary>The last change of a key.</summary>
     /// <param name="Key">The key.</param>

@@ -231,6 +231,10 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public RecordCursor OpenCursor(SlotSet slots, bool hasValues) =>
         new(store, new RecordSelection(key => slots.Contains(Slot.Of(key)), hasValues));
 
+    /// <summary>A cursor over the keys below one, with summaries of their values. It sees no deferred record.</summary>
+    public RecordCursor OpenKeys(byte[]? end, int? most = null) =>
+        new(store, new RecordSelection(static _ => true, HasValues: false) { End = end, MaxRecords = most });
+
     /// <inheritdoc/>
     public IRecordView Snapshot() => Written().Snapshot();
 

@@ -32,7 +32,7 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     private long _skippedMs; // the time of the last skipped entry
     private bool _hasSkippedLocked;
 
-    /// <summary>Whether a transaction holds a key. Such a key is skipped too, until <see cref="Unlocked"/>.</summary>
+    /// <summary>Whether a transaction or a script holds a key. Such a key is skipped too, until <see cref="Unlocked"/>.</summary>
     public Func<byte[], bool> IsLocked { get; set; } = static _ => false;
 
     /// <summary>How many keys have an expiry.</summary>

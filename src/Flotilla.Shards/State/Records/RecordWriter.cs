@@ -4,6 +4,7 @@ using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Redis.Collections;
+using Flotilla.Redis.Notifications;
 using Flotilla.Registers;
 using Flotilla.Registers.Epochs;
 using Flotilla.Shards.State.Watching;
@@ -67,6 +68,10 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     {
         Version? version = !HiddenRange.Contains(key) && Store.TryGet(key, out var record) ? record.Version : null;
         Remove(key, version, ShardEventKind.Expire, Plain);
+        if (version is not null)
+        {
+            machine.KeyEvents?.Add(KeyEventKinds.Expired, "expired", key);
+        }
     }
 
     Version IMergeTarget.VersionOf(ReadOnlySpan<byte> key) => Store.TryGet(key, out var record) ? record.Version : Version.None;
@@ -89,6 +94,12 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
     private void Put(in Record record, long oldExpiryMs, WriteOrigin origin)
     {
         var (key, value, version, expiryMs) = record;
+        machine.Guards.NoteWrite(key.Span);
+        if (machine.KeyEvents is { } events)
+        {
+            NotifyOfPut(events, in record, oldExpiryMs, origin);
+        }
+
         KeepEnd(key.Span, origin);
         DropPages(key.Span, value.Span, origin);
         if (origin.IsRedis && machine.Level >= FormatLevel.Collections && Root.Read(value) is { } root)
@@ -112,6 +123,32 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         machine.Expiry.Change(key.Span, oldExpiryMs, expiryMs);
     }
 
+    // Redis commands have events of their own. Other writes count as SET.
+    private void NotifyOfPut(KeyEvents events, in Record record, long oldExpiryMs, WriteOrigin origin)
+    {
+        var key = record.Key.Span;
+        if (LogTime.IsExpired(oldExpiryMs, origin.LogTimeMs))
+        {
+            events.Add(KeyEventKinds.Expired, "expired", key); // It is replaced before its turn to be removed.
+        }
+
+        if (origin.IsRedis)
+        {
+            return;
+        }
+
+        if (!TryFind(record.Key, origin.LogTimeMs, out _))
+        {
+            events.Add(KeyEventKinds.NewKeys, "new", key);
+        }
+
+        events.Add(KeyEventKinds.Strings, "set", key);
+        if (record.ExpiresAtMs != 0)
+        {
+            events.Add(KeyEventKinds.Generic, "expire", key);
+        }
+    }
+
     // The value is a slice of a payload or an item, which never change. A long value that is most of it is kept as it
     // is. Other values are copied, so that they don't keep their neighbours in memory.
     private static ReadOnlyMemory<byte> Detached(ReadOnlyMemory<byte> value) =>
@@ -120,6 +157,12 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
 
     private void Delete(ReadOnlySpan<byte> key, in Record old, WriteOrigin origin)
     {
+        machine.Guards.NoteWrite(key);
+        if (!origin.IsRedis)
+        {
+            machine.KeyEvents?.Add(KeyEventKinds.Generic, "del", key);
+        }
+
         Remove(key, old.Version, ShardEventKind.Delete, origin);
         machine.Expiry.Change(key, old.ExpiresAtMs, 0);
     }

@@ -1,4 +1,5 @@
 using Flotilla.Data;
+using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
@@ -21,6 +22,9 @@ internal static class ScanPages
 
     /// <summary>What a page has passed stays in memory while it waits for the disk. So it passes no more that is left out.</summary>
     private const int MaxLeftOutBytes = 1 << 20;
+
+    /// <summary>A short page reads so many keys from the disk at once, since it may have to leave some out.</summary>
+    private const int LeastKeysOfRead = 64;
 
     /// <summary>More than there are pages at once. Those of scans that have ended early are the oldest.</summary>
     private const int MaxEmptyRanges = 256;
@@ -62,19 +66,51 @@ internal static class ScanPages
         }
 
         var from = empty is not null && records.EmptyRanges.Remove(empty) && empty.Slots.Equals(slots) ? empty.End : request.From;
-        var unknown = records.VisitVisible(request.Prefix.Span, from.Span, ref collector);
-        var endsEarly = unknown is not null && collector.LeftOutBytes > MaxLeftOutBytes;
+        var cursor = request.OmitsValues && records.Cache is { IsWhole: false }
+            ? empty?.Cursor ?? records.OpenKeys(Prefixes.Behind(request.Prefix.Span), most: Math.Max(LeastKeysOfRead, request.Limit + 1))
+            : null;
+        var unknown = cursor is null
+            ? records.VisitVisible(request.Prefix.Span, from.Span, ref collector)
+            : VisitKeys(cursor, request.Prefix, from, ref collector);
+        var endsEarly = unknown is not null && (cursor is not null || collector.LeftOutBytes > MaxLeftOutBytes);
         from = endsEarly && collector.Records.Count == 0 ? unknown : from;
-        empty = unknown is null || from.Equals(request.From) ? null : new EmptyRange(request, slots) { End = from };
+        var waits = unknown is not null && !(endsEarly && collector.Records.Count > 0);
+        empty = waits && !from.Equals(request.From) ? new EmptyRange(request, slots) { End = from, Cursor = cursor } : null;
         if (empty is not null)
         {
             records.EmptyRanges.Add(empty);
             records.EmptyRanges.RemoveRange(0, Math.Max(0, records.EmptyRanges.Count - MaxEmptyRanges));
         }
 
-        return unknown is null || (endsEarly && collector.Records.Count > 0)
-            ? new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly)
-            : null;
+        return waits ? null : new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly);
+    }
+
+    // As VisitVisible, but past the cache.
+    private static byte[]? VisitKeys(RecordCursor cursor, ReadOnlyMemory<byte> prefix, ReadOnlyMemory<byte> from, ref Collector collector)
+    {
+        var first = (from.Span.SequenceCompareTo(prefix.Span) < 0 ? prefix : from).ToArray();
+        var keys = new Keys(prefix, collector);
+        var unknown = HiddenRange.Contains(first) ? first : cursor.VisitKnown(first, ref keys);
+        if (keys.HasMetHidden || HiddenRange.Contains(unknown))
+        {
+            unknown = HiddenRange.Behind.StartsWith(prefix.Span) ? cursor.VisitKnown(HiddenRange.Behind.ToArray(), ref keys) : null;
+        }
+
+        collector = keys.Inner;
+        return unknown is null || unknown.AsSpan().StartsWith(prefix.Span) ? unknown : null;
+    }
+
+    private struct Keys(ReadOnlyMemory<byte> prefix, Collector inner) : IRecordVisitor
+    {
+        public Collector Inner = inner;
+
+        public bool HasMetHidden { get; private set; }
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            HasMetHidden = HiddenRange.Contains(key);
+            return !HasMetHidden && key.StartsWith(prefix.Span) && Inner.Visit(key, RecordSelection.HeadOf(value), version, expiresAtMs);
+        }
     }
 
     private struct Collector(SlotSet slots, long logTimeMs, ScanRequest request) : IRecordVisitor
@@ -90,6 +126,7 @@ internal static class ScanPages
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
+            value = request.OmitsValues ? value[..Math.Min(value.Length, RecordSelection.HeadBytes)] : value;
             if (Admits(key, value.Length, expiresAtMs))
             {
                 // One array for key and value halves the allocations.
@@ -127,6 +164,9 @@ internal sealed class EmptyRange(ScanRequest scan, SlotSet slots)
     public SlotSet Slots => slots;
 
     public required ReadOnlyMemory<byte> End { get; set; }
+
+    /// <summary>What a scan without values reads on with; null for another scan.</summary>
+    public RecordCursor? Cursor { get; init; }
 
     /// <summary>A record is written. The range stays empty, so the page is still of one moment.</summary>
     public void Note(ReadOnlySpan<byte> key)

@@ -1,6 +1,7 @@
 using Flotilla.Data;
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Redis.Notifications;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Transactions;
 using Flotilla.Shards.State.Records;
@@ -39,6 +40,9 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     internal ReadOnlyMemory<byte>[] Keys { get; init; } = [];
 
     internal ChangeSet.Change[] Changes { get; init; } = [];
+
+    /// <summary>The keyspace notifications of its Redis commands. Not part of the state, so a restart loses them.</summary>
+    internal KeyEvent[] Events { get; init; } = [];
 
     /// <summary>See <see cref="TransactionStep.Overwritten"/>.</summary>
     internal ReadOnlyMemory<byte>[] Overwritten { get; init; } = [];

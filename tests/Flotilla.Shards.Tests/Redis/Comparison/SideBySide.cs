@@ -14,6 +14,7 @@ internal sealed class SideBySide : IDisposable
 
     private readonly TcpClient _client = new() { NoDelay = true, ReceiveTimeout = 60_000 };
     private readonly BufferedStream _replies;
+    private readonly Notifications _notifications;
     private readonly bool _isBefore72;
 
     public SideBySide(int port, int protocol)
@@ -22,12 +23,14 @@ internal sealed class SideBySide : IDisposable
         _replies = new BufferedStream(_client.GetStream());
         _isBefore72 = Theirs("HELLO", $"{protocol}").Items[3].Text.StartsWith("7.0.", StringComparison.Ordinal);
         Theirs("FLUSHALL");
+        Theirs("CONFIG", "SET", "notify-keyspace-events", Notifications.Setting);
+        _notifications = new Notifications(port, Replicas);
         Replicas.Head = Replicas.Head with { IsResp2 = protocol == 2 };
     }
 
     public TwoReplicas Replicas { get; } = new();
 
-    /// <summary>Both replies, without what may differ. Null if the command was not for both.</summary>
+    /// <summary>Both replies with their notifications, without what may differ. Null if the command was not for both.</summary>
     public (string Theirs, string Ours)? Run(string[] tags, string[] words)
     {
         var (hasHugeNumber, isScan) = (words.Any(static word => word.Contains("922337", StringComparison.Ordinal)), tags.Contains("scan"));
@@ -54,7 +57,10 @@ internal sealed class SideBySide : IDisposable
             : tags.Contains("unordered") ? (Theirs(words).Sorted(WidthOf(words)), ours.Sorted(WidthOf(words)))
             : (StreamReplies.Comparable(words[0], Theirs(words)), StreamReplies.Comparable(words[0], ours));
         theirs = words[0] is ['Z', ..] or ['B', 'Z', ..] ? WithOurScores(theirs, ours, isScan) : theirs;
-        return ($"{WithoutStoredCount(theirs)}", $"{WithoutStoredCount(ours)}");
+        Theirs("PUBLISH", Notifications.End, "");
+        var theirEvents = Comparable(words, _notifications.TakeTheirs());
+        var ourEvents = Comparable(words, _notifications.TakeOurs());
+        return ($"{WithoutStoredCount(theirs)} {theirEvents}", $"{WithoutStoredCount(ours)} {ourEvents}");
     }
 
     /// <summary>Commands that read all that Redis has, and then delete it.</summary>
@@ -77,6 +83,7 @@ internal sealed class SideBySide : IDisposable
 
     public void Dispose()
     {
+        _notifications.Dispose();
         _replies.Dispose();
         _client.Dispose();
     }
@@ -84,6 +91,12 @@ internal sealed class SideBySide : IDisposable
     // Only Redis stores the result of PFCOUNT in the head of a HyperLogLog.
     private static Reply WithoutStoredCount(Reply reply) =>
         reply.Kind == '$' && reply.Text.StartsWith("HYLL", StringComparison.Ordinal) ? reply.With(reply.Text.Remove(8, 8)) : reply;
+
+    // Redis does not pop here, but removes the members that we have popped. Before 7.2 it creates consumers at other times.
+    private string Comparable(string[] words, List<string> events) => string.Join(", ", events
+        .Where(one => !one.EndsWith(" popped", StringComparison.Ordinal))
+        .Where(one => !(_isBefore72 && one.Contains("createconsumer", StringComparison.Ordinal)))
+        .Select(one => words[0] == "SPOP" ? one.Replace(":srem ", ":spop ", StringComparison.Ordinal) : one));
 
     private static int WidthOf(string[] words) => words[0] is "HGETALL" or "HSCAN" or "ZSCAN" ? 2 : 1;
 

@@ -31,6 +31,9 @@ internal sealed record RunSettings(
     /// <summary>The nodes run with <c>--reads lease</c>.</summary>
     public bool ReadsByLease { get; init; }
 
+    /// <summary>Traces have the reads of their scripts too, so replicas check each guard against the digest.</summary>
+    public bool AuditsScripts { get; init; }
+
     /// <summary>The clients send transactions, and faults strike at their steps.</summary>
     public bool Transacts { get; init; }
 
@@ -98,10 +101,12 @@ internal sealed record RunSettings(
         ReplaceAfter = Zones == 0 ? options.ReplaceAfter : ReplaceAfter,
         SpreadsLeaders = SpreadsLeaders,
         RequestTimeout = RequestTimeout,
+        ScriptTimeout = RequestTimeout / 2,
         Replica = options.Replica with
         {
             SnapshotLogBytes = SnapshotLogBytes,
             MaxCacheBytes = CacheBytes,
+            AuditsScripts = AuditsScripts,
             Moves = HasLargeShards ? options.Replica.Moves with { LargeShardBytes = 0, LargeSlotBytes = 300 } : options.Replica.Moves,
             Raft = Apply(options.Replica.Raft with { LogTailBytes = (int)SnapshotLogBytes, ReadsByLease = ReadsByLease }),
         },

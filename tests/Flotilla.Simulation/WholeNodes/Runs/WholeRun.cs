@@ -43,6 +43,7 @@ public sealed class WholeRun
     {
         World = new SimulatedWorld(checked((int)seed));
         Settings = RunSettings.Draw(Random) with { CacheBytes = seed % 2 == 0 ? long.MaxValue : 4 << 10, ReadsByLease = seed % 3 == 0 };
+        Settings = Settings with { AuditsScripts = seed % 7 > 1 };
         Settings = seed switch
         {
             < FirstTransactionSeed => Settings,
@@ -246,10 +247,12 @@ public sealed class WholeRun
     {
         await AwaitLevelAsync(FormatLevel.Transactions);
         var (bank, appenders, groups) = (new Bank(this), new Appenders(this), await KeyGroups.LoadAsync(this));
+        var scripts = new ScriptClients(this);
         Task[] clients =
         [
             bank.TransferAsync(), bank.TransferAsync(), bank.AuditAsync(), groups.WriteAsync(), groups.ReadAsync(),
             .. Enumerable.Range(0, 4).Select(i => appenders.RunAsync($"appender{i}")), new Renewer(this).RunAsync(),
+            scripts.CountAsync(), scripts.CountAsync(),
         ];
         await StrikeAndHealAsync([.. clients.Select(BeginAsync)], new StepFaults(this).RunAsync);
         await Healing.CheckTransactionsAsync(this);
@@ -262,6 +265,7 @@ public sealed class WholeRun
         var scanner = await Scanner.LoadAsync(this);
         Watcher[] watchers = [new(this), new(this)];
         var (channel, database, queues) = (new ChannelClients(this), new DatabaseClients(this), new QueueClients(this));
+        var scripts = new ScriptClients(this);
         Task[] clients =
         [
             .. Enumerable.Range(0, 3).Select(i => new HttpWriter(this, $"http{i}").RunAsync()),
@@ -269,6 +273,7 @@ public sealed class WholeRun
             .. Enumerable.Range(0, 3).Select(i => database.RunAsync($"database{i}")),
             queues.PushAsync(), queues.PushAsync(), .. Enumerable.Range(0, 4).Select(_ => queues.WorkAsync()),
             new Banker(this).RunAsync(), new ExpiryReader(this).RunAsync(), scanner.RunAsync(), channel.PublishAsync(),
+            scripts.RenewAsync(), scripts.CountAsync(), scripts.CountAsync(),
         ];
         clients = [.. clients.Select(BeginAsync)];
         Array.ForEach([.. watchers.Select(static one => one.RunAsync()), channel.SubscribeAsync()], work => _ = BeginAsync(work));

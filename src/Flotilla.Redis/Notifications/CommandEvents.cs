@@ -1,0 +1,160 @@
+using System.Text;
+
+namespace Flotilla.Redis.Notifications;
+
+/// <summary>What one command has done to a key.</summary>
+/// <param name="Existed">It had a record before.</param>
+/// <param name="Exists">It has one now.</param>
+/// <param name="IsChanged">The command has written or removed its record.</param>
+/// <param name="Expires">Its present record has an expiry.</param>
+internal readonly record struct KeyChange(bool Existed, bool Exists, bool IsChanged, bool Expires);
+
+/// <summary>
+/// The keyspace notifications of a command that has run, as Redis 7.2 sends them. They follow from its name and its changes, so commands
+/// know almost nothing of them, and they cost nothing while they are off.
+/// </summary>
+/// <param name="call">The command.</param>
+/// <param name="changeOf">Says what it has done to a key.</param>
+/// <param name="notify">Gets the class, name and key of each event.</param>
+internal sealed class CommandEvents(
+    DataRun call, Func<ReadOnlyMemory<byte>, KeyChange> changeOf, Action<KeyEventKinds, string, ReadOnlyMemory<byte>> notify)
+{
+    private string Name => call.Command.Name;
+
+    private KeyEventKinds Kind => call.Command.Group switch
+    {
+        "list" => KeyEventKinds.Lists,
+        "set" => KeyEventKinds.Sets,
+        "hash" => KeyEventKinds.Hashes,
+        "sortedset" => KeyEventKinds.SortedSets,
+        "stream" => KeyEventKinds.Streams,
+        "keyspace" => Name == "sort" ? KeyEventKinds.Lists : KeyEventKinds.Generic,
+        _ => KeyEventKinds.Strings,
+    };
+
+    /// <summary>Passes all its events on, in Redis's order.</summary>
+    public void Notify()
+    {
+        switch (Name)
+        {
+            case "rename" or "renamenx" when changeOf(call[1]).IsChanged:
+                notify(KeyEventKinds.NewKeys, "new", call[2]);
+                notify(KeyEventKinds.Generic, "rename_from", call[1]);
+                notify(KeyEventKinds.Generic, "rename_to", call[2]);
+                break;
+            case "copy" when changeOf(call[2]).IsChanged:
+                notify(KeyEventKinds.NewKeys, "new", call[2]);
+                notify(KeyEventKinds.Generic, "copy_to", call[2]);
+                break;
+            case "lmove" or "blmove":
+                NotifyOfMove(from: call.Option(3), to: call.Option(4));
+                break;
+            case "rpoplpush" or "brpoplpush":
+                NotifyOfMove(from: "RIGHT", to: "LEFT");
+                break;
+            case "smove":
+                NotifyOf(call[1], "srem");
+                NotifyOf(call[2], "sadd");
+                break;
+            case "ltrim" when changeOf(call[1]) is { Existed: true, IsChanged: false }:
+                notify(KeyEventKinds.Lists, Name, call[1]);
+                break;
+            case "bitfield" when call.HasOnlyPadded:
+                NotifyIf(!changeOf(call[1]).Existed, KeyEventKinds.NewKeys, "new");
+                break;
+            case "xreadgroup" or "xclaim" or "xautoclaim":
+                call.NewConsumersIn?.ForEach(key => notify(KeyEventKinds.Streams, "xgroup-createconsumer", key));
+                break;
+            case not ("xack" or "flushdb"):
+                NotifyOfEachKey();
+                break;
+        }
+    }
+
+    private void NotifyOfEachKey()
+    {
+        var seen = new HashSet<ReadOnlyMemory<byte>>(Data.SameBytes.Instance);
+        foreach (var key in call.Command.KeysOf(call.Arguments))
+        {
+            if (seen.Add(key))
+            {
+                NotifyOf(key, EventOf(key));
+            }
+            else if (Name is "mset" or "msetnx" && changeOf(key).IsChanged)
+            {
+                notify(KeyEventKinds.Strings, "set", key);
+            }
+        }
+
+        if (Name is "setex" or "psetex" || (Name == "set" && !HasOption("KEEPTTL", from: 3)))
+        {
+            NotifyIf(changeOf(call[1]) is { IsChanged: true, Expires: true }, KeyEventKinds.Generic, "expire");
+        }
+
+        NotifyIf(Name == "xadd" && call.HasTrimmed, KeyEventKinds.Streams, "xtrim");
+    }
+
+    private void NotifyIf(bool hasHappened, KeyEventKinds kind, string name)
+    {
+        if (hasHappened)
+        {
+            notify(kind, name, call[1]);
+        }
+    }
+
+    // Redis pushes first.
+    private void NotifyOfMove(string from, string to)
+    {
+        NotifyOf(call[2], to == "LEFT" ? "lpush" : "rpush");
+        NotifyOf(call[1], from == "LEFT" ? "lpop" : "rpop");
+    }
+
+    // A key that is gone gets a del, after the event of the command that has taken its last element.
+    private void NotifyOf(ReadOnlyMemory<byte> key, string name)
+    {
+        var change = changeOf(key);
+        if (!change.IsChanged || change is { Existed: false, Exists: false })
+        {
+            return;
+        }
+
+        if (!change.Existed)
+        {
+            notify(KeyEventKinds.NewKeys, "new", key);
+        }
+
+        if (change.Exists || (Kind is not (KeyEventKinds.Generic or KeyEventKinds.Strings) && !call.Command.Copies))
+        {
+            notify(name is "expire" or "persist" ? KeyEventKinds.Generic : Kind, name, key);
+        }
+
+        if (!change.Exists)
+        {
+            notify(KeyEventKinds.Generic, "del", key);
+        }
+    }
+
+    private string EventOf(ReadOnlyMemory<byte> key) => Name switch
+    {
+        "setex" or "psetex" or "setnx" or "getset" or "mset" or "msetnx" or "bitop" => "set",
+        "incr" or "decr" or "decrby" => "incrby",
+        "pexpire" or "expireat" or "pexpireat" => "expire",
+        "getex" => changeOf(key).Expires ? "expire" : "persist",
+        "bitfield" => "setbit",
+        "pfmerge" => "pfadd",
+        "hmset" or "hsetnx" => "hset",
+        "lpushx" or "rpushx" => Name[..^1],
+        "blpop" or "brpop" or "bzpopmin" or "bzpopmax" => Name[1..],
+        "lmpop" or "blmpop" => OptionBehindKeys() == "LEFT" ? "lpop" : "rpop",
+        "zmpop" or "bzmpop" => OptionBehindKeys() == "MIN" ? "zpopmin" : "zpopmax",
+        "zadd" => call.Reply.Last.Span[0] == ':' ? "zadd" : "zincr",
+        "zincrby" => "zincr",
+        "sort" => "sortstore",
+        "xgroup" => $"xgroup-{call.Option(1).ToLowerInvariant()}",
+        _ => Name,
+    };
+
+    private string OptionBehindKeys() => call.Option(call.Command.KeysAmong(call.Arguments).Last + 1);
+
+    private bool HasOption(string option, int from) => call.Arguments.Skip(from).Any(word => Ascii.EqualsIgnoreCase(word.Span, option));
+}

@@ -1,0 +1,41 @@
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Admission.Scripting;
+
+/// <summary>
+/// The keys that the newest cursors of <c>SCAN</c> in scripts stand for. A cursor is a hash of its key, so one that another leader has made
+/// is unknown, and never wrong.
+/// </summary>
+internal sealed class ListingCursors
+{
+    private const int GenerationBytes = 256 << 10;
+    private const int BytesBesideKey = 64;
+
+    /// <summary>Lua writes numbers with up to 14 digits exactly.</summary>
+    private const ulong Highest = 99_999_999_999_999;
+
+    private Dictionary<long, byte[]> _recent = [];
+    private Dictionary<long, byte[]> _older = [];
+    private int _recentBytes;
+
+    /// <summary>The cursor for the key that the next page begins with; never 0.</summary>
+    public long Add(byte[] key)
+    {
+        if (_recentBytes > GenerationBytes)
+        {
+            _older = _recent;
+            _recent = [];
+            _recentBytes = 0;
+        }
+
+        var hash = new StableHash(0);
+        hash.Add(key);
+        var cursor = (long)(1 + (hash.Value % Highest));
+        _recent[cursor] = key;
+        _recentBytes += key.Length + BytesBesideKey;
+        return cursor;
+    }
+
+    /// <summary>The key of a cursor; null if it is unknown.</summary>
+    public byte[]? Find(long cursor) => _recent.GetValueOrDefault(cursor) ?? _older.GetValueOrDefault(cursor);
+}

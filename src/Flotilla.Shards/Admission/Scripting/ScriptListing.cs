@@ -1,0 +1,230 @@
+using System.Text;
+using Flotilla.Data;
+using Flotilla.Data.Cache;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Redis.Keys;
+using Flotilla.Shards.Apply;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Records;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Admission.Scripting;
+
+/// <summary>
+/// Lists the keys of a database for a script at the leader, with the changes of its round. It reads only the range of a pattern's prefix,
+/// past the cache and without values. So the size of the database does not matter. Each command writes its reply at its last step.
+/// </summary>
+internal sealed class ScriptListing(ChecksummedStore store, ChangeSet changes, Workspace records, ListingCursors cursors)
+{
+    /// <summary>The <see cref="Apply.Work"/> between two pauses of a command.</summary>
+    public const int WorkPerStep = 32 << 10;
+
+    private const int KeysPerStep = 1000;
+    private const long MaxComparisons = 16 << 20;
+    private const string TooManyKeys = "a reply may have 8 MiB: list the keys with SCAN";
+
+    /// <summary>With up to so many keys, a scan without <c>COUNT</c> has one page, and a count leaves out what is due.</summary>
+    private const int FewKeys = 10_000;
+
+    private RecordCursor? _cursor;
+    private byte[] _cursorEnd = [];
+
+    /// <summary>The work since the caller has last reset it.</summary>
+    public long Work { get; set; }
+
+    /// <summary>The limit that a command has met; null if none has.</summary>
+    public string? Exceeded { get; private set; }
+
+    private long? StoredKeys => store.Counts.Databases.KeysOf(records.Prefix.Span);
+
+    /// <summary><c>SCAN</c>. An unknown cursor begins anew, so a scan may return keys twice, but misses none.</summary>
+    public IEnumerable<Pause> Scan(ReadOnlyMemory<byte>[] arguments)
+    {
+        if (ScanOptions.Read(arguments, out var error) is not { } options)
+        {
+            BeginReply().Error(error);
+            yield break;
+        }
+
+        var walk = Begin(options.Pattern, options.Type);
+        if (options.Cursor != 0 && cursors.Find(options.Cursor) is { } from && walk.Has(from))
+        {
+            walk.From = from;
+        }
+
+        var count = options.Count ?? (StoredKeys <= FewKeys ? FewKeys : KeysPerStep);
+        var keys = new List<ReadOnlyMemory<byte>>();
+        foreach (var pause in Continue(walk, count, keys.Add))
+        {
+            yield return pause;
+        }
+
+        var reply = BeginReply();
+        reply.Array(2);
+        reply.Bytes(Encoding.ASCII.GetBytes($"{(walk.HasEnded ? 0 : cursors.Add(walk.From))}"));
+        Write(keys, reply);
+    }
+
+    /// <summary><c>KEYS</c>.</summary>
+    public IEnumerable<Pause> Keys(ReadOnlyMemory<byte> pattern)
+    {
+        var keys = new List<ReadOnlyMemory<byte>>();
+        foreach (var pause in Continue(Begin(pattern), long.MaxValue, keys.Add))
+        {
+            yield return pause;
+        }
+
+        Write(keys, BeginReply());
+    }
+
+    /// <summary><c>DBSIZE</c>. As in Redis, the count of a large database may include keys that have just expired.</summary>
+    public IEnumerable<Pause> Count()
+    {
+        var count = 0L;
+        foreach (var pause in StoredKeys > FewKeys ? CountChanges() : WalkAll(_ => count++))
+        {
+            yield return pause;
+        }
+
+        BeginReply().Number(count);
+
+        IEnumerable<Pause> CountChanges()
+        {
+            count = StoredKeys ?? 0;
+            Work += changes.Count * Apply.Work.OfCommand;
+            return store.ForEach(
+                changes.All.Where(change => change.Key.Span.StartsWith(records.Prefix.Span)),
+                static change => change.Key,
+                change => count += (change.Record is null ? 0 : 1) - (store.TryGet(change.Key.Span, out _) ? 1 : 0));
+        }
+    }
+
+    /// <summary>Adds the first keys of the database to a list.</summary>
+    public IEnumerable<Pause> List(List<ReadOnlyMemory<byte>> keys, int most) => WalkAll(keys.Add).TakeWhile(_ => keys.Count < most);
+
+    private IEnumerable<Pause> WalkAll(Action<ReadOnlyMemory<byte>> take) =>
+        Continue(Begin(ScanOptions.Any) with { IsForReply = false }, long.MaxValue, take);
+
+    private Walk Begin(ReadOnlyMemory<byte> pattern, string? type = null)
+    {
+        var first = RedisDatabase.KeyOf(records.Prefix, Glob.PrefixOf(pattern)).ToArray();
+        return new Walk(first, Prefixes.Behind(first)!, pattern, type) { From = first };
+    }
+
+    // Passes up to so many stored records, and gives the keys that match to an action, as their client knows them.
+    private IEnumerable<Pause> Continue(Walk walk, long most, Action<ReadOnlyMemory<byte>> take)
+    {
+        if (_cursor is null || !_cursorEnd.AsSpan().SequenceEqual(walk.End))
+        {
+            _cursor = store.OpenKeys(_cursorEnd = walk.End);
+        }
+
+        while (!walk.HasEnded && most > 0 && Exceeded is null)
+        {
+            var page = new Page(walk.End, (int)Math.Min(most, KeysPerStep));
+            var unknown = _cursor.VisitKnown(walk.From, ref page);
+            var end = page.Next ?? unknown ?? walk.End;
+            foreach (var record in WithChanges(page.Records, walk.From, end))
+            {
+                Take(walk, record, take);
+            }
+
+            most -= page.Records.Count;
+            walk.From = end;
+            if (!walk.HasEnded && most > 0)
+            {
+                yield return unknown is null ? Pause.ForOthers : Pause.ForRecords;
+            }
+        }
+    }
+
+    // The records of a range that exist for the script, in order.
+    private IEnumerable<Listed> WithChanges(List<Listed> stored, byte[] from, byte[] end)
+    {
+        Work += stored.Count * Apply.Work.OfCommand;
+        stored.RemoveAll(record => changes.Has(record.Key) || LogTime.IsExpired(record.ExpiresAtMs, records.LogTimeMs));
+        var unchanged = stored.Count;
+        foreach (var key in changes.WrittenKeys(from, end))
+        {
+            Work += Apply.Work.OfCommand;
+            if (changes.TryFind(key, records.LogTimeMs, out var record))
+            {
+                stored.Add(new Listed(key, RecordTypes.Of(record.Value.Span), record.ExpiresAtMs));
+            }
+        }
+
+        return stored.Count == unchanged ? stored : stored.OrderBy(static record => record.Key, BytewiseOrder.Instance);
+    }
+
+    private void Take(Walk walk, Listed record, Action<ReadOnlyMemory<byte>> take)
+    {
+        var key = record.Key[records.Prefix.Length..];
+        var matches = Glob.Matches(walk.Pattern.Span, key.Span, MaxComparisons - Work, out var comparisons);
+        Work += comparisons;
+        if (Work >= MaxComparisons)
+        {
+            Exceeded = "this pattern would take too long";
+        }
+
+        if (matches && (walk.Type is null || walk.Type == RecordTypes.NameOf(record.Type)))
+        {
+            records.NoteExpiry(record.ExpiresAtMs);
+            take(key);
+            walk.Bytes += walk.IsForReply ? key.Length + ReplyWriter.FrameBytes : 0;
+            Exceeded = walk.Bytes > records.Limits.ReplyBytes ? TooManyKeys : Exceeded;
+        }
+    }
+
+    private void Write(List<ReadOnlyMemory<byte>> keys, ReplyWriter reply)
+    {
+        reply.Array(keys.Count);
+        keys.ForEach(key => reply.Bytes(key.Span));
+        Exceeded ??= reply.IsTooLong ? TooManyKeys : null;
+    }
+
+    private ReplyWriter BeginReply()
+    {
+        records.Reply.Begin(records.Limits.ReplyBytes);
+        return records.Reply;
+    }
+
+    private readonly record struct Listed(ReadOnlyMemory<byte> Key, RecordType Type, long ExpiresAtMs);
+
+    /// <summary>A way through the keys from one up to another.</summary>
+    private sealed record Walk(byte[] First, byte[] End, ReadOnlyMemory<byte> Pattern, string? Type)
+    {
+        /// <summary>The first key that it has not passed.</summary>
+        public required byte[] From { get; set; }
+
+        /// <summary>The keys that match go into a reply.</summary>
+        public bool IsForReply { get; init; } = true;
+
+        /// <summary>Their bytes there.</summary>
+        public long Bytes { get; set; }
+
+        public bool HasEnded => !Has(From);
+
+        public bool Has(ReadOnlySpan<byte> key) => key.SequenceCompareTo(First) >= 0 && key.SequenceCompareTo(End) < 0;
+    }
+
+    private struct Page(byte[] end, int most) : IRecordVisitor
+    {
+        public List<Listed> Records { get; } = [];
+
+        /// <summary>The key before which it has stopped; null if it has not.</summary>
+        public byte[]? Next { get; private set; }
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            if (key.SequenceCompareTo(end) >= 0 || Records.Count == most)
+            {
+                Next = key.SequenceCompareTo(end) >= 0 ? end : key.ToArray();
+                return false;
+            }
+
+            Records.Add(new Listed(key.ToArray(), RecordTypes.Of(RecordSelection.HeadOf(value)), expiresAtMs));
+            return true;
+        }
+    }
+}

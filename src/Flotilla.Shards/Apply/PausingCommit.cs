@@ -1,0 +1,55 @@
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.Apply;
+
+/// <summary>
+/// Writes the changes of a batch some at a time, so that it holds up neither the loop nor much memory. Until the last one is written, all
+/// reads of its slot wait. So nobody sees a part of the batch.
+/// </summary>
+internal sealed class PausingCommit(EntryContext entry, Destination.Records destination, Slot slot, Version version)
+{
+    private const int ChangesAtOnce = 256;
+
+    private readonly List<ChangeSet.Change> _changes = entry.Changes.Take();
+    private int _next;
+
+    /// <summary>It has requested the record of the next change from the disk.</summary>
+    public bool IsFetching { get; private set; }
+
+    /// <summary>What must be in memory when it continues.</summary>
+    public IEnumerable<ReadOnlyMemory<byte>> Needed => StoredKeys(1);
+
+    /// <summary>Writes the next changes. True if all are written.</summary>
+    public bool TryFinish()
+    {
+        var store = entry.Machine.Store;
+        IsFetching = false;
+        for (var end = Math.Min(_changes.Count, _next + ChangesAtOnce); _next < end; _next++)
+        {
+            var change = _changes[_next];
+            if (!change.IsNew && !store.Fetch(change.Key.Span))
+            {
+                store.Prefetch(StoredKeys(ChecksummedStore.FetchedTogether));
+                IsFetching = true;
+                break;
+            }
+
+            destination.Write(change, version);
+            entry.WorkDone += _changes.Count > ChangesAtOnce ? Work.OfRemoval : 0;
+        }
+
+        var isDone = _next == _changes.Count;
+        entry.Machine.HalfWritten = isDone || _next == 0 ? null : slot;
+        if (isDone)
+        {
+            destination.End(entry.Changes);
+        }
+
+        return isDone;
+    }
+
+    private IEnumerable<ReadOnlyMemory<byte>> StoredKeys(int most) =>
+        _changes.Skip(_next).Take(most).Where(static change => !change.IsNew).Select(static change => change.Key);
+}

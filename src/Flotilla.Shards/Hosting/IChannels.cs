@@ -1,0 +1,17 @@
+using Flotilla.Redis.Notifications;
+
+namespace Flotilla.Shards.Hosting;
+
+/// <summary>The Redis channels of the cluster, as replicas need them. The replicas of a node share it, so it must not block.</summary>
+public interface IChannels
+{
+    /// <summary>The present setting for keyspace notifications.</summary>
+    KeyEventKinds Notified { get; }
+
+    /// <summary>Asks all nodes how many subscribers a message on a channel would reach, for <c>PUBLISH</c> in a script.</summary>
+    /// <returns>Gives the count, or null while some nodes have not answered.</returns>
+    Func<int?> AskForCount(ReadOnlyMemory<byte> channel);
+
+    /// <summary>Publishes the events of an applied entry, behind those of earlier ones.</summary>
+    void Notify(IReadOnlyList<KeyEvent> events);
+}

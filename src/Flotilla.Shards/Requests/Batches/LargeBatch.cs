@@ -1,0 +1,20 @@
+namespace Flotilla.Shards.Requests.Batches;
+
+/// <summary>
+/// The limits of a batch for one slot since <see cref="Primitives.FormatLevel.LargeBatches"/>. Those of <see cref="RedisBatch"/> hold
+/// below that level, for the share of a transaction over several slots, and for each command that is no script.
+/// </summary>
+public static class LargeBatch
+{
+    /// <summary>The most commands of a transaction.</summary>
+    public const int MaxCommands = 100_000;
+
+    /// <summary>The most arguments of all commands together, with their names.</summary>
+    public const int MaxArguments = 500_000;
+
+    /// <summary>The most bytes, as a client sends it or with the traces of its scripts. Its entry still fits into one frame.</summary>
+    public const int MaxBytes = 15 << 20;
+
+    /// <summary>The most bytes for a shard whose smallest member has room for so many bytes of a batch's records.</summary>
+    internal static int MaxBytesFor(long recordBytes) => (int)Math.Clamp(recordBytes / 4, RedisBatch.MaxBytes, MaxBytes);
+}

@@ -1,0 +1,46 @@
+using Flotilla.Data;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Records;
+
+/// <summary>A moment of a shard. It tells by a record's version whether it was written later, also after its slot has moved.</summary>
+/// <remarks><code>moment = modeEpoch:varint  index:varint  slots (ShardLogCodec)</code></remarks>
+public sealed class ShardMoment
+{
+    private readonly Version _last;
+    private readonly SlotEpochs _slots;
+
+    /// <summary>Reads <see cref="ScanPage.Moment"/>.</summary>
+    public ShardMoment(ReadOnlyMemory<byte> encoded)
+    {
+        var reader = new EncodedReader<MalformedPayloadException>(encoded);
+        _last = new Version(0, (uint)reader.Varint(uint.MaxValue), reader.Varint(ulong.MaxValue), ulong.MaxValue);
+        _slots = reader.Slots();
+    }
+
+    /// <summary>Whether the shard served the slot of a key at this moment.</summary>
+    public bool Has(ReadOnlySpan<byte> key) => _slots.Slots.Contains(Slot.Of(key));
+
+    /// <summary>Whether a record of such a slot was written after this moment.</summary>
+    public bool Precedes(in Record record) =>
+        record.Version.CompareTo(_last with { SlotEpoch = _slots[Slot.Of(record.Key.Span)].Value }) > 0;
+
+    /// <summary>Encodes the present moment of a shard for some of its slots; nothing if there are none.</summary>
+    internal static ReadOnlyMemory<byte> Of(StateMachine machine, SlotSet slots)
+    {
+        if (slots.IsEmpty)
+        {
+            return default;
+        }
+
+        var writer = new EncodedWriter();
+        writer.Varint(machine.Epochs.State.ModeEpoch);
+        writer.Varint(machine.LastApplied.Value);
+        writer.Slots(machine.Ownership.Slots.Only(slots));
+        return writer.Written;
+    }
+}

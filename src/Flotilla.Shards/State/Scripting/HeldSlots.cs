@@ -1,0 +1,95 @@
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Scripting;
+
+/// <summary>The slots whose time stands still, so that a script can finish although its records keep expiring. Part of the state.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>While a hold lasts, nobody learns that a record has expired since it began.</b> Such records are not removed, and linearizable
+/// reads of them wait. So a batch with a guard may still run at the hold's time.</item>
+/// <item><b>Whatever could learn it ends the hold:</b> any command for the slot, a Freeze, a register epoch.</item>
+/// <item><b>A hold that nobody uses ends too:</b> with a new term, and at its deadline in log time.</item>
+/// </list>
+/// <code>holds = count:varint   count × (slot:varint  time:varint  until:varint)</code>
+/// </remarks>
+internal sealed class HeldSlots(StateMachine machine)
+{
+    private readonly SortedList<ushort, Hold> _holds = [];
+
+    public bool Any => _holds.Count > 0;
+
+    /// <summary>Counts the holds that have ended, so that reads know when to look again. Not part of the state.</summary>
+    public long Ended { get; private set; }
+
+    /// <summary>The log time at which the next hold ends; <see cref="long.MaxValue"/> if there is none.</summary>
+    public long NextEndMs => Any ? _holds.Values.Min(static hold => hold.UntilMs) : long.MaxValue;
+
+    /// <summary>The time of a slot: that of its hold, or else the log time.</summary>
+    public long TimeOf(Slot slot) => Any && _holds.TryGetValue(slot.Value, out var hold) ? hold.TimeMs : machine.LogTimeMs;
+
+    public bool Has(Slot slot) => Any && _holds.ContainsKey(slot.Value);
+
+    /// <summary>Whether a fetched record has expired since the hold of its slot began. A script may still renew it.</summary>
+    public bool Keeps(ReadOnlySpan<byte> key) =>
+        Any && machine.Store.TryGet(key, out var record)
+        && LogTime.IsExpired(record.ExpiresAtMs, machine.LogTimeMs) && !LogTime.IsExpired(record.ExpiresAtMs, TimeOf(Slot.Of(key)));
+
+    /// <summary>Whether a scan may read a held slot.</summary>
+    public bool Concern(ScanRequest scan) => Any && _holds.Keys.Any(slot => scan.MayRead(new Slot(slot)));
+
+    /// <summary>Holds a slot at the present log time, in the place of an earlier hold. A deadline that has passed only ends that.</summary>
+    public void Begin(Slot slot, long untilMs)
+    {
+        End(slot);
+        if (untilMs > machine.LogTimeMs)
+        {
+            _holds.Add(slot.Value, new Hold(machine.LogTimeMs, untilMs));
+        }
+    }
+
+    public void End(Slot slot)
+    {
+        if (_holds.Remove(slot.Value))
+        {
+            Ended++;
+            machine.Expiry.Unlocked();
+        }
+    }
+
+    /// <summary>Ends the holds whose deadline is at a time or before it.</summary>
+    public void EndUpTo(long untilMs)
+    {
+        for (var i = _holds.Count - 1; i >= 0; i--)
+        {
+            if (_holds.GetValueAtIndex(i).UntilMs <= untilMs)
+            {
+                End(new Slot(_holds.GetKeyAtIndex(i)));
+            }
+        }
+    }
+
+    public void EndAll() => EndUpTo(long.MaxValue);
+
+    public void Write(EncodedWriter to)
+    {
+        to.Varint((ulong)_holds.Count);
+        foreach (var (slot, hold) in _holds)
+        {
+            to.Varint(slot);
+            to.Varint((ulong)hold.TimeMs);
+            to.Varint((ulong)hold.UntilMs);
+        }
+    }
+
+    public void Read(ref EncodedReader<MalformedImageException> from)
+    {
+        for (var left = from.Int32(0, Slot.Count); left > 0; left--)
+        {
+            _holds[(ushort)from.Varint(Slot.Count - 1)] = new Hold((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
+        }
+    }
+
+    private readonly record struct Hold(long TimeMs, long UntilMs);
+}

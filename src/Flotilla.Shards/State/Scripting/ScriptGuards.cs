@@ -1,0 +1,110 @@
+using System.Runtime.InteropServices;
+using Flotilla.Primitives;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Scripting;
+
+/// <summary>
+/// Decides whether a slot still is as the leader saw it when it ran a script (docs/internals/scripts.md). Part of the state, and empty
+/// below <see cref="FormatLevel.ScriptGuards"/>. So safety depends neither on the leader's queues nor on its term.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item><b>Each slot has a mark, which changes with every write to it.</b> Expiry and garbage leave it alone. The slot's arrival, a
+/// register epoch, a recovery and a new level change it too.</item>
+/// <item><b>The first batch of a round runs only on the mark that the round began with.</b></item>
+/// <item><b>Each later batch runs only directly after the whole batch before it.</b> Only that leaves the mark which it expects. A
+/// duplicate, a refusal, a failed <c>WATCH</c> or a shortened piece does not.</item>
+/// <item><b>No batch runs while a transaction has a part in its slot.</b> The transaction may be acknowledged already.</item>
+/// <item><b>No expired record comes back.</b> A batch runs only before the first expiry of a record that it has found or listed. The time
+/// of its slot may be held for that (<see cref="HeldSlots"/>).</item>
+/// </list>
+/// <code>guards = marks:varint   marks × (slot:varint  mark:varint)   holds (HeldSlots)</code>
+/// </remarks>
+internal sealed class ScriptGuards(StateMachine machine)
+{
+    private readonly Dictionary<ushort, ulong> _marks = [];
+
+    public HeldSlots Holds { get; } = new(machine);
+
+    /// <summary>The present mark of a slot.</summary>
+    public ulong MarkOf(Slot slot) => MarkAfter(slot, _marks.GetValueOrDefault(slot.Value));
+
+    /// <summary>The mark that a slot has after a batch with this <see cref="ScriptGuard.Next"/>.</summary>
+    public ulong MarkAfter(Slot slot, ulong next)
+    {
+        var stretch = machine.StretchOf(slot);
+        var hash = new StableHash(next);
+        hash.Add(((ulong)stretch.SlotEpoch << 32) | stretch.ModeEpoch);
+        hash.Add((ulong)machine.Level);
+        return hash.Value;
+    }
+
+    /// <summary>A record is written or deleted.</summary>
+    public void NoteWrite(ReadOnlySpan<byte> key)
+    {
+        if (machine.Level >= FormatLevel.ScriptGuards)
+        {
+            CollectionsMarshal.GetValueRefOrAddDefault(_marks, Slot.Of(key).Value, out _)++;
+        }
+    }
+
+    /// <summary>Why a batch must not run; null if it may.</summary>
+    /// <param name="slot">The slot of the batch.</param>
+    /// <param name="guard">Its guard.</param>
+    /// <param name="nowMs">The time at which it would run.</param>
+    public BusyCause? RefusalOf(Slot slot, ScriptGuard guard, long nowMs)
+    {
+        if (guard.Mark != MarkOf(slot) || (machine.Transactions.HasParts && machine.Transactions.PartsIn(SlotSet.Of([slot])).Any()))
+        {
+            return BusyCause.OutdatedScript;
+        }
+
+        return LogTime.IsExpired(guard.DueMs, nowMs) ? BusyCause.OverdueScript : null;
+    }
+
+    /// <summary>All commands of a batch have run.</summary>
+    public void NoteWhole(Slot slot, ScriptGuard guard) => _marks[slot.Value] = guard.Next;
+
+    /// <summary>No bytes if there is nothing, so that earlier releases can read the images of earlier levels.</summary>
+    public ReadOnlyMemory<byte> Encode()
+    {
+        if (_marks.Count == 0 && !Holds.Any)
+        {
+            return default;
+        }
+
+        var slots = _marks.Keys.ToArray();
+        Array.Sort(slots);
+        var writer = new EncodedWriter();
+        writer.Varint((ulong)slots.Length);
+        foreach (var slot in slots)
+        {
+            writer.Varint(slot);
+            writer.Varint(_marks[slot]);
+        }
+
+        Holds.Write(writer);
+        return writer.Written;
+    }
+
+    /// <summary>Adds what <see cref="Encode"/> wrote.</summary>
+    public void Restore(ReadOnlyMemory<byte> encoded)
+    {
+        if (encoded.IsEmpty)
+        {
+            return;
+        }
+
+        var reader = new EncodedReader<MalformedImageException>(encoded);
+        for (var left = reader.Int32(0, Slot.Count); left > 0; left--)
+        {
+            _marks[(ushort)reader.Varint(Slot.Count - 1)] = reader.Varint(ulong.MaxValue);
+        }
+
+        Holds.Read(ref reader);
+        reader.Require(reader.Remaining == 0, "bytes follow the guards of scripts");
+    }
+}

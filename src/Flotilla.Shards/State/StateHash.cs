@@ -1,0 +1,51 @@
+using Flotilla.Data;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State;
+
+/// <summary>Computes <see cref="StateMachine.StateDigest"/>.</summary>
+internal static class StateHash
+{
+    public static ulong Of(StateMachine machine, IRecordView records)
+    {
+        var hash = new StableHash(0);
+        hash.Add((ulong)machine.LogTimeMs);
+        if (!machine.Checksum.IsNone)
+        {
+            hash.Add(machine.Checksum.Value);
+        }
+
+        foreach (var (epoch, slots) in machine.Ownership.Slots.Runs())
+        {
+            hash.Add(((ulong)epoch.Value << 32) | (uint)slots);
+        }
+
+        hash.Add([.. machine.Ownership.Encoded, .. machine.Transactions.Snapshot().Encode().Span, .. machine.Guards.Encode().Span]);
+        hash.Add((machine.ConfigurationIndex.Value << 1) | (machine.IsConfigurationJoint ? 1UL : 0));
+        machine.Epochs.AddTo(ref hash);
+        hash.Add(((ulong)machine.Renewal.ModeEpoch << 32) | machine.Renewal.Mark);
+        hash.Add(machine.Renewal.EventsFrom);
+        machine.Sessions.AddTo(ref hash);
+        machine.IdempotencyKeys.AddTo(ref hash);
+        var visitor = new Visitor(hash);
+        records.Visit([], ref visitor);
+        return visitor.Hash.Value;
+    }
+
+    private struct Visitor(StableHash hash) : IRecordVisitor
+    {
+        public StableHash Hash = hash;
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            Hash.Add(key);
+            Hash.Add(value);
+            Hash.Add(((ulong)version.SlotEpoch << 32) | version.ModeEpoch);
+            Hash.Add(version.Counter);
+            Hash.Add(version.Sub);
+            Hash.Add((ulong)expiresAtMs);
+            return true;
+        }
+    }
+}

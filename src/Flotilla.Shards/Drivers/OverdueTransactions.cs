@@ -13,7 +13,8 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
 
     /// <summary>
     /// The parts and decisions that have outlived their patience. Call it regularly: their age counts from the first call that has seen
-    /// them, so no wall clock matters. In sync and chain nobody hears of a decision before all members in sync hold it.
+    /// them. A part from before a restart shows its age by the log time; a jump of that only costs an attempt. In sync and chain nobody
+    /// hears of a decision before all members in sync hold it.
     /// </summary>
     public (Part[] Parts, Decision[] Decisions) Find(Instant now)
     {
@@ -21,10 +22,12 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
         _looks.Add((now, LastApplied));
         _looks.RemoveRange(0, Math.Max(0, _looks.FindLastIndex(look => now.MsSince(look.At) >= TransactionAttempt.MaxPatienceMs)));
         return !Leads ? ([], []) : (
-            [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index))],
+            [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index) || IsOld(part))],
             [.. Machine.Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))]);
 
         bool IsOverdue(TransactionAttempt attempt, LogIndex index) =>
             index <= held && index <= _looks.FindLast(look => now.MsSince(look.At) >= attempt.PatienceMs).Applied;
+
+        bool IsOld(Part part) => part.Index <= held && Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.PatienceMs;
     }
 }

@@ -61,11 +61,11 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         return runsAgain ? await RunInLineAsync(run, plan, mayMerge: false) : outcome;
     }
 
-    /// <summary>Reads while writers are kept off some keys, as far as the shards agree to that.</summary>
+    /// <summary>Reads while writers are kept off some keys, as far as the shards agree. The read is told whether all have.</summary>
     /// <remarks>Pins in order meet fewer conflicts, but take a round for each shard.</remarks>
     public async Task<T> WhilePinnedAsync<T>(
         IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, ClockReading born, Instant deadline,
-        Locking locking, Func<Task<T>> read)
+        Locking locking, Func<bool, Task<T>> read)
     {
         var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstPatienceMs);
         var isInOrder = locking == Locking.InOrder && shares.All(static share => HasReservations(share.Route));
@@ -85,10 +85,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var isPinned = Array.TrueForAll(await Task.WhenAll(pins), static pin => pin.Code == ResultCode.Ok);
 
         // Whoever has got a conflict must not wait with its other pins.
-        var result = isPinned ? read() : null;
+        var result = isPinned ? read(true) : null;
         await (result ?? Task.CompletedTask);
         Drop(attempt, shares.Select(static share => share.Route));
-        return await (result ?? read());
+        return await (result ?? read(false));
     }
 
     private static Party PartyOf(ShardRoute route) => new(route.Shard, route.Group);

@@ -23,7 +23,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     private const int TriesWithoutPins = 2;
     private const double MaxPauseMs = 20;
 
-    /// <summary>After this part of its time, a read begins no other try without pins. With them it needs three more rounds.</summary>
+    /// <summary>After this part of its time, a read begins no round without pins. With them it needs up to three more rounds.</summary>
     private const double PartWithoutPins = 0.2;
 
     private static readonly Comparer<ReadOnlyMemory<byte>> ByBytes =
@@ -39,22 +39,24 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
 
     private List<ScanPage> _last = []; // The pages of the last round, if it has read all keys by the present table.
     private RoutingTable? _table;
+    private Instant _lateAt;
 
     /// <summary>Reads until it has one moment, a shard refuses, or the deadline passes. The records have the order of the keys.</summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
         var (sorted, born) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Read());
+        _lateAt = born.Now.PlusMs(PartWithoutPins * deadline.MsSince(born.Now));
         for (var (tries, changes) = (0, 0); ; tries++)
         {
             var (changed, table) = (cluster.TableChanged, cluster.Table);
-            (_last, _table) = (table == _table && changes < TriesWithoutPins ? _last : [], table);
+            (_last, _table) = (table == _table ? _last : [], table);
             var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
             (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
             var how = new Ask(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
             var locking = changes > TriesWithoutPins ? Locking.InOrder : Locking.AtOnce;
             var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
                 : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
-                : await coordinator.WhilePinnedAsync(shares, born, deadline, locking, () => TryAsync(shares, how, maxBytes));
+                : await coordinator.WhilePinnedAsync(shares, born, deadline, locking, pinned => TryAsync(shares, how, maxBytes, pinned));
             answer = changes > 0 && answer.Code == ResultCode.NoQuorum && NodeClock.Now >= deadline ? Changing : answer;
             if (answer.Code == ResultCode.Ok)
             {
@@ -69,8 +71,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
 
             if (answer == Changing)
             {
-                var isLate = NodeClock.Now.MsSince(born.Now) >= PartWithoutPins * deadline.MsSince(born.Now);
-                changes = isLate ? Math.Max(changes + 1, TriesWithoutPins) : changes + 1;
+                changes = NodeClock.Now >= _lateAt ? Math.Max(changes + 1, TriesWithoutPins) : changes + 1;
             }
 
             await runner.UntilAsync(changed, Math.Min(Math.Min(tries, MaxPauseMs), deadline.MsSince(NodeClock.Now)));
@@ -86,7 +87,9 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     private static bool IsSame(Record first, Record second) =>
         first.Version == second.Version && first.Key.Span.SequenceEqual(second.Key.Span);
 
-    private async Task<ScanAnswer> TryAsync((ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes)
+    // Compares one more round with the last one. If the keys were pinned since that, a further round will agree.
+    private async Task<ScanAnswer> TryAsync(
+        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes, bool arePinned = false)
     {
         var first = _last;
         (var answer, _last) = await RoundAsync(shares, how, maxBytes);
@@ -100,8 +103,8 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
             return Refusal(ResultCode.NeedsUpgrade, null);
         }
 
-        return first.Count == 0 ? await TryAsync(shares, how, maxBytes)
-            : first.Zip(_last, Agree).All(static same => same) ? answer
+        return first.Count > 0 && first.Zip(_last, Agree).All(static same => same) ? answer
+            : arePinned || (first.Count == 0 && NodeClock.Now < _lateAt) ? await TryAsync(shares, how, maxBytes)
             : Changing;
     }
 

@@ -10,7 +10,8 @@ namespace Flotilla.Calls;
 public sealed class StepCall(ITargets targets, in Ask ask) : ClientCall(targets, in ask)
 {
     /// <summary>Why a request that has waited for a transaction gets no result.</summary>
-    public const string KeyIsLocked = "transactions have kept a key locked; flotilla status shows whether one waits for a shard";
+    public const string KeyIsLocked =
+        "a transaction or a long script has kept a key locked; flotilla status shows whether a transaction waits for a shard";
 
     private protected override Step? Judge(in Outcome outcome, Instant now)
     {

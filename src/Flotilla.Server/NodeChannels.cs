@@ -1,4 +1,5 @@
 using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
 using Flotilla.Redis.Notifications;
 using Flotilla.Server.Redis;
 using Flotilla.Server.Requests;
@@ -12,12 +13,15 @@ internal sealed class NodeChannels : IChannels
     /// <summary>About so many bytes of notifications are published together.</summary>
     private const int BytesAtOnce = 1 << 20;
 
-    /// <summary>So many waiting events wait for no slow node any more, or they would fill the memory.</summary>
-    private const int MaxWaiting = 500_000;
+    private const int BytesBesideKey = 64;
+
+    /// <summary>Events beyond so many waiting bytes are dropped, and their subscribers are disconnected.</summary>
+    private readonly long _maxWaitingBytes = MemoryBudget.OfProcess.RequestBytes / 2;
 
     private readonly Lock _gate = new();
     private List<KeyEvent> _waiting = [];
-    private bool _isSending;
+    private long _waitingBytes;
+    private Task? _sending;
     private volatile Served? _served;
     private volatile Subscribers? _subscribers;
 
@@ -43,37 +47,51 @@ internal sealed class NodeChannels : IChannels
     /// <inheritdoc/>
     public void Notify(IReadOnlyList<KeyEvent> events)
     {
+        var bytes = events.Sum(static one => (long)one.Key.Length + BytesBesideKey);
         lock (_gate)
         {
-            _waiting.AddRange(events);
-            if (!_isSending)
-            {
-                _isSending = true;
-                _ = Machine.Current.Pool.Run(SendAsync);
-            }
+            _waitingBytes += bytes;
+            _waiting.AddRange(_waitingBytes <= _maxWaitingBytes ? events : []);
+            _sending ??= Machine.Current.Pool.Run(SendAsync);
+        }
+    }
+
+    /// <summary>Completes when the events so far are published.</summary>
+    public Task SentAsync()
+    {
+        lock (_gate)
+        {
+            return _sending ?? Task.CompletedTask;
         }
     }
 
     private async Task SendAsync()
     {
-        var all = _served!.Broadcast!;
-        while (TakeWaiting() is { Count: > 0 } events)
+        while (TakeWaiting() is { } messages)
         {
-            foreach (var lists in KeyspaceNotifications.Encode(events, Notified).Chunk(BytesAtOnce / KeyspaceNotifications.ListBytes))
+            foreach (var lists in messages.Chunk(BytesAtOnce / KeyspaceNotifications.ListBytes))
             {
-                _ = events.Count > MaxWaiting ? all.Publish(lists) : await all.PublishInOrderAsync(lists);
+                _ = await _served!.Broadcast!.PublishInOrderAsync(lists);
             }
         }
     }
 
-    private List<KeyEvent> TakeWaiting()
+    // Null if nothing waits.
+    private IEnumerable<ChannelMessage>? TakeWaiting()
     {
         lock (_gate)
         {
-            var taken = _waiting;
+            if (_waitingBytes == 0)
+            {
+                _sending = null;
+                return null;
+            }
+
+            var messages = KeyspaceNotifications.Encode(_waiting, Notified);
+            var hasDropped = _waitingBytes > _maxWaitingBytes;
             _waiting = [];
-            _isSending = taken.Count > 0;
-            return taken;
+            _waitingBytes = 0;
+            return hasDropped ? messages.Append(KeyspaceNotifications.Missed) : messages;
         }
     }
 }

@@ -152,7 +152,7 @@ public sealed partial class NodeHost : IAsyncDisposable
                 await _http.StopAsync(RequestGrace);
             }
 
-            await redisStopped;
+            await Task.WhenAll(redisStopped, _channels.SentAsync());
 
             // From here on no new clients are accepted. Open streams continue until the shell closes them, or until the time is over.
             using var grace = new TimeLimit(Timeout.InfiniteTimeSpan, Machine.Current, CancellationToken.None);

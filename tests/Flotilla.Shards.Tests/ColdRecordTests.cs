@@ -134,7 +134,7 @@ public sealed class ColdRecordTests
                     store.Put("a"u8, [], default, 0);
                 }
 
-                if (ScanPages.Read(store, slots, logTimeMs: 2, ScanOf(), ref empty) is { } page)
+                if (ScanPages.Read(store, slots, logTimeMs: 2, holds: null, ScanOf(), ref empty) is { } page)
                 {
                     return page;
                 }

@@ -17,6 +17,9 @@ internal static class KeyspaceNotifications
     /// <summary>A list ends after about so many bytes.</summary>
     public const int ListBytes = 32 << 10;
 
+    /// <summary>The message that says that some notifications are missing.</summary>
+    public static ChannelMessage Missed => new(ChannelNames.Notifications, default);
+
     /// <summary>The messages between nodes for some events.</summary>
     public static IEnumerable<ChannelMessage> Encode(IReadOnlyList<KeyEvent> events, KeyEventKinds setting)
     {

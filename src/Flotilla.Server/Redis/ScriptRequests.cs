@@ -45,6 +45,10 @@ internal static class ScriptRequests
     public static ReadOnlyMemory<byte>[] WithText(ReadOnlyMemory<byte>[] arguments, DataCommand form, Script? script) =>
         script is null ? arguments : [form.IsWrite ? Eval : EvalReadOnly, script.Text, .. arguments.AsSpan(2)];
 
+    /// <summary>A script that runs one command, and has its reply.</summary>
+    public static ReadOnlyMemory<byte>[] Around(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
+        [command.IsWrite ? Eval : EvalReadOnly, "return redis.pcall(unpack(ARGV))"u8.ToArray(), "0"u8.ToArray(), .. arguments];
+
     /// <summary>The <see cref="ScriptRights"/> of a client.</summary>
     public static ReadOnlyMemory<byte> RightsOf(RedisClient client)
     {

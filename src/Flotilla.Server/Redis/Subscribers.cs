@@ -147,10 +147,10 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             return Take(message, release, audience: null);
         }
 
-        // A node that was too late gets no list. Its subscribers of notifications must hear that they miss some.
+        // There is no list if this node was too late, or if the sender had too many. Subscribers must hear that they miss some.
         if (message.Payload.IsEmpty)
         {
-            Close(NotifiedClients(), "this node has answered too late for keyspace notifications");
+            Close(NotifiedClients(), "keyspace notifications came faster than the nodes could pass them on");
             return 0;
         }
 

@@ -397,6 +397,18 @@ internal sealed class Transaction
                 : DataRequests.NoMemory;
         }
 
+        // Only a script lists a large database. A reply without messages is the same there.
+        if (RedisBatch.ListsTooMuch(answer.Result) && slot is { } own && client.LevelOf(own) >= FormatLevel.ScriptGuards)
+        {
+            commands = [.. data.Zip(commands, static (one, arguments) => one.Data!.IsOfDatabase
+                ? ScriptRequests.Around(one.Data, arguments)
+                : ScriptRequests.WithText(arguments, one.Data, one.Script))];
+            answer = await LongReplies.TryReserveForWriteAsync(client, RedisBatch.MaxReplyBytes)
+                ? await DataRequests.ExecuteAsync(
+                    client, RedisBatch.Of(commands, watched, head with { Rights = ScriptRequests.RightsOf(client) }))
+                : DataRequests.NoMemory;
+        }
+
         if (answer.Result.Code == ResultCode.VersionMismatch)
         {
             client.Reply.WriteNullArray();

@@ -301,7 +301,8 @@ public sealed partial class StateMachine
     {
         var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
         nowMs = Math.Max(LogTimeMs, nowMs);
-        return (!request.Counts || Expiry.FindFirst()) && ScanPages.Read(_store, slots, nowMs, in request, ref empty) is { } page
+        return (!request.Counts || Expiry.FindFirst())
+            && ScanPages.Read(_store, slots, nowMs, stale ? null : Guards.Holds, in request, ref empty) is { } page
             ? page with
             {
                 Slots = slots,

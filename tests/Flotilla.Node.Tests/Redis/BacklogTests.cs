@@ -7,8 +7,8 @@ namespace Flotilla.Node.Tests.Redis;
 /// <summary>Scripts and commands in a database that has grown.</summary>
 public sealed class BacklogTests
 {
-    [SimulatedFact]
-    public async Task A_script_that_counts_steadily_expiring_keys_answers_by_its_second_run()
+    [SimulatedTheory, InlineData(0), InlineData(5)]
+    public async Task A_script_that_counts_steadily_expiring_keys_answers_by_its_second_run(int otherClients)
     {
         const string Count = """
             redis.log(redis.LOG_WARNING, 'counting')
@@ -22,12 +22,52 @@ public sealed class BacklogTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         using var client = await OpenAsync(cluster, 0);
         _ = await client.AskAsync("EVAL", "for i = 1, 5000 do redis.call('set', i, 1, 'px', math.ceil(i / 5)) end", "0");
-        var reply = await client.AskAsync("EVAL", Count, "0");
+        var counting = client.AskAsync("EVAL", Count, "0");
+        await Task.WhenAll(Enumerable.Range(0, otherClients).Select(async _ =>
+        {
+            using var other = await OpenAsync(cluster, 1);
+            while (!counting.IsCompleted)
+            {
+                Assert.Equal(":0", await other.AskAsync("EVAL", "return redis.call('del', 'none')", "0"));
+            }
+        }));
+        var reply = await counting;
         Assert.InRange(int.Parse(reply![1..], System.Globalization.CultureInfo.InvariantCulture), 1000, 5000);
         Assert.Equal(2, cluster.Log.Count(eventId: 1090));
 
         await Claim.PassAsync(1.1);
         Assert.Equal(":0", await client.AskAsync("DBSIZE"));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_hold_keeps_only_the_readers_of_expired_keys_waiting()
+    {
+        const string Slow = "for i = 1, 150 do local _ = redis.call('exists', 'brief') + redis.call('publish', i, '') end return 1";
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        using var client = await OpenAsync(cluster, 0);
+        using var reader = await OpenAsync(cluster, 1);
+        _ = await AskAsync(client, "SET brief 1 PX 20", "SET due 1 PX 100", "SET kept 1");
+        var running = client.AskAsync("EVAL", Slow, "0");
+        await Claim.PassAsync(0.2);
+        Assert.Equal("$1 *[$kept]", await AskAsync(reader, "GET kept", "KEYS k*"));
+        Assert.False(running.IsCompleted);
+
+        var listing = reader.AskAsync("KEYS", "*");
+        await Claim.PassAsync(0.2);
+        Assert.False(listing.IsCompleted);
+        Assert.Equal(":1 *[$kept]", $"{await running} {await listing}");
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_transaction_lists_counts_and_flushes_a_large_database()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        using var client = await OpenAsync(cluster, 0);
+        _ = await client.AskAsync("EVAL", "for i = 10000, 21999 do redis.call('set', i, 'old') end", "0");
+        Assert.EndsWith(
+            "*[:1 :11999 *[$21998 $21999] +OK +OK :1]",
+            await AskAsync(client, "MULTI", "DEL 10000", "DBSIZE", "KEYS 2199[89]", "FLUSHDB", "SET new 1", "DBSIZE", "EXEC"),
+            StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -37,7 +37,7 @@ public sealed class WholeRefusalTests
             await AssertStoppedAsync(client, "pcall(redis.call, unpack(ARGV))", command);
         }
 
-        await (database == 0 ? AssertStoppedAsync(client, "redis.pcall(unpack(ARGV))", "DBSIZE") : AssertNoListingAsync());
+        await AssertStoppedAsync(client, "redis.pcall(unpack(ARGV))", database == 0 ? "DBSIZE" : "LRANGE {a}long 0 -1");
         await AssertStoppedAsync(client, "redis.call('geoadd', '{a}seen', 1, 1, 'x')");
         await AssertStoppedAsync(client, "redis.pcall('set', KEYS[1], string.rep('x', 5000))");
         await AssertStoppedAsync(client, "redis.pcall('set', string.rep('{a}', 2000), 'v')");
@@ -45,9 +45,6 @@ public sealed class WholeRefusalTests
         await AssertStoppedAsync(client, "pcall(loadstring, 'return 1' .. string.rep(' or 1', 5000))");
         await AssertStoppedAsync(client, "pcall(function() return coroutine.wrap(type) end)");
         await AssertStoppedAsync(client, "pcall(string.dump, function() end)");
-
-        async Task AssertNoListingAsync() =>
-            Assert.Matches(" -EXECABORT :30$", await AskAsync(client, "MULTI", "LPOP {a}long", "KEYS *", "EXEC", "LLEN {a}long"));
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -92,15 +92,15 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Locked, Obstacle: same.Attempt);
         }
 
-        if (!stale && Machine.Guards.Holds.Concern(request))
-        {
-            return new(ReadState.Locked);
-        }
-
         if ((Machine.HalfWritten is { } slot && request.MayRead(slot))
             || Machine.TryScan(in request, stale, stale ? atMs : 0, ref empty) is not { } page)
         {
             return new(ReadState.AwaitsDisk);
+        }
+
+        if (page.MeetsHold)
+        {
+            return new(ReadState.Locked);
         }
 
         if (!stale && Machine.Transactions.HasParts)

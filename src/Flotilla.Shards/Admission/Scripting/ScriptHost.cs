@@ -32,7 +32,6 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private string? _missing; // The name of the last command, if only Redis has it.
     private string? _limit; // The one that a command has met.
     private IEnumerator<Pause>? _steps; // Those of the present command, if it pauses within itself.
-    private Dictionary<ReadOnlyMemory<byte>, int>? _subscribers; // by channel
     private long _work; // of the present command since its last pause
 
     /// <summary>See <see cref="ScriptRights"/>.</summary>
@@ -54,6 +53,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     /// <summary>Lists keys at the leader alone. Null if the batch has no guard, so that replicas must repeat all commands.</summary>
     public required ScriptListing? Listing { get; init; }
+
+    /// <summary>The counts of subscribers by channel, which the scripts of a round share.</summary>
+    public required Dictionary<ReadOnlyMemory<byte>, int> Subscribers { get; init; }
 
     /// <summary>Why a command has paused within itself; null if none has. Other commands pause only for what the workspace lacks.</summary>
     public Pause? Pause => _steps?.Current;
@@ -168,7 +170,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         ScriptReply.AddMessage(_reply, channel.Span, message.Span);
         _messages++;
         var count = 0;
-        if (usesReply && options.Channels is { } all && !(_subscribers ??= new(SameBytes.Instance)).TryGetValue(channel, out count))
+        if (usesReply && options.Channels is { } all && !Subscribers.TryGetValue(channel, out count))
         {
             var answer = all.AskForCount(channel);
             while (answer() is null)
@@ -176,7 +178,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
                 yield return State.Pause.ForSubscribers;
             }
 
-            _subscribers[channel] = count = answer().GetValueOrDefault();
+            Subscribers[channel] = count = answer().GetValueOrDefault();
         }
 
         BeginReply().Number(count);
@@ -213,8 +215,9 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
             yield break;
         }
 
+        // If the list is cut, its deletion exceeds a limit.
         var keys = new List<ReadOnlyMemory<byte>>();
-        foreach (var pause in Listing!.List(keys, most: MaxChanges + 1).Concat(Delete(DataCommand.Find("del"u8)!, keys)))
+        foreach (var pause in Listing!.List(keys, MaxChanges, MaxLoggedBytes).Concat(Delete(DataCommand.Find("del"u8)!, keys)))
         {
             yield return pause;
         }

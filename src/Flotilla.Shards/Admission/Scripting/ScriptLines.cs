@@ -285,11 +285,14 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
 
     private IEnumerator<Pause> StepsOf(Line line, ScriptRound round)
     {
-        while (!round.IsOver && line.Scripts.TryPeek(out var next))
+        // A script that needs a hold begins the next round. So does one that came after this round has counted subscribers.
+        int? left = null;
+        for (; !round.IsOver && left != 0 && line.Scripts.TryPeek(out var next) && next.Script is not { NeedsHold: true }; left--)
         {
             var isHeld = line.HeldFor == next && Machine.Guards.Holds.Has(line.Slot);
             foreach (var pause in round.Run(next.Parsed, isHeld ? Machine.Guards.Holds.TimeOf(line.Slot) : _stampMs))
             {
+                left ??= pause == Pause.ForSubscribers ? line.Scripts.Count : null;
                 yield return pause;
             }
 

@@ -100,8 +100,18 @@ internal sealed class ScriptListing(ChecksummedStore store, ChangeSet changes, W
         }
     }
 
-    /// <summary>Adds the first keys of the database to a list.</summary>
-    public IEnumerable<Pause> List(List<ReadOnlyMemory<byte>> keys, int most) => WalkAll(keys.Add).TakeWhile(_ => keys.Count < most);
+    /// <summary>Adds the keys of the database to a list. It stops soon after they exceed a number, or so many bytes.</summary>
+    public IEnumerable<Pause> List(List<ReadOnlyMemory<byte>> keys, int most, int mostBytes)
+    {
+        var bytes = 0L;
+        return WalkAll(Add).TakeWhile(_ => keys.Count <= most && bytes <= mostBytes);
+
+        void Add(ReadOnlyMemory<byte> key)
+        {
+            keys.Add(key);
+            bytes += key.Length;
+        }
+    }
 
     private IEnumerable<Pause> WalkAll(Action<ReadOnlyMemory<byte>> take) =>
         Continue(Begin(ScanOptions.Any) with { IsForReply = false }, long.MaxValue, take);

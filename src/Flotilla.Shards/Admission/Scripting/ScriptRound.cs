@@ -35,6 +35,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>The changes of earlier scripts count towards a script's limit, so they may take only this part of it.</summary>
     private const int SharedPart = 64;
 
+    private readonly Dictionary<ReadOnlyMemory<byte>, int> _subscribers = new(Data.SameBytes.Instance);
     private readonly ChangeSet _changes = new(machine.Store);
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
@@ -260,6 +261,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             MayWrite = call.Command.IsWrite && script.Writes != false,
             Growth = Shortage is null ? null : new ScriptGrowth(records, Shortage, script.AllowsOom),
             NowMicroseconds = microsecondsAt(records.NowMs),
+            Subscribers = _subscribers,
             MaxLoggedBytes = MaxLoggedBytes,
             OtherLoggedBytes = ErrorBytes + otherBytes,
             Listing = _firstMark is null ? null : new ScriptListing(machine.Store, _changes, records, Cursors),

@@ -133,6 +133,10 @@ public static class RedisBatch
     /// <exception cref="MalformedPayloadException">The command is no valid batch.</exception>
     public static DecodedBatch Decode(in Command batch) => RedisBatchCodec.Decode(batch.Value);
 
+    /// <summary>Whether a transaction was refused because it lists a database that replicas cannot hold at once.</summary>
+    public static bool ListsTooMuch(in CommandResult result) =>
+        result.Code == ResultCode.BadRequest && System.Text.Ascii.Equals(result.Value.Span, ExceededLimit.ListsTooMuch);
+
     /// <summary>Whether a valid batch has scripts. It reads only the head.</summary>
     public static bool HasScripts(in Command batch) => RedisBatchCodec.HeadOf(batch.Value).HasScripts;
 

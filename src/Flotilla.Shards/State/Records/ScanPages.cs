@@ -2,6 +2,7 @@ using Flotilla.Data;
 using Flotilla.Data.Cache;
 using Flotilla.Primitives;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Scripting;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -32,14 +33,15 @@ internal static class ScanPages
     /// <summary>Copies the requested records, without those that have expired or belong to other slots.</summary>
     /// <returns>Null if records must come from the disk. A page is read at one moment, so it then begins again.</returns>
     /// <remarks>If it has left out too much, it ends early. Without a record it can't, and notes the range as empty instead.</remarks>
-    public static ScanPage? Read(ChecksummedStore records, SlotSet slots, long logTimeMs, in ScanRequest request, ref EmptyRange? empty)
+    public static ScanPage? Read(
+        ChecksummedStore records, SlotSet slots, long logTimeMs, HeldSlots? holds, in ScanRequest request, ref EmptyRange? empty)
     {
         if (request.Limit is < 1 or > MaxLimit)
         {
             return new ScanPage(ResultCode.BadRequest, [], false);
         }
 
-        var collector = new Collector(slots, logTimeMs, request);
+        var collector = new Collector(slots, logTimeMs, holds, request);
         if (request.Keys is { } keys)
         {
             for (var i = 0; i < keys.Count; i++)
@@ -62,7 +64,7 @@ internal static class ScanPages
                 }
             }
 
-            return new ScanPage(ResultCode.Ok, collector.Records, collector.More);
+            return new ScanPage(ResultCode.Ok, collector.Records, collector.More) { MeetsHold = collector.MeetsHold };
         }
 
         var from = empty is not null && records.EmptyRanges.Remove(empty) && empty.Slots.Equals(slots) ? empty.End : request.From;
@@ -72,6 +74,11 @@ internal static class ScanPages
         var unknown = cursor is null
             ? records.VisitVisible(request.Prefix.Span, from.Span, ref collector)
             : VisitKeys(cursor, request.Prefix, from, ref collector);
+        if (collector.MeetsHold)
+        {
+            return new ScanPage(ResultCode.Ok, [], More: false) { MeetsHold = true };
+        }
+
         var endsEarly = unknown is not null && (cursor is not null || collector.LeftOutBytes > MaxLeftOutBytes);
         from = endsEarly && collector.Records.Count == 0 ? unknown : from;
         var waits = unknown is not null && !(endsEarly && collector.Records.Count > 0);
@@ -113,7 +120,7 @@ internal static class ScanPages
         }
     }
 
-    private struct Collector(SlotSet slots, long logTimeMs, ScanRequest request) : IRecordVisitor
+    private struct Collector(SlotSet slots, long logTimeMs, HeldSlots? holds, ScanRequest request) : IRecordVisitor
     {
         private readonly int _maxBytes = Math.Min(request.MaxBytes, MaxPageBytes);
         private long _bytes;
@@ -123,6 +130,8 @@ internal static class ScanPages
         public bool More { get; private set; }
 
         public long LeftOutBytes { get; private set; }
+
+        public bool MeetsHold { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
@@ -144,6 +153,7 @@ internal static class ScanPages
         {
             if (LogTime.IsExpired(expiresAtMs, logTimeMs) || !slots.Contains(Slot.Of(key)) || HiddenRange.Contains(key))
             {
+                MeetsHold |= holds?.Keeps(key, expiresAtMs) == true;
                 LeftOutBytes += key.Length + valueBytes + RecordOverheadBytes;
                 return false;
             }

@@ -1,5 +1,4 @@
 using Flotilla.Primitives;
-using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Scripting;
@@ -32,12 +31,11 @@ internal sealed class HeldSlots(StateMachine machine)
     public bool Has(Slot slot) => Any && _holds.ContainsKey(slot.Value);
 
     /// <summary>Whether a fetched record has expired since the hold of its slot began. A script may still renew it.</summary>
-    public bool Keeps(ReadOnlySpan<byte> key) =>
-        Any && machine.Store.TryGet(key, out var record)
-        && LogTime.IsExpired(record.ExpiresAtMs, machine.LogTimeMs) && !LogTime.IsExpired(record.ExpiresAtMs, TimeOf(Slot.Of(key)));
+    public bool Keeps(ReadOnlySpan<byte> key) => Any && machine.Store.TryGet(key, out var record) && Keeps(key, record.ExpiresAtMs);
 
-    /// <summary>Whether a scan may read a held slot.</summary>
-    public bool Concern(ScanRequest scan) => Any && _holds.Keys.Any(slot => scan.MayRead(new Slot(slot)));
+    /// <summary>Whether a record with this key and expiry has expired since the hold of its slot began.</summary>
+    public bool Keeps(ReadOnlySpan<byte> key, long expiresAtMs) =>
+        Any && LogTime.IsExpired(expiresAtMs, machine.LogTimeMs) && !LogTime.IsExpired(expiresAtMs, TimeOf(Slot.Of(key)));
 
     /// <summary>Holds a slot at the present log time, in the place of an earlier hold. A deadline that has passed only ends that.</summary>
     public void Begin(Slot slot, long untilMs)

@@ -307,7 +307,7 @@ internal sealed class EpochWorld
 
         var records = new List<string>();
         EmptyRange? empty = null;
-        var page = ScanPages.Read((ChecksummedStore)replica.Records, SlotSet.All, replica.LogTimeMs, ScanOf(), ref empty);
+        var page = ScanPages.Read((ChecksummedStore)replica.Records, SlotSet.All, replica.LogTimeMs, holds: null, ScanOf(), ref empty);
         foreach (var record in page!.Records)
         {
             records.Add($"{Text(record.Key)}={Text(record.Value)}");

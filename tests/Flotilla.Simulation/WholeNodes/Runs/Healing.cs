@@ -1,3 +1,4 @@
+using System.Text.Json.Nodes;
 using Flotilla.Simulation.WholeNodes.Clients;
 using Flotilla.Testing;
 using Flotilla.Testing.Machines;
@@ -37,6 +38,10 @@ internal static class Healing
         () => run.Supervisor.Nodes.SelectMany(static node => node.Replicas).All(static replica => replica.Transactions.IsEmpty),
         "Healing: no part or decision is left");
 
+    // Where clients meet small limits all the time, nodes rightly warn of that.
+    private static bool IsOfCluster(JsonNode? problem) =>
+        !$"{problem}".Contains("at a limit, and its application may not have noticed", StringComparison.Ordinal);
+
     private static async Task<string?> TroubleAsync(WholeRun run)
     {
         foreach (var node in run.Supervisor.Nodes)
@@ -62,7 +67,7 @@ internal static class Healing
         foreach (var address in run.Supervisor.Nodes.Select(static node => node.Http).Append(run.Router).ToList())
         {
             var (ready, status) = (await HttpCall.GetAsync(address, "/readyz?verbose"), await HttpCall.GetAsync(address, "/status"));
-            if (ready.Status != 200 || status.Status != 200 || status.Json["problems"]?.AsArray().Count > 0)
+            if (ready.Status != 200 || status.Status != 200 || status.Json["problems"]?.AsArray().Any(IsOfCluster) == true)
             {
                 return $"{address} says: {(ready.Status != 200 ? ready : status.Json["problems"] ?? (object)status)}";
             }

@@ -92,9 +92,6 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>The last command of a script has changed a record.</summary>
     public bool HasChanged { get; private set; }
 
-    /// <summary>The <see cref="Work"/> of all commands of scripts that have changed a record.</summary>
-    public long WorkOfChanges { get; private set; }
-
     /// <summary>The earliest expiry of the records that commands have found or listed; 0 if none expires.</summary>
     public long DueMs { get; private set; }
 
@@ -105,7 +102,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         set => _picks = _picks - Picks + value;
     }
 
-    /// <summary>The <see cref="Work"/> of the last command.</summary>
+    /// <summary>Its <see cref="Work"/>.</summary>
     public long LastWork { get; private set; }
 
     /// <summary>The steps of all commands, with their bytes of pages. Unlike work, they are the same at all replicas.</summary>
@@ -164,7 +161,6 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         }
 
         HasChanged = changes.Mark > _before.Changes;
-        WorkOfChanges += HasChanged ? LastWork : 0;
         changes.ForgetUndo();
         StoredKeys = storedKeys;
         Reply.IsResp2 = wasResp2;

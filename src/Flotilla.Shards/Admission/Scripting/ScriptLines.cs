@@ -311,7 +311,6 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
             {
                 var traced = ParsedCommand.Of(round.Result);
                 next.Script = traced.Redis!.Head.Guard is null ? null : next.Script ?? new ScriptRequest(next.Command);
-                next.Script?.Work = round.MeasuredWork;
                 next.Parsed = traced;
                 line.Traced.Enqueue(next);
             }

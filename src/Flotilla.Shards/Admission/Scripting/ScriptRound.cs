@@ -82,9 +82,6 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>The answer for the last batch if it stays out of the log; otherwise null.</summary>
     public CommandResult? Refusal { get; private set; }
 
-    /// <summary>The work that replicas will have with the last batch; null if it has other commands than scripts.</summary>
-    public long? MeasuredWork { get; private set; }
-
     /// <summary>Why the last batch was given up, and must run again in another round; null if it was not.</summary>
     public BusyCause? Outdated { get; private set; }
 
@@ -202,7 +199,6 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield break;
         }
 
-        MeasuredWork = batch.Commands.All(static one => one.Command.IsScript) ? records.WorkOfChanges : null;
         var head = batch.Head with { Rights = default, Guard = _firstMark is null ? null : NextGuard(records) };
         Result = Result with { Value = RedisBatchCodec.Encode(head, logged, batch.Watched) };
     }

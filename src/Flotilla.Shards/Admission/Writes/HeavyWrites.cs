@@ -86,7 +86,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
             return new Verdict.Refuse(ExceededLimit.Refusal(ExceededLimit.IsTooLongFor(LargeBatch.MaxBytesFor(_maxBatchBytes))));
         }
 
-        var work = write.Script?.Work ?? WorkOf(in command);
+        var work = WorkOf(in command);
         var mayBeCut = Raft.Level == FormatLevel.RedisCommands && command.Redis is { Commands.Count: > 1 } batch
             && RedisBatchCost.MayBeCut(batch, Machine.Records, Options.MaxValueBytes);
         var watchesMissing = command.Redis is { Watched.Count: > 0 } && MissingOf(command.Redis).Any();
@@ -124,8 +124,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         while (_roundWork < MaxRoundWork && _queue.TryPeek(out var next) && TryPrepare(next))
         {
             LeaveSlots(_queue.Dequeue());
-            var work = next.Script?.Work ?? WorkOf(next.Parsed);
-            _roundWork += Math.Max(HeavyWork, Math.Max(work, Work.OfRecords(next.NamedBytes, arguments: 6)));
+            _roundWork += Math.Max(HeavyWork, Math.Max(WorkOf(next.Parsed), Work.OfRecords(next.NamedBytes, arguments: 6)));
             if (RefusalOf(next) is { } refusal)
             {
                 path.Refuse(next, refusal);

@@ -18,9 +18,6 @@ internal sealed class ScriptRequest(Command command)
 
     /// <summary>A record that it has read has expired before its commit. So the time of its slot is held for its next run.</summary>
     public bool NeedsHold { get; set; }
-
-    /// <summary>The work of its writes at its last run, which needs no estimate; null if it is not known.</summary>
-    public long? Work { get; set; }
 }
 
 /// <summary>What a stage says about a write that arrives.</summary>

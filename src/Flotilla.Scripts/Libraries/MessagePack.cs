@@ -1,5 +1,3 @@
-using static Flotilla.Scripts.Libraries.Library;
-
 namespace Flotilla.Scripts.Libraries;
 
 /// <summary>The library <c>cmsgpack</c>. The codes are those of msgpack.org; like Redis it knows no binary and extension types.</summary>
@@ -8,15 +6,13 @@ internal static class MessagePack
     /// <summary>Deeper tables are packed as nil, as in Redis.</summary>
     private const int PackedDepth = 16;
 
-    private const int UnpackedDepth = 1000;
-
     public static Library All { get; } = new()
     {
         { "_NAME", "cmsgpack" }, { "_VERSION", "lua-cmsgpack 0.4.0" },
         { "pack", Pack },
-        { "unpack", Many(static call => Unpack(call, 0, 0)) },
-        { "unpack_one", Many(static call => Unpack(call, 1, call.Integer(1, 0))) },
-        { "unpack_limit", Many(static call => Unpack(call, call.Integer(1), call.Integer(2, 0))) },
+        { "unpack", static call => UnpackAsync(call, 0, 0) },
+        { "unpack_one", static call => UnpackAsync(call, 1, call.Integer(1, 0)) },
+        { "unpack_limit", static call => UnpackAsync(call, call.Integer(1), call.Integer(2, 0)) },
     };
 
     private static LuaValue Pack(Call call)
@@ -80,61 +76,21 @@ internal static class MessagePack
         return packed;
     }
 
-    private static int Unpack(Call call, int limit, int offset)
+    private static async ValueTask<int> UnpackAsync(Call call, int limit, int offset)
     {
-        var (packed, isAll, values) = (call.Text(0), limit == 0 && offset == 0, new List<LuaValue>());
-        var rest = offset < 0 || limit < 0
+        var packed = call.Text(0);
+        var reader = offset < 0 || limit < 0
             ? throw ScriptError.Of($"Invalid request to unpack with offset of {offset} and limit of {packed.Length}.")
             : offset > packed.Length ? throw ScriptError.Of($"Start offset {offset} greater than input length {packed.Length}.")
-            : packed.AsSpan(offset);
-        while (!rest.IsEmpty && (isAll || values.Count < limit))
+            : new MessagePackReader(packed, offset);
+        var isAll = limit == 0 && offset == 0;
+        var values = new List<LuaValue>();
+        while (reader.At < packed.Length && (isAll || values.Count < limit))
         {
-            values.Add(values.Count < Tables.MaxResults ? Read(ref rest, 0)
+            values.Add(values.Count < Tables.MaxResults ? await reader.ReadAsync()
                 : throw ScriptError.Of("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)"));
         }
 
-        return isAll ? call.Return([.. values]) : call.Return([rest.IsEmpty ? -1 : packed.Length - rest.Length, .. values]);
-    }
-
-    private static ReadOnlySpan<char> Take(scoped ref ReadOnlySpan<char> rest, long count)
-    {
-        var taken = count <= rest.Length ? rest[..(int)count] : throw ScriptError.Of("Missing bytes in input.");
-        rest = rest[taken.Length..];
-        return taken;
-    }
-
-    private static long Bits(ref ReadOnlySpan<char> rest, int bytes) => (long)TextBuilder.BitsOf(Take(ref rest, bytes));
-
-    private static LuaValue Read(ref ReadOnlySpan<char> rest, int depth)
-    {
-        Budget.Current.Spend(Budget.ValueSteps);
-        int code = Take(ref rest, 1)[0];
-        return code switch
-        {
-            < 0x80 or >= 0xe0 => (sbyte)code,
-            < 0xa0 => ReadTable(ref rest, code & 15, isList: code >= 0x90, depth),
-            < 0xc0 => Values.TextOf(Take(ref rest, code & 31)),
-            0xc0 => LuaValue.Nil,
-            0xc2 or 0xc3 => code == 0xc3,
-            0xca => BitConverter.Int32BitsToSingle((int)Bits(ref rest, 4)),
-            0xcb => BitConverter.Int64BitsToDouble(Bits(ref rest, 8)),
-            >= 0xcc and <= 0xcf => Bits(ref rest, 1 << (code - 0xcc)),
-            >= 0xd0 and <= 0xd3 => TextBuilder.SignedOf(Take(ref rest, 1 << (code - 0xd0))),
-            >= 0xd9 and <= 0xdb => Values.TextOf(Take(ref rest, Bits(ref rest, 1 << (code - 0xd9)))),
-            >= 0xdc => ReadTable(ref rest, Bits(ref rest, 2 << (code & 1)), isList: code < 0xde, depth),
-            _ => throw ScriptError.Of("Bad data format in input."),
-        };
-    }
-
-    private static LuaTable ReadTable(ref ReadOnlySpan<char> rest, long count, bool isList, int depth)
-    {
-        Sandbox.CheckDepth(depth++, UnpackedDepth);
-        var table = Tables.NewList(isList ? (int)Math.Min(count, rest.Length) : 0);
-        for (var index = 1; index <= count; index++)
-        {
-            table.Set(isList ? index : Read(ref rest, depth), Read(ref rest, depth));
-        }
-
-        return table;
+        return isAll ? call.Return([.. values]) : call.Return([reader.At == packed.Length ? -1 : reader.At, .. values]);
     }
 }

@@ -60,7 +60,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     public bool AsksShards =>
         Class != CommandClass.Other || IsListing || Name is "watch" or "wait" or "script|load" or "script|exists" or "script|flush";
 
-    /// <summary>It is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
+    /// <summary>Whether the command is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
     public bool Publishes => Name is "publish" or "spublish";
 
     /// <summary>It is served while the node loads its data.</summary>

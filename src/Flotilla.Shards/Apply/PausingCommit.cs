@@ -15,7 +15,7 @@ internal sealed class PausingCommit(EntryContext entry, Destination.Records dest
     private readonly List<ChangeSet.Change> _changes = entry.Changes.Take();
     private int _next;
 
-    /// <summary>It has requested the record of the next change from the disk.</summary>
+    /// <summary>Whether the record of the next change was requested from the disk.</summary>
     public bool IsFetching { get; private set; }
 
     /// <summary>What must be in memory when it continues.</summary>

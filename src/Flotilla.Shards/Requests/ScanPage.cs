@@ -19,7 +19,7 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     /// <summary>The number of all records in these slots, if it was asked for and is known without reading them.</summary>
     public long? Count { get; init; }
 
-    /// <summary>It has met a record that a script may still renew, so it must be read again when that script's hold has ended.</summary>
+    /// <summary>Whether the scan has met a record that a script may still renew. It must then wait for the end of the hold.</summary>
     internal bool MeetsHold { get; init; }
 
     /// <summary>An encoded <c>ShardMoment</c>, if it was asked for. Empty from earlier releases, and in the register modes.</summary>

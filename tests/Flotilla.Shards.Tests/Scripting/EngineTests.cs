@@ -50,15 +50,17 @@ public sealed class EngineTests
             ClockMs = () => ++looks * 9,
             ThreadTime = () => (TimeSpan.FromMilliseconds(looks * runningMs), TimeSpan.FromMilliseconds(looks * collectingMs)),
         });
-        Assert.Contains(reply, shard.Run(@"return #cmsgpack.unpack('\220\78\32' .. ('\1'):rep(20000))"), StringComparison.Ordinal);
+        const string Pack = "local row = {('x'):rep(10):byte(1, 10)} local t = {} for i = 1, 2000 do t[i] = row end cmsgpack.pack(t)";
+        Assert.Contains(reply, shard.Run($"{Pack} return 20000"), StringComparison.Ordinal);
     }
 
-    [Fact]
-    public void The_decoding_of_JSON_may_take_all_the_time_of_its_script()
+    [Theory]
+    [InlineData("cjson.decode('[' .. ('[1],'):rep(19999) .. '1]')"), InlineData(@"cmsgpack.unpack('\220\78\32' .. ('\145\1'):rep(20000))")]
+    public void Decoding_may_take_all_the_time_of_its_script(string call)
     {
         var looks = 0;
         var shard = new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 20_000, ClockMs = () => ++looks / 4.0 });
-        var reply = shard.Run("return #cjson.decode('[' .. ('[1],'):rep(19999) .. '1]')");
+        var reply = shard.Run($"return #{call}");
         Assert.True(reply == ":20000|", reply);
         Assert.InRange(looks / 4, 300, 20_000);
     }

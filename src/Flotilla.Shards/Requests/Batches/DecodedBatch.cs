@@ -20,11 +20,11 @@ public sealed record DecodedBatch(
     /// <summary>So many of its first commands get their records beforehand, so that these reads overlap.</summary>
     private const int FirstCommands = 64;
 
-    /// <summary>It needs the limits of a <see cref="LargeBatch"/>.</summary>
+    /// <summary>Whether the batch needs the limits of a <see cref="LargeBatch"/>.</summary>
     public bool IsLarge { get; init; }
 
     /// <summary>
-    /// Its records need not be in memory together, and it pauses while its changes are written. Earlier levels have no such batches.
+    /// Whether the batch gets its records as it runs, and pauses while its changes are written. Earlier levels have no such batches.
     /// </summary>
     public bool FetchesAsItRuns => IsLarge || Head.Guard is not null;
 

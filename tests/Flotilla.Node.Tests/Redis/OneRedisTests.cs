@@ -50,7 +50,7 @@ public sealed class OneRedisTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_transaction_lists_and_flushes_a_database_that_is_on_disk_unless_it_is_large()
+    public async Task A_transaction_lists_and_flushes_a_database_that_is_on_disk_also_if_it_is_large()
     {
         var (_, client) = await StartAsync(cacheBytes: 4 << 10);
         _ = await AskAsync(client, [.. Enumerable.Range(0, 500).Select(static i => $"SET k{i} {new string('x', 100)}")]);
@@ -60,8 +60,8 @@ public sealed class OneRedisTests
             "*[:1 +OK :500 *[$k0 $k0b] +OK +OK *[$new]]",
             await ExecuteAsync(client, "DEL k1", "SET k0b v", "DBSIZE", "KEYS k0*", "FLUSHDB", "SET new v", "KEYS *"));
         _ = await AskAsync(client, [.. Enumerable.Range(0, 9).Select(static i => $"SETRANGE k{i} 1000000 x")]);
-        Assert.StartsWith("-EXECABORT", await ExecuteAsync(client, "DEL new", "FLUSHDB"), StringComparison.Ordinal);
         Assert.Equal("$v -ERR", await AskAsync(client, "GET new", "MGET k0 k1 k2 k3 k4 k5 k6 k7 k8"));
+        Assert.Equal("*[:1 :9 +OK :0]", await ExecuteAsync(client, "DEL new", "DBSIZE", "FLUSHDB", "DBSIZE"));
     }
 
     [SimulatedFact]

@@ -118,7 +118,8 @@ public sealed class ScriptRun
     /// <summary>Ends a script between two turns. Its reply names the reason.</summary>
     public void Stop(string reason)
     {
-        (_state, Reply) = (ScriptState.Stopped, ErrorOf(Stopped + reason));
+        _state = ScriptState.Stopped;
+        Reply = ErrorOf(Stopped + reason);
         Engine.Return(Budget.Holder, null);
     }
 

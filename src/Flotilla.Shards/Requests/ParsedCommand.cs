@@ -106,7 +106,7 @@ public readonly record struct ParsedCommand
         return Atomic is null ? [Command.Key] : [Command.Key, .. Atomic.Select(static one => one.Key)];
     }
 
-    /// <summary>Those of its <see cref="Keys"/> whose records must be in memory together when it begins.</summary>
+    /// <summary>The keys whose records must be in memory together when the command begins.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> KeysToBegin() => Redis is { FetchesAsItRuns: true }
         ? [Command.Key, .. Redis.Watched.Select(static one => one.Key), .. Redis.KeysToBegin().Select(static one => one.Key)]
         : Keys();

@@ -49,7 +49,8 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
         for (var (tries, changes) = (0, 0); ; tries++)
         {
             var (changed, table) = (cluster.TableChanged, cluster.Table);
-            (_last, _table) = (table == _table ? _last : [], table);
+            _last = table == _table ? _last : [];
+            _table = table;
             var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
             (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
             var how = new Ask(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);

@@ -210,7 +210,7 @@ internal sealed class ScriptListing(ChecksummedStore store, ChangeSet changes, W
         /// <summary>The keys that match go into a reply.</summary>
         public bool IsForReply { get; init; } = true;
 
-        /// <summary>Their bytes there.</summary>
+        /// <summary>The bytes that the keys so far take in the reply.</summary>
         public long Bytes { get; set; }
 
         public bool HasEnded => !Has(From);

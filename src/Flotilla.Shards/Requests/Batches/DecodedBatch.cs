@@ -17,7 +17,7 @@ public sealed record DecodedBatch(
     /// <summary>Commands with up to so many keys fetch their records as they run, in a batch that <see cref="FetchesAsItRuns"/>.</summary>
     private const int FewKeys = 4;
 
-    /// <summary>So many of its first commands get their records beforehand, so that these reads overlap.</summary>
+    /// <summary>So many commands at the start of a batch get their records beforehand, so that these reads overlap.</summary>
     private const int FirstCommands = 64;
 
     /// <summary>Whether the batch needs the limits of a <see cref="LargeBatch"/>.</summary>
@@ -45,7 +45,7 @@ public sealed record DecodedBatch(
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> Keys() => KeysOf(Expanded);
 
-    /// <summary>Those of the <see cref="Keys"/> whose records must be in memory together when it begins. Part of the format.</summary>
+    /// <summary>The keys whose records must be in memory together when the batch begins. Part of the format.</summary>
     public IEnumerable<(DataCommand Command, ReadOnlyMemory<byte> Key)> KeysToBegin() => FetchesAsItRuns
         ? KeysOf(Expanded.Where(static (one, i) => i < FirstCommands || one.Command.KeysAmong(one.Arguments).Count > FewKeys))
         : Keys();

@@ -30,7 +30,7 @@ internal sealed class Notifications : IDisposable
         replicas.Cold.KeyEvents = _cold;
     }
 
-    /// <summary>Those of Redis up to the next <see cref="End"/>.</summary>
+    /// <summary>The notifications of Redis up to the next <see cref="End"/>.</summary>
     public List<string> TakeTheirs()
     {
         var events = new List<string>();
@@ -42,7 +42,7 @@ internal sealed class Notifications : IDisposable
         return events;
     }
 
-    /// <summary>Ours since the last call.</summary>
+    /// <summary>The notifications of the replicas since the last call.</summary>
     public List<string> TakeOurs()
     {
         var events = Take(_warm);

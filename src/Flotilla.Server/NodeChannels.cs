@@ -38,11 +38,7 @@ internal sealed class NodeChannels : IChannels
     }
 
     /// <inheritdoc/>
-    public Func<int?> AskForCount(ReadOnlyMemory<byte> channel)
-    {
-        var asked = Machine.Current.Pool.Run(() => PubSubCommand.CountReachedAsync(_subscribers, _served?.Broadcast, channel));
-        return () => asked.IsCompletedSuccessfully ? asked.Result : asked.IsCompleted ? 0 : null;
-    }
+    public void Count(ReadOnlyMemory<byte> channel, Action<int> report) => _ = CountAsync(channel, report);
 
     /// <inheritdoc/>
     public void Notify(IReadOnlyList<KeyEvent> events)
@@ -64,6 +60,9 @@ internal sealed class NodeChannels : IChannels
             return _sending ?? Task.CompletedTask;
         }
     }
+
+    private async Task CountAsync(ReadOnlyMemory<byte> channel, Action<int> report) =>
+        report(await Machine.Current.Pool.Run(() => PubSubCommand.CountReachedAsync(_subscribers, _served?.Broadcast, channel)));
 
     private async Task SendAsync()
     {

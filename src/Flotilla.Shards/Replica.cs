@@ -108,6 +108,9 @@ public sealed class Replica
     /// <summary>The Raft group, to read its state.</summary>
     public Raft.Raft Raft { get; }
 
+    /// <summary>Its times and limits.</summary>
+    public ReplicaOptions Options => _context.Options;
+
     /// <summary>Takes the requests of clients.</summary>
     public Admission.Admission Admission { get; }
 
@@ -277,6 +280,14 @@ public sealed class Replica
             read.Cache.Fill(read);
             _context.HasFetched = true;
         }
+    }
+
+    /// <summary>One of <see cref="ReplicaOutput.Counts"/> has its answer.</summary>
+    public void SubscribersCounted(SubscriberCount question, int count)
+    {
+        ArgumentNullException.ThrowIfNull(question);
+        question.Answer = count;
+        Admission.Path.Scripts.Fetched();
     }
 
     /// <inheritdoc cref="TimeEntries.ProposeTime"/>

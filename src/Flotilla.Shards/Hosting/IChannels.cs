@@ -9,8 +9,9 @@ public interface IChannels
     KeyEventKinds Notified { get; }
 
     /// <summary>Asks all nodes how many subscribers a message on a channel would reach, for <c>PUBLISH</c> in a script.</summary>
-    /// <returns>Gives the count, or null while some nodes have not answered.</returns>
-    Func<int?> AskForCount(ReadOnlyMemory<byte> channel);
+    /// <param name="channel">The channel.</param>
+    /// <param name="report">Gets the count once, on any thread.</param>
+    void Count(ReadOnlyMemory<byte> channel, Action<int> report);
 
     /// <summary>Publishes the events of an applied entry, behind those of earlier ones.</summary>
     void Notify(IReadOnlyList<KeyEvent> events);

@@ -22,6 +22,9 @@ public sealed class ReplicaOutput
     /// <summary>Records to read from the disk, in any order. Report each with <c>Replica.RecordsFetched</c>.</summary>
     public List<RecordRead> Reads { get; } = [];
 
+    /// <summary>Questions for <see cref="IChannels.Count"/>. Report each with <c>Replica.SubscribersCounted</c>.</summary>
+    public List<SubscriberCount> Counts { get; } = [];
+
     /// <summary>Answers to scans.</summary>
     public List<(RequestId Id, ScanPage Page)> Pages { get; } = [];
 
@@ -82,6 +85,7 @@ public sealed class ReplicaOutput
         Effects.Clear();
         Replies.Clear();
         Reads.Clear();
+        Counts.Clear();
         Pages.Clear();
         Moves.Clear();
     }

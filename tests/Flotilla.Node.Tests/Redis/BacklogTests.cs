@@ -42,7 +42,7 @@ public sealed class BacklogTests
     [SimulatedFact(Seeds = "1")]
     public async Task A_hold_keeps_only_the_readers_of_expired_keys_waiting()
     {
-        const string Slow = "for i = 1, 150 do local _ = redis.call('exists', 'brief') + redis.call('publish', i, '') end return 1";
+        const string Slow = "for i = 1, 900 do local _ = redis.call('exists', 'brief') + redis.call('publish', i, '') end return 1";
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         using var client = await OpenAsync(cluster, 0);
         using var reader = await OpenAsync(cluster, 1);
@@ -94,6 +94,13 @@ public sealed class BacklogTests
         Assert.Equal(":2", await client.AskAsync("EVAL", "return redis.call('publish', 'news', 'x')", "0"));
         Assert.Equal(":2", await client.AskAsync("EVAL", "return select(2, pcall(redis.call, 'publish', 'news', 'x'))", "0"));
         Assert.Equal(":1", await client.AskAsync("EVAL", "local n = redis.pcall('publish', 'notes', 'x') return n", "0"));
+
+        // Each count takes one round trip, and no tick of a timer.
+        const string Many = "local n = 0 for i = 1, 100 do n = n + redis.call('publish', 'n' .. i, 'x') end return n";
+        var counting = client.AskAsync("EVAL", Many, "0");
+        await Claim.PassAsync(0.25);
+        Assert.True(counting.IsCompleted);
+        Assert.Equal(":100", await counting);
     }
 
     [SimulatedFact(Seeds = "1")]

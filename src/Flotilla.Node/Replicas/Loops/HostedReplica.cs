@@ -98,6 +98,11 @@ internal sealed partial class HostedReplica : ILocalReplica
             action(Replica);
         }
 
+        foreach (var question in Output.Counts)
+        {
+            Replica.Options.Channels!.Count(question.Channel, count => Tell((replica, _) => replica.SubscribersCounted(question, count)));
+        }
+
         ShowEvents();
         var mode = Replica.Ownership.Mode;
         (AnswersIn, _mode) = (_mode == ShardMode.Async ? ShardMode.Async : mode, mode);

@@ -54,8 +54,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>Lists keys at the leader alone. Null if the batch has no guard, so that replicas must repeat all commands.</summary>
     public required ScriptListing? Listing { get; init; }
 
-    /// <summary>The counts of subscribers by channel, which the scripts of a round share.</summary>
-    public required Dictionary<ReadOnlyMemory<byte>, int> Subscribers { get; init; }
+    /// <summary>Asks for the subscribers of a channel.</summary>
+    public required Func<ReadOnlyMemory<byte>, SubscriberCount> CountSubscribers { get; init; }
 
     /// <summary>Why a command has paused within itself; null if none has. Other commands pause only for what the workspace lacks.</summary>
     public Pause? Pause => _steps?.Current;
@@ -169,19 +169,13 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     {
         ScriptReply.AddMessage(_reply, channel.Span, message.Span);
         _messages++;
-        var count = 0;
-        if (usesReply && options.Channels is { } all && !Subscribers.TryGetValue(channel, out count))
+        var count = usesReply && options.Channels is not null ? CountSubscribers(channel) : null;
+        while (count is { Answer: null })
         {
-            var answer = all.AskForCount(channel);
-            while (answer() is null)
-            {
-                yield return State.Pause.ForSubscribers;
-            }
-
-            Subscribers[channel] = count = answer().GetValueOrDefault();
+            yield return State.Pause.ForSubscribers;
         }
 
-        BeginReply().Number(count);
+        BeginReply().Number(count?.Answer ?? 0);
     }
 
     // Key by key, so that the records need not be in memory together, and the trace has only the keys that existed.

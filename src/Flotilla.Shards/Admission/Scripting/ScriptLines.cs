@@ -35,9 +35,6 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>A round waits so long for the transactions in its slot, which would spoil its traces. They may be stuck.</summary>
     private const double LockWaitMs = 250;
 
-    /// <summary>A script that waits for a count of subscribers looks so often.</summary>
-    private const double LookEveryMs = 1;
-
     /// <summary>Each takes memory while it pauses.</summary>
     private const int MaxRounds = 16;
 
@@ -67,12 +64,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>The memory of these rounds.</summary>
     public long RunningBytes => IsRunning ? _running.Sum(static line => line.Round!.HeldBytes) : 0;
 
-    public Instant NextRelease =>
-        HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Earliest(_restEnd, _lockWaitEnd, NextLook);
-
-    private Instant NextLook => _running.Exists(static line => line.Steps!.Current == Pause.ForSubscribers)
-        ? Now.PlusMs(LookEveryMs)
-        : Instant.Never;
+    public Instant NextRelease => HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
 
     private bool Rests => _restEnd != Instant.Never;
 
@@ -119,12 +111,12 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         }
     }
 
-    /// <summary>Records have come from the disk.</summary>
+    /// <summary>Records have come from the disk, or a count of subscribers from the other nodes.</summary>
     public void Fetched()
     {
         foreach (var line in _turns)
         {
-            line.AwaitsRecords = false;
+            line.IsWaiting = false;
         }
     }
 
@@ -218,10 +210,8 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     }
 
     private bool MayRun(Line line) => !claim.Waits
-        && (line.Round is null ? line.Awaited <= LastApplied && _running.Count < MaxRounds && !claim.IsOverdue : !IsWaiting(line))
+        && (line.Round is null ? line.Awaited <= LastApplied && _running.Count < MaxRounds && !claim.IsOverdue : !line.IsWaiting)
         && (RunningBytes <= MaxRunningBytes || line == (_needsMuch ?? _running[0]));
-
-    private bool IsWaiting(Line line) => line.AwaitsRecords || Now < line.LookAt;
 
     // False if the round has ended.
     private bool Continue(Line line, ref double usedMs)
@@ -238,6 +228,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
                 Name = (Raft.Term, ++_rounds),
                 Cursors = _cursors,
                 MayNeedMuch = () => (_needsMuch ??= line) == line,
+                Ask = count => Output.Counts.Add(count),
                 Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
                 MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
                 Shortage = room.ShortageForScripts(),
@@ -248,12 +239,11 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
 
         var beforeMs = usedMs - line.Round.UsedMs;
         var goesOn = true;
-        while (goesOn && usedMs < MsPerFlush && !IsWaiting(line))
+        while (goesOn && usedMs < MsPerFlush && !line.IsWaiting)
         {
             goesOn = line.Steps!.MoveNext();
             usedMs = beforeMs + line.Round.UsedMs;
-            line.AwaitsRecords = line.Steps.Current == Pause.ForRecords;
-            line.LookAt = line.Steps.Current == Pause.ForSubscribers ? Now.PlusMs(LookEveryMs) : default;
+            line.IsWaiting = line.Steps.Current is Pause.ForRecords or Pause.ForSubscribers;
         }
 
         return goesOn;
@@ -375,10 +365,8 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
 
         public IEnumerator<Pause>? Steps { get; set; }
 
-        public bool AwaitsRecords { get; set; }
-
-        /// <summary>When its script looks for a count of subscribers again.</summary>
-        public Instant LookAt { get; set; }
+        /// <summary>Its script waits for the disk, or for a count of subscribers.</summary>
+        public bool IsWaiting { get; set; }
 
         /// <summary>The script for which a hold was proposed; null for none.</summary>
         public HeldWrite? HeldFor { get; set; }
@@ -390,8 +378,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
             Steps = null;
             Awaited = null;
             LockWaitEnd = null;
-            AwaitsRecords = false;
-            LookAt = default;
+            IsWaiting = false;
             HeldFor = null;
         }
     }

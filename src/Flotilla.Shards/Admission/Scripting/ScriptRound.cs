@@ -35,7 +35,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>The changes of earlier scripts count towards a script's limit, so they may take only this part of it.</summary>
     private const int SharedPart = 64;
 
-    private readonly Dictionary<ReadOnlyMemory<byte>, int> _subscribers = new(Data.SameBytes.Instance);
+    private readonly Dictionary<ReadOnlyMemory<byte>, SubscriberCount> _subscribers = new(Data.SameBytes.Instance);
     private readonly ChangeSet _changes = new(machine.Store);
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
@@ -58,6 +58,9 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     /// <summary>Asks whether it may keep many pages in memory while it waits for the disk.</summary>
     public Func<bool> MayNeedMuch { get; init; } = static () => true;
+
+    /// <summary>Passes a question to the node.</summary>
+    public Action<SubscriberCount> Ask { get; init; } = static _ => { };
 
     /// <summary>The limits of the entries that its batches will be in.</summary>
     public EntryLimits Limits { get; init; } = EntryLimits.Default;
@@ -257,7 +260,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             MayWrite = call.Command.IsWrite && script.Writes != false,
             Growth = Shortage is null ? null : new ScriptGrowth(records, Shortage, script.AllowsOom),
             NowMicroseconds = microsecondsAt(records.NowMs),
-            Subscribers = _subscribers,
+            CountSubscribers = CountSubscribers,
             MaxLoggedBytes = MaxLoggedBytes,
             OtherLoggedBytes = ErrorBytes + otherBytes,
             Listing = _firstMark is null ? null : new ScriptListing(machine.Store, _changes, records, Cursors),
@@ -284,6 +287,18 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         {
             _trace = null; // Its node sends it again with more room for the reply. Until then the log needs no trace.
         }
+    }
+
+    // The scripts of a round share the count of a channel.
+    private SubscriberCount CountSubscribers(ReadOnlyMemory<byte> channel)
+    {
+        if (!_subscribers.TryGetValue(channel, out var count))
+        {
+            count = _subscribers[channel] = new SubscriberCount(channel);
+            Ask(count);
+        }
+
+        return count;
     }
 
     private Script? Compile(ReadOnlySpan<byte> text, out string error)

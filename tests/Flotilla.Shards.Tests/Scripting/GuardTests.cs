@@ -61,6 +61,30 @@ public sealed class GuardTests
         Assert.All(traces, trace => Assert.Equal(Outdated, _shard.Apply(trace)));
     }
 
+    [Theory, InlineData(0), InlineData(1), InlineData(2)]
+    public void A_round_continues_whichever_of_its_batches_are_applied(int applied)
+    {
+        _ = _shard.Run("for i = 1, 500 do redis.call('rpush', 'old', ('x'):rep(100)) end");
+        var traces = _shard.Trace(
+            "for i = 1, 200 do redis.call('rpush', 'new', redis.call('lpop', 'old')) end", "redis.call('rpush', 'old', 'y')");
+        Array.ForEach(traces[..applied], trace => _shard.Apply(trace));
+        var later = _shard.Continue("return #redis.call('lrange', 'old', 0, -1) * 1000 + #redis.call('lrange', 'new', 0, -1)");
+        Array.ForEach(traces[applied..], trace => _shard.Apply(trace));
+        Assert.Equal(":301200|", _shard.Apply(later!.Value));
+    }
+
+    [Fact]
+    public void A_round_does_not_continue_after_another_write_or_the_expiry_of_a_record_that_it_has_written()
+    {
+        _ = _shard.Apply(_shard.Trace(Count)[0]);
+        _ = Replicas.Run("SET key 5");
+        Assert.Null(_shard.Continue(Count));
+
+        _ = _shard.Apply(_shard.Trace("redis.call('set', 'brief', 1, 'px', 10)")[0]);
+        Replicas.NowMs += 20;
+        Assert.Null(_shard.Continue("return redis.call('exists', 'brief')"));
+    }
+
     [Fact]
     public void A_batch_does_not_follow_one_of_another_round_that_began_on_the_same_state()
     {

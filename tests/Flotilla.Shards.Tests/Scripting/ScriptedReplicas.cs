@@ -15,6 +15,7 @@ internal sealed class ScriptedReplicas(ScriptEngine? engine = null, int level = 
 {
     private readonly ReplicaOptions _options = new() { Scripts = engine ?? new() };
     private ulong _rounds;
+    private ScriptRound? _round;
 
     public TwoReplicas Replicas { get; } = new(level: level) { Head = new(BatchForm.Piece, "{redis:1}"u8.ToArray(), IsResp2: true) };
 
@@ -46,20 +47,30 @@ internal sealed class ScriptedReplicas(ScriptEngine? engine = null, int level = 
 
     public string Apply(Command traced) => Shown(Replicas.Apply(traced)[0]);
 
-    /// <summary>What one round puts into the log.</summary>
+    /// <summary>What a new round puts into the log.</summary>
     public Command[] Trace(params string[] scripts)
     {
-        var round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000)
+        _round = new ScriptRound(Replicas.Cold, _options, static nowMs => nowMs * 1000)
         {
             Name = (default, ++_rounds),
             Limits = Replicas.Limits,
         };
-        return Array.ConvertAll(scripts, script =>
-        {
-            var eval = ParsedCommand.Of(Eval(script, Replicas.Head) with { MaxValueBytes = 1 << 20 });
-            using var steps = round.Run(eval, Replicas.NowMs).GetEnumerator();
-            Replicas.Until(() => !steps.MoveNext());
-            return round.Result;
-        });
+        return Array.ConvertAll(scripts, RunInRound);
+    }
+
+    /// <summary>What the last round puts into the log for one more script; null if it gives up.</summary>
+    public Command? Continue(string script)
+    {
+        _ = _round!.Reopen();
+        var traced = RunInRound(script);
+        return _round.Outdated is null ? traced : null;
+    }
+
+    private Command RunInRound(string script)
+    {
+        var eval = ParsedCommand.Of(Eval(script, Replicas.Head) with { MaxValueBytes = 1 << 20 });
+        using var steps = _round!.Run(eval, Replicas.NowMs).GetEnumerator();
+        Replicas.Until(() => !steps.MoveNext());
+        return _round.Result;
     }
 }

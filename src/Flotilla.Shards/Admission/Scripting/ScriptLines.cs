@@ -21,6 +21,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// the lines of all its slots (<see cref="SpanningWrites"/>), unless they wait for its reservation.</item>
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
+/// <item>If only scripts follow, they continue the round while its batches are in the log (<see cref="OpenRounds"/>).</item>
 /// <item>If a record that a script has read expires before its commit, the script runs again while its slot's time is held.</item>
 /// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
 /// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
@@ -35,6 +36,9 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>A round waits so long for the transactions in its slot, which would spoil its traces. They may be stuck.</summary>
     private const double LockWaitMs = 250;
 
+    /// <summary>Fewer scripts are not worth an entry of their own, so they wait until the earlier ones are applied.</summary>
+    private const int LeastToContinue = 4;
+
     /// <summary>Each takes memory while it pauses.</summary>
     private const int MaxRounds = 16;
 
@@ -46,6 +50,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     private readonly SpanningWrites _spanning = new();
     private readonly List<Line> _running = []; // Those with a round, oldest first.
     private readonly ListingCursors _cursors = new();
+    private readonly OpenRounds _open = new();
     private Line? _needsMuch; // Only its round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
@@ -72,6 +77,11 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     {
         var command = write.Parsed;
         var isScript = command is { Step: null, Redis.Head.HasScripts: true } && Raft.Level >= FormatLevel.Collections;
+        if (!isScript && _open.Any)
+        {
+            Array.ForEach(command.Slots(), slot => _open.Take(slot));
+        }
+
         if (!isScript && (!HasScripts || !command.Command.NamesKey || path.HasReserved(in command)))
         {
             return Verdict.Pass;
@@ -108,6 +118,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         foreach (var slot in postponed.Slots())
         {
             _lines.GetValueOrDefault(slot)?.Awaited = null;
+            _ = _open.Take(slot);
         }
     }
 
@@ -171,6 +182,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
             if (endsRound)
             {
                 EndRound(line);
+                _ = _open.Take(line.Slot); // It may have the changes of half a script.
             }
 
             Requeue(line);
@@ -180,6 +192,12 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>Notes for which entry each line must wait. Call it after writes were proposed.</summary>
     public void Proposed()
     {
+        if (_open.Any && path.HasProposedAll)
+        {
+            _open.NoteProposed(Raft.Log.LastIndex);
+            _open.ForgetUpTo(Leads ? LastApplied : Raft.Log.LastIndex);
+        }
+
         _lockWaitEnd = Instant.Never;
         foreach (var line in _turns)
         {
@@ -210,29 +228,24 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     }
 
     private bool MayRun(Line line) => !claim.Waits
-        && (line.Round is null ? line.Awaited <= LastApplied && _running.Count < MaxRounds && !claim.IsOverdue : !line.IsWaiting)
+        && (line.Round is null ? MayBegin(line) && _running.Count < MaxRounds && !claim.IsOverdue : !line.IsWaiting)
         && (RunningBytes <= MaxRunningBytes || line == (_needsMuch ?? _running[0]));
+
+    private bool MayBegin(Line line) =>
+        line.Awaited <= LastApplied || (line is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _open.Has(line.Slot));
 
     // False if the round has ended.
     private bool Continue(Line line, ref double usedMs)
     {
         if (line.Round is null)
         {
+            var open = _open.Take(line.Slot);
             if (TryHold(line))
             {
                 return true;
             }
 
-            line.Round = new ScriptRound(Machine, Options, MicrosecondsAt)
-            {
-                Name = (Raft.Term, ++_rounds),
-                Cursors = _cursors,
-                MayNeedMuch = () => (_needsMuch ??= line) == line,
-                Ask = count => Output.Counts.Add(count),
-                Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
-                MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
-                Shortage = room.ShortageForScripts(),
-            };
+            line.Round = line.Awaited <= LastApplied ? NewRound(line.Slot) : open!.Reopen();
             line.Steps = StepsOf(line, line.Round);
             _running.Add(line);
         }
@@ -248,6 +261,19 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
 
         return goesOn;
     }
+
+    private ScriptRound NewRound(Slot slot) => new(Machine, Options, MicrosecondsAt)
+    {
+        Name = (Raft.Term, ++_rounds),
+        Cursors = _cursors,
+        MayNeedMuch = () => MayNeedMuch(_lines[slot]),
+        Ask = count => Output.Counts.Add(count),
+        Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
+        MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
+        Shortage = room.ShortageForScripts(),
+    };
+
+    private bool MayNeedMuch(Line line) => (_needsMuch ??= line) == line;
 
     // Proposes a hold if the first script needs one. The round begins when that is applied.
     private bool TryHold(Line line)
@@ -324,9 +350,14 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
             _ = ProposeHold(line.Slot, untilMs: 0);
         }
 
+        _spanning.TakeAfterRound(line.Slot).ForEach(line.Others.Enqueue);
+        if (line is { Round.MayContinue: true, Traced.Count: > 0, Others.Count: 0, HeldFor: null })
+        {
+            _open.Add(line.Slot, line.Round);
+        }
+
         line.ForgetRound();
         _running.Remove(line);
-        _spanning.TakeAfterRound(line.Slot).ForEach(line.Others.Enqueue);
         while (line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next))
         {
             path.Pass(this, next);

@@ -15,7 +15,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// Lists the keys of a database for a script at the leader, with the changes of its round. It reads only the range of a pattern's prefix,
 /// past the cache and without values. So the size of the database does not matter. Each command writes its reply at its last step.
 /// </summary>
-internal sealed class ScriptListing(ChecksummedStore store, ChangeSet changes, Workspace records, ListingCursors cursors)
+internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Workspace records, ListingCursors cursors)
 {
     /// <summary>The <see cref="Apply.Work"/> between two pauses of a command.</summary>
     public const int WorkPerStep = 32 << 10;
@@ -36,7 +36,9 @@ internal sealed class ScriptListing(ChecksummedStore store, ChangeSet changes, W
     /// <summary>The limit that a command has met; null if none has.</summary>
     public string? Exceeded { get; private set; }
 
-    private long? StoredKeys => store.Counts.Databases.KeysOf(records.Prefix.Span);
+    private ChecksummedStore Store => machine.Store;
+
+    private long? StoredKeys => Store.Counts.Databases.KeysOf(records.Prefix.Span);
 
     /// <summary><c>SCAN</c>. An unknown cursor begins anew, so a scan may return keys twice, but misses none.</summary>
     public IEnumerable<Pause> Scan(ReadOnlyMemory<byte>[] arguments)
@@ -89,14 +91,22 @@ internal sealed class ScriptListing(ChecksummedStore store, ChangeSet changes, W
 
         BeginReply().Number(count);
 
+        // It begins again if an earlier batch of the round is applied during a pause.
         IEnumerable<Pause> CountChanges()
         {
-            count = StoredKeys ?? 0;
-            Work += changes.Count * Apply.Work.OfCommand;
-            return store.ForEach(
-                changes.All.Where(change => change.Key.Span.StartsWith(records.Prefix.Span)),
-                static change => change.Key,
-                change => count += (change.Record is null ? 0 : 1) - (store.TryGet(change.Key.Span, out _) ? 1 : 0));
+            for (ulong? mark = null; mark != machine.Guards.MarkOf(records.Slot);)
+            {
+                mark = machine.Guards.MarkOf(records.Slot);
+                count = StoredKeys ?? 0;
+                Work += changes.Count * Apply.Work.OfCommand;
+                foreach (var pause in Store.ForEach(
+                    changes.All.Where(change => change.Key.Span.StartsWith(records.Prefix.Span)),
+                    static change => change.Key,
+                    change => count += (change.Record is null ? 0 : 1) - (Store.TryGet(change.Key.Span, out _) ? 1 : 0)))
+                {
+                    yield return pause;
+                }
+            }
         }
     }
 
@@ -127,7 +137,7 @@ internal sealed class ScriptListing(ChecksummedStore store, ChangeSet changes, W
     {
         if (_cursor is null || !_cursorEnd.AsSpan().SequenceEqual(walk.End))
         {
-            _cursor = store.OpenKeys(_cursorEnd = walk.End);
+            _cursor = Store.OpenKeys(_cursorEnd = walk.End);
         }
 
         while (!walk.HasEnded && most > 0 && Exceeded is null)

@@ -19,6 +19,10 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// Runs batches of one slot at the leader, and replaces their scripts by traces. Each sees the changes of those before it. These are
 /// dropped in the end: only the log changes records.
 /// </summary>
+/// <remarks>
+/// The log may apply its first batches while later ones run. That changes only keys and pages which the round has changed too, and which
+/// it therefore does not read from the store. Any other write leaves a mark that the round does not know, and it gives up.
+/// </remarks>
 internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, Func<long, long> microsecondsAt)
 {
     private const double LongestMs = 10;
@@ -37,15 +41,15 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     private readonly Dictionary<ReadOnlyMemory<byte>, SubscriberCount> _subscribers = new(Data.SameBytes.Instance);
     private readonly ChangeSet _changes = new(machine.Store);
+    private readonly HashSet<ulong> _marks = []; // The first one, and those after its batches. Empty below the level of guards.
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
     private bool _isSpoilt; // The log will not make all the changes.
     private bool _namesTooMuch; // The records of the last command don't fit into memory together.
     private ulong _batches;
     private int _loggedBytes;
-    private ulong? _firstMark; // Null before the first batch, and below the level of guards.
     private ulong _nextMark; // The next batch expects it.
-    private long _dueMs = long.MaxValue; // the first expiry of a record that earlier batches have read
+    private long _dueMs = long.MaxValue; // the first expiry of a record that earlier batches have read or written
 
     /// <summary>No other round of its shard has the same.</summary>
     public (Term Term, ulong Number) Name { get; init; }
@@ -88,6 +92,23 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>Why the last batch was given up, and must run again in another round; null if it was not.</summary>
     public BusyCause? Outdated { get; private set; }
 
+    /// <summary>Later scripts may run in it before its batches are applied.</summary>
+    public bool MayContinue => HasGuards && !IsOver;
+
+    private bool HasGuards => _marks.Count > 0;
+
+    /// <summary>Prepares for scripts that have come after its batches were passed on.</summary>
+    public ScriptRound Reopen()
+    {
+        _subscribers.Clear();
+
+        // The store may drop the pages of a changed record once that has expired.
+        var expiries = _changes.All.Where(static change => !Data.HiddenRange.Contains(change.Key.Span))
+            .Select(static change => change.Record?.ExpiresAtMs ?? 0);
+        _dueMs = expiries.Where(static expiryMs => expiryMs != 0).Append(_dueMs).Min();
+        return this;
+    }
+
     /// <summary>Runs a batch. It offers a pause after each turn of a script and each other command.</summary>
     public IEnumerable<Pause> Run(ParsedCommand parsed, long nowMs)
     {
@@ -103,7 +124,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
         if (_batches == 0 && machine.Level >= FormatLevel.ScriptGuards)
         {
-            _firstMark = _nextMark = machine.Guards.MarkOf(slot);
+            _nextMark = machine.Guards.MarkOf(slot);
+            _marks.Add(_nextMark);
         }
 
         var records = new Workspace(machine.Store, _changes)
@@ -142,13 +164,14 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     // The guard would fail for this cause, so there is no need to go on.
     private BusyCause? CauseToGiveUp(Workspace records)
     {
-        if (_firstMark is not { } mark)
+        if (!HasGuards)
         {
             return null;
         }
 
         var nowMs = Math.Max(machine.Guards.Holds.TimeOf(records.Slot), records.NowMs);
-        if (mark != machine.Guards.MarkOf(records.Slot) || machine.SlotRefusal(records.Slot, stale: false) is not null || _dueMs <= nowMs)
+        var isOvertaken = !_marks.Contains(machine.Guards.MarkOf(records.Slot));
+        if (isOvertaken || machine.SlotRefusal(records.Slot, stale: false) is not null || _dueMs <= nowMs)
         {
             return BusyCause.OutdatedScript;
         }
@@ -202,7 +225,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield break;
         }
 
-        var head = batch.Head with { Rights = default, Guard = _firstMark is null ? null : NextGuard(records) };
+        var head = batch.Head with { Rights = default, Guard = HasGuards ? NextGuard(records) : null };
         Result = Result with { Value = RedisBatchCodec.Encode(head, logged, batch.Watched) };
     }
 
@@ -213,6 +236,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         next.Add(Name.Number);
         var guard = new ScriptGuard(_nextMark, next.Value, records.DueMs);
         _nextMark = machine.Guards.MarkAfter(records.Slot, guard.Next);
+        _marks.Add(_nextMark);
         _dueMs = records.DueMs == 0 ? _dueMs : Math.Min(_dueMs, records.DueMs);
         return guard;
     }
@@ -263,7 +287,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             CountSubscribers = CountSubscribers,
             MaxLoggedBytes = MaxLoggedBytes,
             OtherLoggedBytes = ErrorBytes + otherBytes,
-            Listing = _firstMark is null ? null : new ScriptListing(machine.Store, _changes, records, Cursors),
+            Listing = HasGuards ? new ScriptListing(machine, _changes, records, Cursors) : null,
         };
         var run = _run = new ScriptRun(engine, script, host, arguments.AsMemory(3), call.Command.KeysAmong(arguments).Count)
         {

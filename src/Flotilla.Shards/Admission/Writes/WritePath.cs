@@ -61,6 +61,9 @@ internal sealed class WritePath : ReplicaPart
         }
     }
 
+    /// <summary>All writes that have passed the scripts are in the log.</summary>
+    public bool HasProposedAll => !Proposals.HasGathered && CountIn(Locks) + CountIn(Heavy) == 0;
+
     /// <summary>Takes a valid write that its mode sends to the log.</summary>
     public void Enter(in PendingWrite write, ClockReading clock)
     {

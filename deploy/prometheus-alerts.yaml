@@ -92,7 +92,23 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} takes no writes for want of disk space"
-          description: "Free space where its data directory lies, or raise the quota. The node goes on by itself."
+          description: "Free space where its data directory lies, or raise its disk quota. The node goes on by itself."
+
+      - alert: FlotillaQuotaNearlyFull
+        expr: max by (job, prefix) (flotilla_quota_used_bytes{policy="refuse"} / flotilla_quota_limit_bytes{policy="refuse"}) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A shard uses {{ $value | humanizePercentage }} of its share of the quota for {{ $labels.prefix }}"
+          description: "At 100 % it refuses growth. Delete records, or raise the quota with flotilla quota set."
+
+      - alert: FlotillaQuotaRefuses
+        expr: sum by (job, prefix) (rate(flotilla_quota_refused_total[5m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The quota for {{ $labels.prefix }} refuses writes"
+          description: "Run flotilla status. Delete records, or raise the quota with flotilla quota set (docs/operate/quotas.md)."
 
       - alert: FlotillaSlowSyncs
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(flotilla_wal_sync_seconds_bucket[5m]))) > 0.1

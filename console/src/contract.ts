@@ -48,6 +48,8 @@ export interface Cluster {
     moves: Move[];
     /** Null if no node has a zone, and none is being removed. */
     placement: Placement | null;
+    /** `GET /quotas` lists some. */
+    hasQuotas: boolean;
 }
 
 /** Where the replicas are going. The obstacles are among the warnings too. */

@@ -75,11 +75,12 @@ export function Command(props: { text: string }) {
 }
 
 /** How full something is. */
-export function Meter(props: { label: string; used: number; of: number }) {
+export function Meter(props: { label: string; used: number; of: number; mayFill?: boolean }) {
     const part = props.of ? Math.min(1, props.used / props.of) : 0;
+    const level = part > 0.9 ? "bad" : part > 0.75 ? "warning" : "";
     return (
         <span
-            class={`meter ${part > 0.9 ? "bad" : part > 0.75 ? "warning" : ""}`}
+            class={`meter ${props.mayFill ? "" : level}`}
             role="img"
             aria-label={`${props.label}: ${Math.round(part * 100)} % used`}>
             <span style={{ width: `${part * 100}%` }} />

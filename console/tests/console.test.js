@@ -74,6 +74,23 @@ test("Traffic leads from a hot key to its client and its size, and shows their t
     await call("DELETE", `/kv/${encodeURIComponent(key)}`);
 });
 
+test("The overview shows quotas with their use and refusals, and their prefixes as text", async () => {
+    const prefix = encodeURIComponent(`{q}${hostile}`);
+    await call("PUT", `/kv/${prefix}a`, { value: "x".repeat(100) });
+    await call("PUT", "/config/quota", { prefix: `{q}${hostile}`, maxBytes: 100 });
+    await show("overview");
+    const row = page.getByRole("region", { name: "Table of quotas" }).locator("tbody tr", { hasText: hostile });
+    await row.getByText(/^1\d\d % in shard/).waitFor();
+    const refused = await fetch(`${address("n2")}/kv/${prefix}b`, { method: "PUT", body: '{"value":"x"}' });
+    assert.equal(refused.status, 429);
+    await row.locator("td:nth-last-child(2)", { hasText: /^[1-9]/ }).waitFor();
+    assert.deepEqual(await violations(page), []);
+    assert.equal(await page.locator("main img").count(), 0);
+    await call("DELETE", `/config/quota?prefix=${prefix}`);
+    await call("DELETE", `/kv/${prefix}a`);
+    await row.waitFor({ state: "detached" });
+});
+
 test("Each view shows what the cluster does now", async () => {
     await call("PUT", "/kv/hello", { value: "world" });
     await show("overview");

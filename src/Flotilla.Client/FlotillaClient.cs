@@ -254,7 +254,7 @@ public sealed partial class FlotillaClient : IDisposable
         string path, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type, CancellationToken cancel)
         where T : class => DocumentAsync(new KvRequest { Method = "GET", Path = path }, type, cancel);
 
-    private ValueTask<DocumentResult<T>> DocumentAsync<T>(
+    internal ValueTask<DocumentResult<T>> DocumentAsync<T>(
         KvRequest request, System.Text.Json.Serialization.Metadata.JsonTypeInfo<T> type, CancellationToken cancel)
         where T : class => _sender.SendAsync(
             request,

@@ -1,6 +1,7 @@
 using Flotilla.Contracts;
 using Flotilla.Raft;
 using Flotilla.Shards.State;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -43,6 +44,9 @@ public interface IClusterChanges
 
     /// <summary>Pauses or resumes healing and balancing. Copies under way are finished.</summary>
     Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience);
+
+    /// <summary>Sets the quota of a prefix, or with null removes it. Done when the logs of all shards have the new table.</summary>
+    Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience);
 
     /// <summary>Hands a shard's leadership to <paramref name="node"/>, or to the most caught-up voter if no node is named.</summary>
     Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan patience);

@@ -6,7 +6,9 @@ using Flotilla.Raft.Identity;
 using Flotilla.Shards;
 using Flotilla.Shards.Admission;
 using Flotilla.Shards.Drivers.Epochs;
+using Flotilla.Shards.Drivers.Quotas;
 using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
@@ -186,6 +188,9 @@ public sealed record ClusterView(
     /// <summary>The last backup; null while this process does not know.</summary>
     public LastBackupDocument? LastBackup { get; init; }
 
+    /// <summary>The cluster's quotas.</summary>
+    public QuotaTable Quotas { get; init; } = QuotaTable.Empty;
+
     /// <summary>The upgrade to Redis databases is finished. One shard shows that, since new shards begin at the first level.</summary>
     public bool HasRedisDatabases => Shards.Any(static shard => shard.Level >= FormatLevel.RedisDatabases);
 }
@@ -344,6 +349,15 @@ public sealed record ReplicaView(
 
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
+
+    /// <summary>The quotas of which its shard has a share.</summary>
+    public IReadOnlyList<QuotaUse> Quotas { get; init; } = [];
+
+    /// <summary>The version of the table of quotas in its log.</summary>
+    public ulong QuotaVersion { get; init; }
+
+    /// <inheritdoc cref="ReplicaQuotas.IsStuck"/>
+    public bool IsEvictionStuck { get; init; }
 
     /// <summary>This replica sends a snapshot, or slots of a large shard. A new leader would repeat some of that work.</summary>
     public bool RunsTransfer { get; init; }

@@ -116,6 +116,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         var views = new ClusterViews(_cluster, _transport, survey)
         {
             Placement = () => PlacementOutlook.Of(_cluster, survey),
+            Quotas = _cluster.Quotas,
             AgeMs = () => _cluster.Table.Shards.All(static route => route.Local is not null) ? 0 : _gossip.AgeMs,
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
             Problems = () => state.Obstacles.ProblemsOf($"node {options.NodeId}"),

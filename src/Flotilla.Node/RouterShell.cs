@@ -78,6 +78,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _views = new ClusterViews(_cluster, _transport, survey)
         {
             Placement = () => PlacementOutlook.Of(_cluster, survey),
+            Quotas = _cluster.Quotas,
             IsRouter = true,
             AgeMs = () => _gossip.AgeMs,
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,

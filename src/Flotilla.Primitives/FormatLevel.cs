@@ -125,6 +125,9 @@ public static class FormatLevel
     /// <summary>From this level on, HSCAN and XREAD heed their counts, and trimming with ~ heeds the size of entries.</summary>
     public const int RedisCounts = 9;
 
+    /// <summary>From this level on, a log may hold the table of quotas, and name the records that a cache evicts.</summary>
+    public const int Quotas = 9;
+
     /// <summary>The highest level, at which new clusters start. (Level 2: configurations name the level.)</summary>
     public const int Newest = EntryLimits;
 

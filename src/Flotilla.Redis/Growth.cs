@@ -32,5 +32,23 @@ public static class Growth
         };
     }
 
+    /// <summary>The keys to which a command may add, each with the key that loses as much if it only moves something.</summary>
+    /// <inheritdoc cref="IsPossible"/>
+    public static IEnumerable<(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte>? Source)> TargetsOf(
+        DataCommand command, ReadOnlyMemory<byte>[] arguments, Func<ReadOnlyMemory<byte>, bool> exists)
+    {
+        ArgumentNullException.ThrowIfNull(command);
+        ArgumentNullException.ThrowIfNull(arguments);
+        if (command.Name is "lmove" or "blmove" or "rpoplpush" or "brpoplpush" or "smove" or "rename" or "renamenx")
+        {
+            return [(arguments[2], arguments[1])];
+        }
+
+        return IsPossible(command, arguments, exists)
+            ? command.NeededRights(arguments).Where(static key => key.IsWrite)
+                .Select(static key => (key.Prefix, (ReadOnlyMemory<byte>?)null))
+            : [];
+    }
+
     private static bool Is(ReadOnlyMemory<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument.Span, word);
 }

@@ -10,6 +10,7 @@ using Flotilla.Shards.Drivers;
 using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Shards.Drivers.Memory;
 using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Drivers.Quotas;
 using Flotilla.Shards.Drivers.Saving;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Epochs;
@@ -91,6 +92,7 @@ public sealed class Replica
         Registers = new ReplicaRegisters(_context, _registerHost, Admission.Router, Raft.Registers);
         var moveHost = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
         Moves = new ReplicaMoves(_context, moveHost, Registers.Driver, Modes, Room, Admission.Path.Locks);
+        Quotas = new ReplicaQuotas(_context, Admission.Path, Room.Quotas, Moves);
         Backups = new ReplicaBackups(_context, Registers.Driver, Admission.Path.Locks);
         Saves = new ReplicaSaves(_context, _registerHost, Room);
         _committed = new CommittedEntries(self);
@@ -108,7 +110,7 @@ public sealed class Replica
     /// <summary>The Raft group, to read its state.</summary>
     public Raft.Raft Raft { get; }
 
-    /// <summary>Its times and limits.</summary>
+    /// <summary>The times and limits of this replica.</summary>
     public ReplicaOptions Options => _context.Options;
 
     /// <summary>Takes the requests of clients.</summary>
@@ -119,6 +121,9 @@ public sealed class Replica
 
     /// <summary>Moves of slots, and the other steps of the shard itself.</summary>
     public ReplicaMoves Moves { get; }
+
+    /// <summary>The use of quotas, and eviction.</summary>
+    public ReplicaQuotas Quotas { get; }
 
     /// <summary>The members in sync, in the modes sync and chain.</summary>
     public SyncModes Modes { get; }
@@ -214,7 +219,7 @@ public sealed class Replica
         ? _context.Now
         : Instant.Earliest(
             Raft.NextDeadline, Admission.NextDeadline, Moves.NextDeadline, Registers.NextDeadline, Saves.NextDeadline,
-            _timeEntries.NextDeadline, _cache.NextDeadline, _committed.RetryAt);
+            _timeEntries.NextDeadline, _cache.NextDeadline, _committed.RetryAt, Quotas.NextDeadline);
 
     /// <summary>Its place among the replicas that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
     internal long Turn { get; set; }
@@ -363,6 +368,7 @@ public sealed class Replica
         // Heartbeats show which members are in sync. Requests to the registers need no log.
         Raft.StaysAwake = Admission.NeedsRaft || Ownership.HasMoves || Ownership.NeedsAllInSync || Registers.Driver.IsBusy;
         hasProposed |= _timeEntries.Drive(clock);
+        hasProposed |= Quotas.Drive(clock);
         hasProposed |= Moves.Drive(Saves.HoldsWrites || Raft.StreamSender.HoldsWrites, clock);
         if (hasProposed)
         {

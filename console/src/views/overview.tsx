@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import type { Sample, Shard } from "../contract";
 import { byName, bytes, compact, count, latency, margin, plural } from "../format";
 import { Command, Explain, Mark, Meter, Spark } from "../parts";
+import { Quotas } from "../quotas";
 import { history, useKnown } from "../store";
 import { Transfers } from "../transfers";
 import { Zones } from "../zones";
@@ -51,6 +52,7 @@ export function OverviewView() {
             )}
             {total && <Tiles total={total} />}
             <Transfers shards={cluster.shards} />
+            {cluster.hasQuotas && <Quotas />}
             <Zones cluster={cluster} />
             <Nodes />
         </>

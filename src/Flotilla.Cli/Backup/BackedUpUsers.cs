@@ -5,6 +5,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
 using Flotilla.Primitives;
 using Flotilla.Server;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology.Access;
 
 namespace Flotilla.Cli.Backup;
@@ -18,6 +19,9 @@ internal sealed class BackedUpUsers
     // Together they stay within the 256 KiB of a request.
     private const int UserBytesAtOnce = 128 << 10;
     private const int RevocationsAtOnce = 500;
+
+    /// <summary>Shards that have not taken a quota by then do so by themselves.</summary>
+    private static readonly TimeSpan QuotaWait = TimeSpan.FromMilliseconds(500);
 
     private readonly StoredUserDocument[] _users;
     private readonly Dictionary<string, long> _revoked = new(StringComparer.Ordinal);
@@ -33,6 +37,7 @@ internal sealed class BackedUpUsers
                 .OfType<StoredUsersDocument>().ToArray();
             var users = documents.SelectMany(static page => page.Users ?? []).OrderBy(static user => user.Name, StringComparer.Ordinal);
             _users = UserChanges.HasOnlyLastBackup(pages) ? [] : [.. users];
+            Quotas = UserChanges.QuotasIn(pages).All;
             foreach (var (identity, until) in documents.SelectMany(static page => page.Revoked ?? FrozenDictionary<string, long>.Empty))
             {
                 _revoked[identity] = until;
@@ -46,6 +51,12 @@ internal sealed class BackedUpUsers
 
     /// <summary>How many there are.</summary>
     public int Count => _users.Length;
+
+    /// <summary>The quotas that were kept beside them, in the order of their prefixes.</summary>
+    public IReadOnlyList<Quota> Quotas { get; }
+
+    /// <summary>Quotas also come back to a cluster that checks no rights, and so takes no users.</summary>
+    public bool HasOnlyQuotas => Quotas.Count > 0 && _users.Length + _revoked.Count == 0;
 
     /// <summary>The lowest format level of a cluster that takes them.</summary>
     public int Level
@@ -79,6 +90,20 @@ internal sealed class BackedUpUsers
     /// <summary>Sends them to a cluster. Returns the first failure, or null.</summary>
     public async Task<(CallOutcome Outcome, CallError? Error)?> RestoreAsync(FlotillaClient client, CancellationToken stop)
     {
+        // Inner quotas come first, since they may protect a part of a cache. The users may end the rights of whoever restores.
+        foreach (var (prefix, maxBytes, evicts) in Quotas.Reverse())
+        {
+            if (await client.SetQuotaAsync(new QuotaSetting(prefix, maxBytes, evicts), QuotaWait, stop) is { Document: null } failed)
+            {
+                return (failed.Outcome, failed.Error);
+            }
+        }
+
+        if (HasOnlyQuotas)
+        {
+            return null;
+        }
+
         var present = await client.UsersAsync(stop);
         if (present.Document is null)
         {

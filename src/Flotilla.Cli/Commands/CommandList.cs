@@ -43,6 +43,7 @@ internal static class CommandList
             new RemoveShardCommand(),
             new TransferLeaderCommand(),
             new ModeCommand(),
+            new QuotaCommand(),
             new RingCommand(),
             new UpgradeCommand(),
             new AutoscaleCommand(),

@@ -3,6 +3,7 @@ using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
 using Flotilla.Server;
 using Flotilla.Server.Insight;
 
@@ -182,24 +183,16 @@ internal sealed class SizesCommand() : InsightCommand(
         var prefixes = new Grid("Largest prefixes", "size", "share", "keys", "prefix");
         foreach (var row in sizes.Prefixes.Append(new PrefixSize("(all)", null, sizes.Keys, sizes.Bytes)))
         {
-            prefixes.Add(SizeOf(row.Bytes), Share(row.Bytes, sizes.Bytes), $"{row.Keys}", Show(row.Prefix, row.PrefixBase64));
+            prefixes.Add(ByteSize.Text(row.Bytes), Share(row.Bytes, sizes.Bytes), $"{row.Keys}", Show(row.Prefix, row.PrefixBase64));
         }
 
         var records = new Grid("Largest records", "size", "share", "type", "key");
         foreach (var row in sizes.Largest)
         {
-            records.Add(SizeOf(row.Bytes), Share(row.Bytes, sizes.Bytes), row.Type, Show(row.Key, row.KeyBase64));
+            records.Add(ByteSize.Text(row.Bytes), Share(row.Bytes, sizes.Bytes), row.Type, Show(row.Key, row.KeyBase64));
         }
 
         prefixes.Write(shell);
         records.Write(shell);
     }
-
-    private static string SizeOf(long bytes) => bytes switch
-    {
-        < 1 << 10 => $"{bytes} B",
-        < 1 << 20 => $"{bytes / 1024.0:0.0} KiB",
-        < 1 << 30 => $"{bytes / (double)(1 << 20):0.0} MiB",
-        _ => $"{bytes / (double)(1 << 30):0.0} GiB",
-    };
 }

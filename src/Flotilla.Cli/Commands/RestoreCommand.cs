@@ -7,8 +7,11 @@ using Flotilla.Cli.Backup.Stores;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
+using Flotilla.Cli.Status;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Node.Access;
+using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Server;
 using Flotilla.Wire.Backups;
@@ -27,9 +30,9 @@ internal sealed class RestoreCommand : CliCommand
     private static readonly Flag<RedisDatabase?> Database =
         new("--database", "NAME", "Only this Redis database; --prefix then means its keys", Readers.Database) { IsOnlyTyped = true };
     private static readonly Toggle Users = new(
-        "--users", "Also bring back users, their rights and tokens, after a list of them; those of the same names are replaced");
+        "--users", "Also bring back users, their rights and tokens, and quotas, after a list; those of the same names are replaced");
     private static readonly Toggle OnlyUsers = new("--only-users", "Bring back users as --users does, and no records");
-    private static readonly Toggle Yes = new("--yes", "Do not ask before users come back");
+    private static readonly Toggle Yes = new("--yes", "Do not ask before users and quotas come back");
     private static readonly Flag<int> Clients =
         new("--clients", "N", "Batches that are sent at the same time", Readers.Number(1, 4096), "16");
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
@@ -140,6 +143,11 @@ internal sealed class RestoreCommand : CliCommand
         {
             var usersExit = await RestoreUsersAsync(invocation, client, users);
             return usersExit == ExitCode.Done ? exit : usersExit;
+        }
+
+        if (UserChanges.QuotasIn(check.Users).All.Count > 0)
+        {
+            await shell.Err.WriteLineAsync("The quotas of the backup are not restored: --only-users brings them back.");
         }
 
         if (Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
@@ -326,13 +334,14 @@ internal sealed class RestoreCommand : CliCommand
         Invocation invocation, FlotillaClient client, RestoreTarget target, BackupSummary found, BackedUpUsers users)
     {
         var shell = invocation.Shell;
-        var present = await client.UsersAsync(shell.Stop);
-        if (present.Document is null)
+        if (!users.HasOnlyQuotas && await client.UsersAsync(shell.Stop) is { Document: null } failed)
         {
-            return CommonFlags.Explain(invocation, present.Outcome, present.Error);
+            return CommonFlags.Explain(invocation, failed.Outcome, failed.Error);
         }
 
-        if (users.Count > 0 && target.LevelRefusal("a user of the backup", users.Level) is { } refusal)
+        var refusal = (users.Count > 0 ? target.LevelRefusal("a user of the backup", users.Level) : null)
+            ?? (users.Quotas.Count > 0 ? target.LevelRefusal("a quota of the backup", FormatLevel.Quotas) : null);
+        if (refusal is not null)
         {
             await shell.Err.WriteLineAsync($"flotilla restore: {refusal}. Nothing was written.");
             return ExitCode.Failed;
@@ -345,6 +354,12 @@ internal sealed class RestoreCommand : CliCommand
             await shell.Err.WriteLineAsync(line);
         }
 
+        foreach (var (prefix, maxBytes, evicts) in users.Quotas)
+        {
+            var effect = evicts ? "EVICTS records" : "refuses growth";
+            await shell.Err.WriteLineAsync($"A quota comes back: {QuotaGrid.NameOf(prefix)} {effect} at {ByteSize.Text(maxBytes)}.");
+        }
+
         return invocation.Get(Yes) || await Consent.AskAsync(shell, "", "Nothing was written.") ? null : ExitCode.Failed;
     }
 
@@ -353,11 +368,12 @@ internal sealed class RestoreCommand : CliCommand
         if (await users.RestoreAsync(client, invocation.Shell.Stop) is { } failure)
         {
             var exit = CommonFlags.Explain(invocation, failure.Outcome, failure.Error);
-            await invocation.Shell.Err.WriteLineAsync("Not all users are back. Run the command again with --only-users.");
+            await invocation.Shell.Err.WriteLineAsync("Not all users and quotas are back. Run the command again with --only-users.");
             return exit;
         }
 
-        await invocation.Shell.Err.WriteLineAsync($"restored {users.Count} users");
+        await invocation.Shell.Err.WriteLineAsync(
+            $"restored {users.Count} users{(users.Quotas.Count > 0 ? $" and {users.Quotas.Count} quotas" : "")}");
         return ExitCode.Done;
     }
 }

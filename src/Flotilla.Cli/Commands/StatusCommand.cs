@@ -61,6 +61,12 @@ internal sealed class StatusCommand : CliCommand
             Databases(overview).Write(shell);
         }
 
+        if (overview.Quotas is [_, ..] quotas)
+        {
+            shell.Out.WriteLine();
+            QuotaGrid.Of(quotas).Write(shell);
+        }
+
         if (overview.Shards.Any(static s => s.Transactions is not null))
         {
             shell.Out.WriteLine();

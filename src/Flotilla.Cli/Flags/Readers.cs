@@ -12,7 +12,8 @@ internal static class Readers
         [("ms", 1), ("us", 0.001), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
     private static readonly (string Suffix, long Bytes)[] SizeUnits =
         [
-            ("KiB", 1L << 10), ("MiB", 1L << 20), ("GiB", 1L << 30), ("KB", 1000), ("MB", 1_000_000), ("GB", 1_000_000_000),
+            ("KiB", 1L << 10), ("MiB", 1L << 20), ("GiB", 1L << 30), ("TiB", 1L << 40),
+            ("KB", 1000), ("MB", 1_000_000), ("GB", 1_000_000_000), ("TB", 1_000_000_000_000),
             ("K", 1L << 10), ("M", 1L << 20), ("G", 1L << 30), ("B", 1)];
 
     /// <summary>Any text.</summary>

@@ -39,6 +39,7 @@ internal sealed record DeletedPrefixDocument(string Prefix, long Deleted);
 [JsonSerializable(typeof(ElementDocument))]
 [JsonSerializable(typeof(TrafficDocument))]
 [JsonSerializable(typeof(SizesDocument))]
+[JsonSerializable(typeof(QuotasDocument))]
 [JsonSerializable(typeof(DeleteResponse))]
 [JsonSerializable(typeof(IncrementDocument))]
 [JsonSerializable(typeof(DeletedPrefixDocument))]

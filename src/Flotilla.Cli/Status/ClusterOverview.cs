@@ -22,6 +22,9 @@ internal sealed record ClusterOverview(
     /// <summary>Where the replicas are going; null if no node has a zone, and none is being removed.</summary>
     public PlacementDocument? Placement { get; init; }
 
+    /// <summary>The quotas with their use; null if there is none.</summary>
+    public IReadOnlyList<QuotaDocument>? Quotas { get; init; }
+
     /// <summary>What the asked process has answered. Not a part of the JSON.</summary>
     internal StatusDocument? Status { get; init; }
 
@@ -43,6 +46,7 @@ internal sealed record ClusterOverview(
                 status.Error ?? new CallError("bad_answer", "the answer to /status is not valid: is this a Flotilla node?", 200));
         }
 
+        var quotas = cluster.Quotas is null ? null : client.QuotasAsync(cancel).AsTask();
         var answers = await Task.WhenAll(cluster.Nodes.Select(node => AskAsync(client, node, cancel)));
         var replicas = answers.Where(a => a.Raft is not null)
             .SelectMany(a => a.Raft!.Shards.Select(replica => (a.Node.Id, Replica: replica))).ToLookup(r => r.Replica.Shard);
@@ -66,6 +70,7 @@ internal sealed record ClusterOverview(
                 Status = cluster,
                 LastBackup = cluster.LastBackup,
                 Placement = cluster.Placement,
+                Quotas = quotas is null ? null : (await quotas).Document?.Quotas,
                 Problems = ClusterProblems.Of(
                     cluster with
                     {

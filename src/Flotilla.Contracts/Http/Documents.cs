@@ -290,6 +290,9 @@ public sealed record StatusDocument(
 
     /// <summary>Where the replicas are going; absent if no node has a zone, and none is being removed.</summary>
     public PlacementDocument? Placement { get; init; }
+
+    /// <summary>How many quotas <c>GET /quotas</c> lists; absent for none.</summary>
+    public int? Quotas { get; init; }
 }
 
 /// <summary>
@@ -349,6 +352,8 @@ public sealed record ShardLifeDocument(int Shard, string State, string? Node, st
 [JsonSerializable(typeof(ElementsResponse))]
 [JsonSerializable(typeof(TrafficDocument))]
 [JsonSerializable(typeof(SizesDocument))]
+[JsonSerializable(typeof(QuotasDocument))]
+[JsonSerializable(typeof(QuotaSetting))]
 [JsonSerializable(typeof(Problem))]
 [JsonSerializable(typeof(ConfigDocument))]
 [JsonSerializable(typeof(RaftStatusDocument))]

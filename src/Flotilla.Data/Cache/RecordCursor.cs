@@ -93,6 +93,6 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
         public TVisitor Inner = inner;
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs) =>
-            Inner.Visit(key, selection.HasValues ? value : RecordSelection.Summarize(value), version, expiresAtMs);
+            Inner.Visit(key, selection.HasValues ? value : selection.Summarize(value), version, expiresAtMs);
     }
 }

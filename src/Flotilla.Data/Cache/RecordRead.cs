@@ -84,7 +84,7 @@ public sealed class RecordRead
             }
             else
             {
-                var copy = selection is { HasValues: false } ? RecordSelection.Summarize(value) : value.ToArray();
+                var copy = selection is { HasValues: false } ? selection.Summarize(value) : value.ToArray();
                 Records.Add(new Record(key.ToArray(), copy, version, expiresAtMs));
                 Bytes += key.Length + copy.Length + RecordMemory.BytesBesideRecord;
             }

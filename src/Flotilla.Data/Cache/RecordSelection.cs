@@ -5,8 +5,11 @@ namespace Flotilla.Data.Cache;
 /// <param name="HasValues">If false, each value is replaced by a summary: its length, and its first bytes.</param>
 public sealed record RecordSelection(Func<ReadOnlySpan<byte>, bool> Has, bool HasValues)
 {
-    /// <summary>A summary has so many bytes of its value, which is enough to tell its type.</summary>
-    public const int HeadBytes = 17;
+    /// <summary>The first bytes of a value, which tell its type.</summary>
+    public const int TypeBytes = 17;
+
+    /// <summary>A summary has so many bytes of its value.</summary>
+    public int HeadBytes { get; init; } = TypeBytes;
 
     /// <summary>The first key behind all that are wanted; null for none. The disk is not read beyond it.</summary>
     public byte[]? End { get; init; }
@@ -20,7 +23,7 @@ public sealed record RecordSelection(Func<ReadOnlySpan<byte>, bool> Has, bool Ha
     /// <summary>The first bytes of the value that a summary stands for.</summary>
     public static ReadOnlySpan<byte> HeadOf(ReadOnlySpan<byte> summary) => summary[sizeof(int)..];
 
-    internal static byte[] Summarize(ReadOnlySpan<byte> value)
+    internal byte[] Summarize(ReadOnlySpan<byte> value)
     {
         var head = value[..Math.Min(value.Length, HeadBytes)];
         var summary = new byte[sizeof(int) + head.Length];

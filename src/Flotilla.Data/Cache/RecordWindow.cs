@@ -109,7 +109,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
 
             if (change is { IsRemoval: false, Record: var record })
             {
-                merged.Add(selection.HasValues ? record : record with { Value = RecordSelection.Summarize(record.Value.Span) });
+                merged.Add(selection.HasValues ? record : record with { Value = selection.Summarize(record.Value.Span) });
             }
         }
 

@@ -12,6 +12,9 @@ public interface IRecordDisk : IDiskView
     /// <summary>The size of its files.</summary>
     long Bytes { get; }
 
+    /// <summary>The size of the files that merges read at present. They write no more than that. It does not block.</summary>
+    long MergingBytes { get; }
+
     /// <summary>Too many files wait to be merged. Commits should wait, since each one makes reads slower.</summary>
     bool IsBehind { get; }
 

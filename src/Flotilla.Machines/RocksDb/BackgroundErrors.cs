@@ -40,6 +40,17 @@ internal sealed unsafe class BackgroundErrors(string folder, MergeGate gate)
 
     private static BackgroundErrors Of(nint state) => (BackgroundErrors)GCHandle.FromIntPtr(state).Target!;
 
+    private static string[] InputsOf(nint compaction)
+    {
+        var inputs = new string[Rocks.CountInputs(compaction)];
+        for (var i = 0; i < inputs.Length; i++)
+        {
+            inputs[i] = Marshal.PtrToStringUTF8(Rocks.InputAt(compaction, i, out var bytes), (int)bytes);
+        }
+
+        return inputs;
+    }
+
     [UnmanagedCallersOnly]
     private static void Ignore()
     {
@@ -49,20 +60,12 @@ internal sealed unsafe class BackgroundErrors(string folder, MergeGate gate)
     private static void Destroy(nint state) => GCHandle.FromIntPtr(state).Free();
 
     [UnmanagedCallersOnly]
-    private static void CompactionBegins(nint state, nint database, nint compaction)
-    {
-        var inputs = new string[Rocks.CountInputs(compaction)];
-        for (var i = 0; i < inputs.Length; i++)
-        {
-            inputs[i] = Marshal.PtrToStringUTF8(Rocks.InputAt(compaction, i, out var bytes), (int)bytes);
-        }
-
-        Of(state)._gate.Pass(inputs);
-    }
+    private static void CompactionBegins(nint state, nint database, nint compaction) => Of(state)._gate.Pass(InputsOf(compaction));
 
     [UnmanagedCallersOnly]
     private static void CompactionEnded(nint state, nint database, nint compaction)
     {
+        Of(state)._gate.Leave(InputsOf(compaction));
         nint error = 0;
         Rocks.GetCompactionError(compaction, ref error);
         if (error == 0)

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.RocksDb;
@@ -11,9 +12,17 @@ internal sealed class MergeGate(FileDisk files)
 {
     private const int LookEveryMs = 1000;
 
+    /// <summary>RocksDB deletes the inputs of a merge soon after it has reported its end.</summary>
+    private const int DeletedAfterMs = 1000;
+
     private readonly object _gate = new();
+    private readonly ConcurrentDictionary<string, (long Bytes, long UntilMs)> _inputs = new(StringComparer.Ordinal);
     private bool _isClosed;
     private int _requests;
+
+    /// <summary>The size of the files whose merges have passed, until they are deleted.</summary>
+    public long InputBytes =>
+        _inputs.Values.Where(static input => input.UntilMs > Environment.TickCount64).Sum(static input => input.Bytes);
 
     /// <summary>A merge has failed for lack of room.</summary>
     public void Close() => Change(() => _isClosed = true);
@@ -30,24 +39,43 @@ internal sealed class MergeGate(FileDisk files)
     /// <param name="inputs">The paths of the files that it reads.</param>
     public void Pass(IReadOnlyList<string> inputs)
     {
-        lock (_gate)
+        try
         {
-            while (_isClosed && _requests == 0 && LacksRoomFor(inputs))
+            var sizes = inputs.Select(static path => (Path: path, new FileInfo(path).Length)).ToList();
+            WaitForRoom(sizes.Sum(static input => input.Length));
+            sizes.ForEach(input => _inputs[input.Path] = (input.Length, long.MaxValue));
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            // The merge meets the same failure, and reports it.
+        }
+    }
+
+    /// <summary>The merge of these files has ended, with or without success.</summary>
+    public void Leave(IReadOnlyList<string> inputs)
+    {
+        var now = Environment.TickCount64;
+        foreach (var input in _inputs)
+        {
+            if (input.Value.UntilMs <= now)
             {
-                _ = Monitor.Wait(_gate, LookEveryMs);
+                _inputs.TryRemove(input);
+            }
+            else if (inputs.Contains(input.Key, StringComparer.Ordinal))
+            {
+                _inputs[input.Key] = (input.Value.Bytes, now + DeletedAfterMs);
             }
         }
     }
 
-    private bool LacksRoomFor(IReadOnlyList<string> inputs)
+    private void WaitForRoom(long bytes)
     {
-        try
+        lock (_gate)
         {
-            return files.FreeBytes < inputs.Sum(static path => new FileInfo(path).Length);
-        }
-        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-        {
-            return false; // The merge meets the same failure, and reports it.
+            while (_isClosed && _requests == 0 && files.FreeBytes < bytes)
+            {
+                _ = Monitor.Wait(_gate, LookEveryMs);
+            }
         }
     }
 

@@ -82,6 +82,9 @@ public sealed partial class RocksDisk : IRecordDisk
     public long Bytes => Property("rocksdb.total-sst-files-size");
 
     /// <inheritdoc/>
+    public long MergingBytes => _merges.InputBytes;
+
+    /// <inheritdoc/>
     public bool IsBehind => !_background.IsStopped && Property("rocksdb.is-write-stopped") != 0; // If stopped, a commit says why.
 
     /// <inheritdoc/>

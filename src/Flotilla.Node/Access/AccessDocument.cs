@@ -1,6 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using Flotilla.Contracts.Http;
+using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Node.Access;
 
@@ -34,6 +35,9 @@ internal sealed record AccessDocument
     /// <summary>Only in page 0: Redis's setting <c>notify-keyspace-events</c>; absent if it was never set.</summary>
     public string? KeyspaceEvents { get; init; }
 
+    /// <summary>Only in page 0: the table of quotas; absent if there never was one.</summary>
+    public StoredQuotas? Quotas { get; init; }
+
     /// <summary>Members of later releases.</summary>
     [JsonExtensionData]
     public IDictionary<string, JsonElement>? More { get; set; }
@@ -63,6 +67,15 @@ internal sealed record AccessDocument
 
 /// <summary>A complete backup: when a node was told of it, in milliseconds since the Unix epoch, and its size.</summary>
 internal sealed record StoredBackup(long AtMs, long Bytes, string? Series = null, string? Id = null);
+
+/// <summary>A <see cref="QuotaTable"/> in the document.</summary>
+internal sealed record StoredQuotas(ulong Version, IReadOnlyList<QuotaSetting> All)
+{
+    public static StoredQuotas Of(QuotaTable table) =>
+        new(table.Version, [.. table.All.Select(static quota => new QuotaSetting(quota.Prefix, quota.MaxBytes, quota.Evicts))]);
+
+    public QuotaTable ToTable() => new(Version, All.Select(static quota => new Quota(quota.Prefix, quota.MaxBytes, quota.Evict)));
+}
 
 /// <summary>A user in the document.</summary>
 internal sealed record StoredUser

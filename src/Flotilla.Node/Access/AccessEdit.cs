@@ -1,4 +1,5 @@
 using System.Collections.Frozen;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -18,6 +19,9 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
 
     /// <summary>Whether tokens may end by themselves, and certificates be revoked.</summary>
     public bool HasPages => hasPages;
+
+    /// <summary>The quotas before this change.</summary>
+    public QuotaTable Quotas => rules.Quotas;
 
     /// <summary>A user, or null.</summary>
     public StoredUser? Find(string name) => UserIn(PageFor(name), name) ?? UserIn(0, name);
@@ -71,7 +75,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         _needsRoom = false; // A stolen key must not stay valid for lack of room.
     }
 
-    /// <summary>Changes what the first page says of the whole cluster: its backups, and the pause of placement.</summary>
+    /// <summary>Changes what the first page says of the whole cluster: its backups, settings and quotas.</summary>
     public void NoteOfCluster(Func<AccessDocument, AccessDocument> change)
     {
         this[0] = change(this[0]);

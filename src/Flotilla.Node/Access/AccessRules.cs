@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Redis.Notifications;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology.Access;
 
 namespace Flotilla.Node.Access;
@@ -59,6 +60,9 @@ internal sealed class AccessRules
     /// <summary>Redis's setting for keyspace notifications.</summary>
     public KeyEventKinds KeyspaceEvents =>
         _pages[0].Document.KeyspaceEvents is { } text ? KeyEventSetting.Parse(text) ?? KeyEventKinds.None : KeyEventKinds.None;
+
+    /// <summary>The cluster's quotas.</summary>
+    public QuotaTable Quotas => field ??= _pages[0].Document.Quotas?.ToTable() ?? QuotaTable.Empty;
 
     /// <summary>Reads a version. A page that can't be read allows nothing.</summary>
     public static AccessRules Of(AccessState state) => Made.GetValue(state, static state => new AccessRules(state));

@@ -1,5 +1,6 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Node.Access;
 
@@ -18,4 +19,7 @@ internal static class Admissions
 
     /// <summary>Whether an operator has paused healing and balancing. That is kept beside the users.</summary>
     public static bool IsPlacementPaused(this ClusterState cluster) => AccessRules.Of(cluster.Access.State).IsPlacementPaused;
+
+    /// <summary>The newest table of quotas that this process has heard of. That too is kept beside the users.</summary>
+    public static QuotaTable Quotas(this ClusterState cluster) => AccessRules.Of(cluster.Access.State).Quotas;
 }

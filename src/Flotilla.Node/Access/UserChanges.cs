@@ -4,6 +4,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Raft;
 using Flotilla.Redis.Notifications;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Peers;
 
@@ -154,6 +155,42 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         return null;
     });
 
+    /// <summary>Sets the quota of a prefix, or with null removes it.</summary>
+    public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    {
+        var present = edit.Quotas.All.FirstOrDefault(other => other.Prefix == prefix);
+        if (present == quota)
+        {
+            return null;
+        }
+
+        if (present is null && edit.Quotas.All.Count == QuotaTable.MaxQuotas)
+        {
+            return new ChangeAnswer(ChangeCode.Refused, [], $"A cluster has up to {QuotaTable.MaxQuotas} quotas: remove one first.");
+        }
+
+        // With the time in it, a version is higher than one that a recovery has lost here, and that other shards still have.
+        var version = Math.Max(edit.Quotas.Version + 1, (ulong)Now.ToUnixTimeMilliseconds());
+        var next = new QuotaTable(version, edit.Quotas.All.Where(other => other != present).Append(quota).OfType<Quota>());
+        edit.NoteOfCluster(page => page with { Quotas = StoredQuotas.Of(next) });
+        return null;
+    });
+
+    /// <summary>Takes over a table of quotas from the log of a shard, if a recovery has left an older one here.</summary>
+    public Task<ChangeAnswer> AdoptQuotasAsync(QuotaTable table, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    {
+        if (table.Version > edit.Quotas.Version)
+        {
+            edit.NoteOfCluster(page => page with { Quotas = StoredQuotas.Of(table) });
+        }
+
+        return null;
+    });
+
+    /// <summary>The table of quotas in a document, such as that of a backup.</summary>
+    public static QuotaTable QuotasIn(AccessPages pages) =>
+        pages?[0] is { } first && UserPage.Of(first.Content).Document.Quotas is { } stored ? stored.ToTable() : QuotaTable.Empty;
+
     /// <summary>
     /// Refuses every certificate of these names that was made until now. Later ones are accepted. Returns once a new certificate is certain
     /// to count as later, up to a second from now.
@@ -260,9 +297,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// </summary>
     public static bool HasOnlyLastBackup(AccessPages pages) =>
         pages?.Present.ToArray() is [var only] && UserPage.Of(only.Content).Document is var document
-        && document is not { LastBackup: null, Begun: null, PlacementPaused: null, KeyspaceEvents: null }
-        && UserPage.Write(document with { LastBackup = null, Begun = null, PlacementPaused = null, KeyspaceEvents = null }).AsSpan()
-            .SequenceEqual(UserPage.Write(AccessDocument.First));
+        && document with { LastBackup = null, Begun = null, PlacementPaused = null, KeyspaceEvents = null, Quotas = null } is var users
+        && users != document && UserPage.Write(users).AsSpan().SequenceEqual(UserPage.Write(AccessDocument.First));
 
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");

@@ -2,6 +2,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways;
@@ -17,6 +18,9 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
 
     /// <inheritdoc cref="ClusterView.Placement"/>
     public required Func<PlacementDocument?> Placement { get; init; }
+
+    /// <inheritdoc cref="ClusterView.Quotas"/>
+    public Func<QuotaTable> Quotas { get; init; } = static () => QuotaTable.Empty;
 
     /// <summary>The process has no replicas.</summary>
     public bool IsRouter { get; init; }
@@ -61,6 +65,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
                 Replicas = BeganAlone && nodes.Count == 1 ? null : survey.Replicas,
                 IsDrained = !IsRouter && survey.IsDrainedHere,
                 Placement = Placement,
+                Quotas = Quotas(),
                 Upgrade = shards.Length == 0
                     ? null
                     : UpgradeView.Of(

@@ -8,6 +8,7 @@ using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Leading;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Node.Operations.Placement;
+using Flotilla.Node.Operations.Quotas;
 using Flotilla.Node.Operations.Shards;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Memory;
@@ -55,6 +56,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             meters,
             access,
             new AccessHandover(cluster, Changes),
+            new QuotaKeeper(cluster, access, sender),
             new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, changes),
             new ClockWatch(options.NodeId, transport, log),
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
@@ -89,6 +91,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             .. diverged.Problems,
             .. disk.Problems, .. removed.Problems,
             .. TransactionsView.Problems(replicas.Host.Replicas.Select(static replica => replica.View)),
+            .. QuotaWarnings.Of(replicas.Host.Replicas.Select(static replica => replica.View), cluster.Quotas()),
             .. OtherDirectories.Warnings(replicas.Host.Replicas, transport.Links),
         ]);
     }

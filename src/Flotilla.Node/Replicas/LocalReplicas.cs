@@ -70,6 +70,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             IsInPlace = state.IsInPlace,
             MeasureUnwritten = () => Host!.Replicas.Sum(static hosted => hosted.Cache.UnwrittenBytes),
             MeasureRecords = () => state.Records.Disk.Bytes,
+            MeasureMerging = () => state.Records.Disk.MergingBytes,
             Tell = isLow => cluster.SetReluctance(Reluctance.HasNoRoom, isLow),
         };
         _wal = new WalWriter(state.Wal, fail, () => _disk.HasRoomFor(options.Wal.SegmentBytes), new LogUpkeep(
@@ -106,6 +107,9 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             LearnOf(member);
         }
     }
+
+    /// <summary>How much longer the log may become. Any thread.</summary>
+    public long LogGrowthBytes => _wal.Reclaimer.GrowthBytes;
 
     /// <summary>The replicas.</summary>
     public ReplicaHost Host { get; }

@@ -29,6 +29,9 @@ public readonly record struct Root(
     int Height,
     ReadOnlyMemory<byte> Top)
 {
+    /// <summary>All but the top page lies within so many bytes.</summary>
+    public const int MaxFieldBytes = 256;
+
     private const int FieldsAt = 18;
 
     /// <summary>The number of items, members, fields or entries.</summary>
@@ -49,6 +52,13 @@ public readonly record struct Root(
         var (next, count, bytes) = ((long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue), (long)from.Varint(long.MaxValue));
         return new Root(type, head, id, next, count, bytes, from.Int32(0, byte.MaxValue), from.Take(from.Remaining));
     }
+
+    /// <summary>The size of a value as users know it: that of all elements for a collection, and otherwise its length.</summary>
+    /// <param name="head">The value, or at least its first <see cref="MaxFieldBytes"/>.</param>
+    /// <param name="length">The length of the whole value.</param>
+    public static long SizeOf(ReadOnlySpan<byte> head, int length) => RecordTypes.Of(head) == RecordType.String
+        ? length
+        : Read(head[..Math.Min(head.Length, MaxFieldBytes)].ToArray())?.Bytes ?? length;
 
     /// <summary>The key of a page, or of garbage.</summary>
     internal static byte[] KeyOf(HiddenKind kind, ReadOnlySpan<byte> id, long number)

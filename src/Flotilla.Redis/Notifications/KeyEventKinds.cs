@@ -28,7 +28,7 @@ public enum KeyEventKinds
     /// <summary><c>x</c>: a key has expired.</summary>
     Expired = 64,
 
-    /// <summary><c>e</c>: a key was evicted, which never happens.</summary>
+    /// <summary><c>e</c>: a quota has evicted a key.</summary>
     Evicted = 128,
 
     /// <summary><c>t</c>: commands for streams.</summary>

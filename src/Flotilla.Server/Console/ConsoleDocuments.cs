@@ -16,6 +16,8 @@ internal sealed record ClusterSection(
     IReadOnlyList<MovePart> Moves)
 {
     public PlacementDocument? Placement { get; init; }
+
+    public bool HasQuotas { get; init; }
 }
 
 internal sealed record HealthPart(string Level, string Sentence);

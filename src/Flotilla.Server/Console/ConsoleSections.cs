@@ -82,6 +82,7 @@ internal static class ConsoleSections
                         shard.Shard.Value, move.Other.Value, move.Stage, move.Slots, move.Records, move.RecordsTotal, move.BeganMs)))])
         {
             Placement = view.Placement(),
+            HasQuotas = view.Quotas.All.Count > 0,
         };
     }
 

@@ -6,13 +6,14 @@ using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Server.Http.Earlier;
 using Flotilla.Shards;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Routes that change the cluster: members, leaders, snapshots, modes.</summary>
+/// <summary>Routes that change the cluster: members, leaders, snapshots, modes, quotas.</summary>
 /// <param name="changes">Carries out the changes; null if this process can't.</param>
 /// <param name="removal">Removes a node and its rights; null if this process can't.</param>
 /// <param name="single">The shard of a process for one shard, or null.</param>
@@ -92,6 +93,15 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
                 var (mode, badMode) = await ModeRequest.ReadAsync(exchange);
                 return mode is null ? (null, badMode)
                     : (new($"{mode}", default, () => changes!.SetModeAsync(mode.Mode, mode.Shards, mode.Force, request.Patience)), null);
+            case Route.ConfigQuota when fields["shard"] is not null:
+                return (null, "\"shard\" has no meaning here: a quota is for the whole cluster.");
+            case Route.ConfigQuota when exchange.Verb == Verbs.Delete:
+                return fields["prefix"] is not { } prefix ? (null, "\"prefix\" is needed: that of the quota to remove.")
+                    : (new(Quota.NameOf(prefix), default, () => changes!.SetQuotaAsync(prefix, null, request.Patience)), null);
+            case Route.ConfigQuota:
+                var (quota, badQuota) = await QuotaRequest.ReadAsync(exchange);
+                return quota is null ? (null, badQuota)
+                    : (new(QuotaRequest.ActOf(quota), default, () => changes!.SetQuotaAsync(quota.Prefix, quota, request.Patience)), null);
             case Route.ConfigRing:
                 var (ring, badRing) = await RingRequest.ReadAsync(exchange);
                 return ring is null ? (null, badRing)

@@ -23,6 +23,7 @@ internal static class ClusterDocuments
             Replicas = view.Replicas,
             LastBackup = view.LastBackup,
             Placement = view.Placement(),
+            Quotas = view.Quotas.All.Count > 0 ? view.Quotas.All.Count : null,
             Memory = Memory(view),
             Upgrade = view.Upgrade is { IsFinished: false } upgrade
                 ? new UpgradeDocument(upgrade.Level, upgrade.Newest, upgrade.InTheWay)

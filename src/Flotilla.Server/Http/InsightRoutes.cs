@@ -8,7 +8,7 @@ using Flotilla.Server.Insight;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>GET /traffic</c> and <c>GET /sizes</c>, both with <c>prefix</c> and <c>limit</c>.</summary>
+/// <summary><c>GET /traffic</c> and <c>GET /sizes</c>, both with <c>prefix</c> and <c>limit</c>; and <c>GET /quotas</c>.</summary>
 internal sealed class InsightRoutes(Served served, RequestLimits limits)
 {
     private const int UsualRows = 20;
@@ -17,12 +17,16 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
     /// <summary>Of each route, since each request takes some megabytes.</summary>
     private const int MaxAtOnce = 4;
 
-    private readonly ClusterInsight _cluster = new(served);
+    private readonly ClusterInsight _cluster = served.Insight;
 
     // Operators have places of their own, so that the user whom they look for can't keep them out.
     private readonly ConcurrentDictionary<(Route Route, bool IsOperator), Intake> _intakes = [];
 
-    /// <summary>Answers either route.</summary>
+    /// <summary>Answers <c>GET /quotas</c>.</summary>
+    public async Task ListQuotasAsync(HttpExchange exchange) =>
+        await Reply(exchange, await _cluster.QuotasAsync(static _ => true), DocumentsJson.Default.QuotasDocument);
+
+    /// <summary>Answers <c>GET /traffic</c> or <c>GET /sizes</c>.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
         if (!QueryParameters.TryParse(target.Query, Parameters.Prefix | Parameters.Limit, strict: true, out var query, out var problem)

@@ -157,6 +157,12 @@ internal enum Route
 
     /// <summary>Let healing and balancing go on.</summary>
     ResumePlacement,
+
+    /// <summary>The quotas with their use.</summary>
+    Quotas,
+
+    /// <summary>Set or remove a quota.</summary>
+    ConfigQuota,
 }
 
 /// <summary>Who may use a route when rights are checked (docs/operate/security.md).</summary>
@@ -251,6 +257,8 @@ internal static class Routes
         new(Route.Redis, "/redis", Verbs.Post, RouteAccess.Records),
         new(Route.PausePlacement, "/raft/pause-placement", Verbs.Post, RouteAccess.Operate),
         new(Route.ResumePlacement, "/raft/resume-placement", Verbs.Post, RouteAccess.Operate),
+        new(Route.Quotas, "/quotas", Verbs.Get, RouteAccess.User),
+        new(Route.ConfigQuota, "/config/quota", Verbs.Put | Verbs.Delete, RouteAccess.Admin),
     ];
 
     /// <summary>The route for a raw path.</summary>
@@ -294,6 +302,8 @@ internal static class Routes
             "/raft/pause-placement" => Route.PausePlacement,
             "/raft/resume-placement" => Route.ResumePlacement,
             "/config/mode" => Route.ConfigMode,
+            "/config/quota" => Route.ConfigQuota,
+            "/quotas" => Route.Quotas,
             "/config/ring" => Route.ConfigRing,
             _ when path.StartsWith("/Get/", StringComparison.Ordinal) => Route.PathGet,
             _ when path.StartsWith("/Put/", StringComparison.Ordinal) => Route.PathPut,

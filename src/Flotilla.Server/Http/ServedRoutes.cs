@@ -87,6 +87,8 @@ internal sealed class ServedRoutes(
                 return _elements.Answer(exchange, target);
             case Route.Traffic or Route.Sizes:
                 return _insight.Answer(exchange, target);
+            case Route.Quotas:
+                return _insight.ListQuotasAsync(exchange);
             case Route.Redis:
                 return _redis.Answer(exchange, target);
             case Route.Backup when BackupRoute.Takes(exchange, target):
@@ -99,7 +101,7 @@ internal sealed class ServedRoutes(
                 return _watch.Stream(exchange, target);
             case Route.RaftJoin or Route.RaftLeave or Route.AddVoter or Route.RaftTransfer or Route.RaftSnapshot or Route.RaftRecover
                 or Route.FinishUpgrade or Route.AddShard or Route.RemoveShard or Route.ConfigMode or Route.ConfigRing
-                or Route.RenewVersions or Route.PausePlacement or Route.ResumePlacement:
+                or Route.RenewVersions or Route.PausePlacement or Route.ResumePlacement or Route.ConfigQuota:
                 return _changes.Answer(exchange, target);
             case Route.Users or Route.User or Route.UserToken when served.Users is not null:
                 return _users.Answer(exchange, target);
@@ -125,7 +127,7 @@ internal sealed class ServedRoutes(
         if (served.Gate is not { } gate)
         {
             // Whoever reaches the port now could make a token that is valid once rights are checked.
-            return info.Access == RouteAccess.Admin
+            return info is { Access: RouteAccess.Admin, Route: not Route.ConfigQuota }
                 ? (Problems.Forbidden, "Users can be changed once the node runs with --auth log or --auth on.")
                 : null;
         }

@@ -3,14 +3,16 @@ using System.Text.Json.Serialization;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Insight;
 
-/// <summary>Gathers the traffic of all processes and the sizes of all shards, and answers others who do so. Thread-safe.</summary>
+/// <summary>Gathers the traffic of all processes, and the sizes and quotas of all shards. Answers others who do so. Thread-safe.</summary>
 internal sealed class ClusterInsight
 {
     private const int TrafficMs = 1500;
+    private const int QuotasMs = 750;
     private const int PageMs = 15_000;
 
     private readonly Served _served;
@@ -92,6 +94,17 @@ internal sealed class ClusterInsight
         }
     }
 
+    /// <summary>Some of the quotas, with the use that the leaders of their shards report.</summary>
+    public async Task<QuotasDocument> QuotasAsync(Func<Quota, bool> isWanted)
+    {
+        var view = View;
+        var quotas = view.Quotas.All.Where(isWanted).ToList();
+        var shards = view.Shards.Where(shard => quotas.Exists(quota => QuotaSums.HasShare(shard, quota))).ToList();
+        var leaders = shards.Select(static shard => shard.Leader).Where(static leader => !leader.IsNone).Distinct();
+        var findings = await Task.WhenAll(leaders.Select(leader => AskAsync(leader, new(Quotas: true), QuotasMs)));
+        return QuotaSums.Of(quotas, shards, [.. findings.SelectMany(static finding => finding.Quotas ?? [])]);
+    }
+
     private IEnumerable<string> DoubtsAbout(List<ShardView> before)
     {
         if (before.Exists(static shard => shard.IsOpen))
@@ -140,6 +153,7 @@ internal sealed class ClusterInsight
         { Traffic: { } own } => new(_served.Traffic.Report(View.Node.Value, own.Sight, own.Limit)),
         { Sizes: { } page } when _served.BulkReads is { } reads =>
             new(Sizes: await reads.ReadAsync(new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageMs)),
+        { Quotas: true } => new(Quotas: QuotaSums.LedIn(View)),
         _ => new(),
     };
 }
@@ -148,10 +162,10 @@ internal sealed class ClusterInsight
 internal sealed record TrafficQuestion(Sight Sight, int Limit, bool IsOfAll);
 
 /// <summary>A question to another process. Later releases may add members.</summary>
-internal sealed record Inquiry(TrafficQuestion? Traffic = null, SizeQuestion? Sizes = null);
+internal sealed record Inquiry(TrafficQuestion? Traffic = null, SizeQuestion? Sizes = null, bool? Quotas = null);
 
 /// <summary>The answer, which is empty if the process can't tell.</summary>
-internal sealed record Finding(TrafficDocument? Traffic = null, SizePage? Sizes = null);
+internal sealed record Finding(TrafficDocument? Traffic = null, SizePage? Sizes = null, IReadOnlyList<QuotaShare>? Quotas = null);
 
 /// <summary>Their form between processes.</summary>
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]

@@ -65,8 +65,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
             if (slots.Contains(Slot.Of(key)))
             {
                 // The top page of a collection knows the size of all, so the others are not read.
-                var type = RecordTypes.Of(value);
-                Count(key, type, key.Length + ((type == RecordType.String ? null : Root.Read(value.ToArray())?.Bytes) ?? value.Length));
+                Count(key, RecordTypes.Of(value), key.Length + Root.SizeOf(value, value.Length));
             }
 
             return true;

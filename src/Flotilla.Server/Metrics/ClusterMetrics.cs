@@ -5,6 +5,7 @@ using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Server.Http;
 using Flotilla.Shards.Admission;
+using Flotilla.Shards.Drivers.Quotas;
 
 namespace Flotilla.Server.Metrics;
 
@@ -24,6 +25,7 @@ internal sealed class ClusterMetrics : IDisposable
         Process(version);
         Replicas();
         Transactions();
+        Quotas();
         _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 for a node that answers, as far as this process knows.");
         _meter.CreateObservableGauge(
             "flotilla_node_stalled", () => gateway.View.StalledBecause is null ? 0 : 1, null,
@@ -164,6 +166,31 @@ internal sealed class ClusterMetrics : IDisposable
 
         IEnumerable<Measurement<double>> OfEach(Func<TransactionsDocument, double> value) =>
             _gateway.View.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
+    }
+
+    private void Quotas()
+    {
+        _meter.CreateObservableGauge(
+            "flotilla_quota_used_bytes", () => OfEach(static quota => quota.Use?.Bytes), "By",
+            "Keys and values that count for a quota, in a shard that this node leads.");
+        _meter.CreateObservableGauge(
+            "flotilla_quota_limit_bytes", () => OfEach(static quota => quota.LimitBytes), "By",
+            "That shard's share of the quota; less for a cache if the disks are too small.");
+        _meter.CreateObservableCounter(
+            "flotilla_quota_refused_total", () => OfEach(static quota => quota.Refused), "{write}",
+            "Writes that this node has refused for the quota in that shard.");
+        _meter.CreateObservableCounter(
+            "flotilla_quota_evicted_total", () => OfEach(static quota => quota.Evicted), "{record}",
+            "Records that the quota has evicted in that shard.");
+
+        IEnumerable<Measurement<long>> OfEach(Func<QuotaUse, long?> value) =>
+            from replica in _gateway.View.Local
+            where replica.Role == Role.Leader
+            from quota in replica.Quotas
+            where value(quota) is not null
+            select new Measurement<long>(
+                value(quota)!.Value, Shard(replica), new KeyValuePair<string, object?>("prefix", quota.Quota.Prefix),
+                new KeyValuePair<string, object?>("policy", quota.Quota.Evicts ? "evict" : "refuse"));
     }
 
     private IEnumerable<Measurement<long>> Memory(Func<MemoryView, long> value) =>

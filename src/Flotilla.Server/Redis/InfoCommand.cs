@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Security.Cryptography;
 using System.Text;
+using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Redis;
@@ -28,10 +29,11 @@ internal static class InfoCommand
     private static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
         var (text, wanted) = (new StringBuilder(), DataRequests.ArgumentsOf(command)[1..]);
+        var quotas = IsWanted("Memory") || IsWanted("Stats") ? await DatabaseQuota.GatherAsync(client) : [];
         foreach (var section in Sections.Where(IsWanted))
         {
             text.Append(text.Length > 0 ? "\r\n" : "").Append("# ").Append(section).Append("\r\n");
-            var fields = section == "Keyspace" ? await KeyspaceAsync(client) : FieldsOf(section, client);
+            var fields = section == "Keyspace" ? await KeyspaceAsync(client) : FieldsOf(section, client, quotas);
             foreach (var (name, value) in fields.Where(static field => field.Value is not null))
             {
                 text.Append(CultureInfo.InvariantCulture, $"{name}:{value}\r\n");
@@ -46,7 +48,7 @@ internal static class InfoCommand
         bool Has(string name) => Array.Exists(wanted, one => ConnectionCommands.Is(one, name));
     }
 
-    private static IEnumerable<Field> FieldsOf(string section, RedisClient client) => section switch
+    private static IEnumerable<Field> FieldsOf(string section, RedisClient client, IReadOnlyList<QuotaDocument> quotas) => section switch
     {
         "Server" => ServerOf(client),
         "Clients" =>
@@ -55,9 +57,9 @@ internal static class InfoCommand
             ("blocked_clients", client.Server.Clients.Values.Count(static other => other.IsBlocked)),
             ("pubsub_clients", client.Server.Clients.Values.Count(static other => other.Subscriptions.Count > 0)),
         ],
-        "Memory" => MemoryOf(client.Served.Gateway.View.Memory),
+        "Memory" => MemoryOf(client, quotas),
         "Persistence" => [("loading", client.Server.IsLoading ? 1 : 0), ("aof_enabled", 1)],
-        "Stats" => StatsOf(client.Server),
+        "Stats" => StatsOf(client.Server, evicted: quotas.Sum(static quota => quota.Evicted)),
         "Replication" => [("role", "master"), ("connected_slaves", 0)],
         "CPU" =>
         [
@@ -84,20 +86,28 @@ internal static class InfoCommand
         ];
     }
 
-    // While the node loads, nothing else takes much of the heap.
-    private static Field[] MemoryOf(MemoryView? memory) =>
-    [
-        .. Bytes("used_memory", memory?.AllData ?? GC.GetTotalMemory(forceFullCollection: false)),
-        .. Bytes("used_memory_rss", Machine.Current.ResidentBytes), .. memory is null ? [] : Bytes("maxmemory", memory.Accounts.Total),
-        ("maxmemory_policy", "noeviction"),
-    ];
+    // Tools compare used_memory with maxmemory, so both are of the database's quota if it has one.
+    private static Field[] MemoryOf(RedisClient client, IReadOnlyList<QuotaDocument> quotas)
+    {
+        var memory = client.Served.Gateway.View.Memory;
+        var quota = quotas.FirstOrDefault(one => one.Prefix == DatabaseQuota.Of(client)?.Prefix);
 
-    private static Field[] StatsOf(RedisServer server) =>
+        // While the node loads, nothing else takes much of the heap.
+        return
+        [
+            .. Bytes("used_memory", quota?.Bytes ?? memory?.AllData ?? GC.GetTotalMemory(forceFullCollection: false)),
+            .. Bytes("used_memory_rss", Machine.Current.ResidentBytes),
+            .. (quota?.MaxBytes ?? memory?.Accounts.Total) is { } most ? Bytes("maxmemory", most) : [],
+            ("maxmemory_policy", DatabaseQuota.PolicyOf(client)),
+        ];
+    }
+
+    private static Field[] StatsOf(RedisServer server, long evicted) =>
     [
         ("total_connections_received", server.Accepted), ("total_commands_processed", server.Metrics.Calls),
         ("instantaneous_ops_per_sec", server.Metrics.CallsPerSecond), ("total_net_input_bytes", server.Metrics.ReceivedBytes),
-        ("total_net_output_bytes", server.Metrics.SentBytes), ("rejected_connections", server.Connections.Refused), ("evicted_keys", 0),
-        ("keyspace_hits", server.Metrics.Hits), ("keyspace_misses", server.Metrics.Misses),
+        ("total_net_output_bytes", server.Metrics.SentBytes), ("rejected_connections", server.Connections.Refused),
+        ("evicted_keys", evicted), ("keyspace_hits", server.Metrics.Hits), ("keyspace_misses", server.Metrics.Misses),
         ("pubsub_channels", server.Subscribers.Names(isPattern: false).Count(static name => !ChannelNames.IsSharded(name.Span))),
         ("pubsub_patterns", server.Subscribers.PatternCount),
         ("pubsubshard_channels", server.Subscribers.Names(isPattern: false).Count(static name => ChannelNames.IsSharded(name.Span))),

@@ -236,10 +236,10 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
     }
 
-    // Only the leader can tell whether a script or an increment needs more room.
-    private static bool MayPassAlone(in QueuedCommand command, in CommandResult refusal) =>
-        refusal.Code == ResultCode.Overloaded && refusal.Reason is not Reason.Busy
-        && command.Data.Flags.HasFlag(DataFlags.Grows) && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true);
+    // Only the leader can tell whether a script or an increment needs more room, and which keys a quota has.
+    private static bool MayPassAlone(in QueuedCommand command, in CommandResult refusal) => refusal.Reason is Reason.OverQuota
+        || (refusal.Code == ResultCode.Overloaded && refusal.Reason is not Reason.Busy && command.Data.Flags.HasFlag(DataFlags.Grows)
+            && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true));
 
     // A shard that refuses to grow may still delete, and one that refuses all writes may still read.
     private static DataFlags NeedOf(DataFlags flags) => flags & (DataFlags.Write | DataFlags.Grows);

@@ -118,8 +118,9 @@ internal static class ServerCommands
         (string Name, object? Value)[] settings =
         [
             ("appendonly", "yes"), ("appendfsync", "always"), ("cluster-enabled", client.Ends.IsCluster ? "yes" : "no"),
-            ("maxclients", server.Connections.Most), ("maxmemory", client.Served.Gateway.View.Memory?.Accounts.Total),
-            ("maxmemory-policy", "noeviction"), ("port", client.Ends.To.Port),
+            ("maxclients", server.Connections.Most), ("port", client.Ends.To.Port),
+            ("maxmemory", DatabaseQuota.Of(client)?.MaxBytes ?? client.Served.Gateway.View.Memory?.Accounts.Total),
+            ("maxmemory-policy", DatabaseQuota.PolicyOf(client)),
             (KeyEventSetting.Name, KeyEventSetting.TextOf(server.Subscribers.Notified())),
             ("proto-max-bulk-len", server.Options.MaxValueBytes), ("replica-read-only", "yes"), ("save", ""), ("slave-read-only", "yes"),
             ("timeout", 0), ("databases", client.DatabaseCount),

@@ -53,6 +53,9 @@ public sealed class Served(IGateway gateway, Gate? gate = null, IWatches? watche
     /// <summary>Reads many records of the replicas here; null for a router.</summary>
     public IBulkReads? BulkReads { get; init; }
 
+    /// <summary>Gathers traffic, sizes and the use of quotas from all processes.</summary>
+    internal ClusterInsight Insight => field ??= new ClusterInsight(this);
+
     /// <summary>The slow log, and the sample of requests.</summary>
     internal Traffic Traffic { get; } = new();
 }

@@ -255,6 +255,7 @@ public sealed class Admission : ReplicaPart
     internal void Fetched(ClockReading clock)
     {
         _reads.Fetched();
+        Path.Quotas.Stir();
         Path.Scripts.Fetched();
         Router.RouteFetched(clock);
     }

@@ -23,6 +23,7 @@ internal abstract class HeldRequest(Instant deadline)
     /// <summary>Its answer when its deadline has passed.</summary>
     public virtual CommandResult LateRefusal => WaitsFor switch
     {
+        WaitReason.Quota => CommandResult.Of(BusyCause.Queue),
         WaitReason.Scripts => CommandResult.Of(BusyCause.Scripts),
         WaitReason.Lock => CommandResult.Of(ResultCode.Locked),
         WaitReason.Heavy => CommandResult.Of(BusyCause.LargeWrites),

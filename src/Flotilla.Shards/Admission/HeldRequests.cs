@@ -24,6 +24,9 @@ internal sealed class HeldRequests(ReplicaContext context)
 
     public int CountOf(WaitReason reason) => _byReason[(int)reason].Count;
 
+    /// <summary>A time not after the earliest deadline of the requests with one reason.</summary>
+    public Instant EarliestDeadlineOf(WaitReason reason) => _earliestByReason[(int)reason];
+
     public void Add(HeldRequest request, WaitReason reason)
     {
         request.WaitsFor = reason;

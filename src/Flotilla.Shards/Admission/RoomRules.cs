@@ -1,5 +1,6 @@
 using Flotilla.Raft;
 using Flotilla.Scripts;
+using Flotilla.Shards.Admission.Quotas;
 using Flotilla.Shards.Admission.Scripting;
 using Flotilla.Shards.Admission.Writes;
 using Flotilla.Shards.Hosting;
@@ -35,6 +36,7 @@ public sealed class RoomRules : ReplicaPart
         : base(context)
     {
         _registers = registers;
+        Quotas = new QuotaRules(context);
     }
 
     /// <summary>The live nodes that have no memory for more records. The node sets this on every change.</summary>
@@ -61,6 +63,9 @@ public sealed class RoomRules : ReplicaPart
             ? low
             : [];
 
+    /// <summary>The room that quotas leave.</summary>
+    internal QuotaRules Quotas { get; }
+
     /// <summary>All voters have memory and disk for the records that a move would bring.</summary>
     internal bool HasRoomForMoves => !VotersAmong(Memory.Full).Any() && !VotersAmong(Memory.LowOnDisk).Any();
 
@@ -71,10 +76,11 @@ public sealed class RoomRules : ReplicaPart
     public bool MayGrowWhateverIsOnDisk(in Command command) => MayGrow(in command, coldCountersExist: true);
 
     /// <summary>What scripts must know of a lack of room; null if there is room for all scripts.</summary>
-    internal RoomShortage? ShortageForScripts()
+    internal IShortage? ShortageForScripts()
     {
         var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(new Reason.NoRoomHere());
-        return refusal is null ? null : new RoomShortage(refusal.Value, IsSevere: IsDiskVeryLow || VotersAmong(Memory.Overfull).Any());
+        var isSevere = IsDiskVeryLow || VotersAmong(Memory.Overfull).Any();
+        return refusal is null ? QuotaShortage.Of(Quotas) : new RoomShortage(refusal.Value, isSevere);
     }
 
     /// <summary>Overloaded, with the names of the full voters; null if the command may be executed.</summary>

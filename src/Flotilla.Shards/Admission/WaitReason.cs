@@ -1,3 +1,4 @@
+using Flotilla.Shards.Admission.Quotas;
 using Flotilla.Shards.Admission.Reads;
 using Flotilla.Shards.Admission.Scripting;
 using Flotilla.Shards.Admission.Writes;
@@ -12,6 +13,9 @@ public enum WaitReason
 
     /// <summary>The mode does not support it. A read index must confirm that the mode is still in force.</summary>
     Confirmation,
+
+    /// <summary>A cache must evict first, or the writes under way may fill its quota (<see cref="QuotaGate"/>).</summary>
+    Quota,
 
     /// <summary>Scripts of its slot run or wait (<see cref="ScriptLines"/>).</summary>
     Scripts,

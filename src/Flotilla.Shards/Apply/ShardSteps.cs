@@ -52,6 +52,16 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
             yield break;
         }
 
+        if (entry.Step is ShardLogEntry.Evict evict)
+        {
+            foreach (var pause in new Eviction(machine).Apply(evict))
+            {
+                yield return pause;
+            }
+
+            yield break;
+        }
+
         if (entry.Step is ShardLogEntry.Freeze)
         {
             machine.Guards.Holds.EndAll();
@@ -63,6 +73,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
             ? machine.Renew(renew.Above, renew.Id, index)
             : machine.MoveRules.Apply(entry.Step, index, ref logTimeMs);
         machine.LogTimeMs = logTimeMs;
+        machine.Store.Quotas.Follow(machine.Ownership.Quotas, machine.Ownership.Slots.Slots);
         if (machine.LastStepTook && entry.Step is ShardLogEntry.Accept accept)
         {
             machine.AdoptRenewal(accept.Renewal);

@@ -7,6 +7,7 @@ using Flotilla.Redis.Notifications;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Shards.Requests.Scripting;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Shards.State.Records;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
@@ -80,8 +81,8 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     /// <summary>The bytes that all commands have written, also if a later one has replaced them.</summary>
     public long WrittenBytes { get; private set; }
 
-    /// <summary>Whether to count <see cref="GrownBytes"/>, which costs a lookup for each write.</summary>
-    public bool CountsGrowth { get; init; }
+    /// <summary>Says whose growth to count in <see cref="GrownBytes"/>, which costs a lookup for each write. Null for nobody's.</summary>
+    public Func<ReadOnlyMemory<byte>, bool>? CountsGrowth { get; init; }
 
     /// <summary>The bytes of keys, values and elements that all commands have added, less those that they have removed.</summary>
     public long GrownBytes { get; private set; }
@@ -202,9 +203,14 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public bool TryFind(ReadOnlyMemory<byte> key, out Record record)
     {
-        var isThere = changes.TryFind(Fetched(key), LogTimeMs, out record);
+        var isThere = changes.TryFind(key = Fetched(key), LogTimeMs, out record);
         if (isThere)
         {
+            if (store.Reads is { IsKept: true } reads)
+            {
+                reads.Note(key.Span); // Followers need not tell the leader of these.
+            }
+
             Found++;
             _touchedBytes += record.Value.Length;
             NoteExpiry(record.ExpiresAtMs);
@@ -263,8 +269,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         return [.. HiddenKeys.TagOf(KeyOf(key).Span), .. name[2..]];
     }
 
-    private static long SizeOf(Record? record) =>
-        record is { } there ? there.Key.Length + (Root.Read(there.Value)?.Bytes ?? there.Value.Length) : 0;
+    private static long SizeOf(Record? record) => record is { } there ? QuotaCounts.SizeOf(there.Key.Span, there.Value.Span).Bytes : 0;
 
     private void AddEvents(KeyEvents wanted)
     {
@@ -293,7 +298,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     {
         var bytes = record?.Value.Length ?? 0;
         (WrittenBytes, _touchedBytes) = (WrittenBytes + bytes, _touchedBytes + bytes);
-        if (CountsGrowth && !HiddenRange.Contains(key.Span))
+        if (CountsGrowth is not null && !HiddenRange.Contains(key.Span) && CountsGrowth(key))
         {
             GrownBytes += SizeOf(record) - SizeOf(changes.TryFind(key, LogTimeMs, out var old) ? old : null);
         }

@@ -6,6 +6,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.ExactlyOnce;
 using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Shards.State.Watching;
 
 namespace Flotilla.Shards.Image;
@@ -18,6 +19,7 @@ namespace Flotilla.Shards.Image;
 /// events = 2:u8  through:varint  next:varint  segment:bytes  longValue:bytes                 (oldest first; may be left out)
 /// counts = 4:u8  bytes, which are:  slots:varint  (slot:varint  records:varint  bytes:varint) for each  database …
 /// keys   = 5:u8  a block of KeyBlocks, from its kind on        (since FormatLevel.HeadSections; the image then has no keys)
+/// quotas = 6:u8  a PrefixCount for each quota of the table     (since FormatLevel.Quotas; only if there are quotas)
 /// database = slot:varint  name:bytes (empty: all others of the slot)  records:varint  expiring:varint  bytes:varint
 /// </code></remarks>
 public sealed class Head
@@ -26,17 +28,20 @@ public sealed class Head
     private const byte EventsPart = 2;
     private const byte CountsPart = 4;
     private const byte KeysPart = 5;
+    private const byte QuotasPart = 6;
 
     private readonly StateImage _image;
     private readonly (MoveId Id, long Records, UInt128[] Digests, byte[]? HighestKey)[] _staged;
     private readonly List<SavedEvents> _events;
     private readonly byte[] _counts;
+    private readonly byte[]? _quotas;
 
     internal Head(StateImage image, StateMachine machine, bool withEvents)
     {
         var moves = machine.Ownership.Incoming.Where(static move => move.IsUndecided);
         (_image, _counts) = (image, machine.Store.Counts.ToArray());
         _staged = [.. moves.Select(static move => (move.Id, move.StagedRecords, move.Digests.ToArray(), move.HighestKey))];
+        _quotas = machine.Store.Quotas.Any ? Encode(machine.Store.Quotas) : null;
         _events = withEvents ? machine.Events!.Save() : [];
         Level = machine.Level >= FormatLevel.HeadSections ? FormatLevel.HeadSections : FormatLevel.RecordsOnDisk;
     }
@@ -82,6 +87,11 @@ public sealed class Head
         part.Byte(CountsPart);
         part.Bytes(_counts);
         yield return part.Written;
+        if (_quotas is not null)
+        {
+            yield return _quotas;
+        }
+
         foreach (var (id, records, digests, highestKey) in _staged)
         {
             Begin(part, StagedPart, id.Source.Value, id.Begin.Value);
@@ -122,6 +132,18 @@ public sealed class Head
         }
 
         return sections;
+    }
+
+    private static byte[] Encode(QuotaCounts quotas)
+    {
+        var part = new EncodedWriter();
+        part.Byte(QuotasPart);
+        foreach (var count in quotas.All)
+        {
+            count.Write(part);
+        }
+
+        return part.ToArray();
     }
 
     private static IEnumerable<ReadOnlyMemory<byte>> Encode(KeyImage.Run run, ArrayBufferWriter<byte> buffer)
@@ -166,6 +188,16 @@ public sealed class Head
         if (kind == CountsPart)
         {
             machine.Store.Counts.Read(reader.Bytes());
+            return;
+        }
+
+        if (kind == QuotasPart)
+        {
+            foreach (var count in machine.Store.Quotas.All)
+            {
+                count.Read(ref reader);
+            }
+
             return;
         }
 

@@ -310,6 +310,7 @@ public sealed class ImageReader
             _records.Store, _records.Due, _records.Staged, _ownership!, _sessions, _keys,
             _header.LastApplied, _header.LastTerm, _header.LogTimeMs, _header.Epochs, _header.Renewal, _header.Checksum);
         _machine.Store.Counts = _records.Counts;
+        _machine.Store.Quotas.Follow(_ownership!.Quotas, _ownership.Slots.Slots);
         _machine.Transactions.Restore(TransactionImage.Decode(_transactionBytes.WrittenMemory));
         _machine.Guards.Restore(_guardBytes.WrittenMemory);
     }

@@ -127,7 +127,8 @@ public readonly record struct ParsedCommand
         return Atomic?.Exists(one => MayGrow(in one, exists)) ?? MayGrow(Command, exists);
     }
 
-    private static bool MayGrow(in Command plain, Func<ReadOnlyMemory<byte>, bool> exists) => plain.Kind switch
+    /// <summary>Whether a command that is no batch may need more room.</summary>
+    internal static bool MayGrow(in Command plain, Func<ReadOnlyMemory<byte>, bool> exists) => plain.Kind switch
     {
         CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,
         CommandKind.Increment => !exists(plain.Key),

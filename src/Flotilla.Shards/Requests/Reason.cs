@@ -55,6 +55,10 @@ public abstract record Reason
     /// <summary>These voters have no memory for more records. Their ids are joined by "and".</summary>
     public sealed record FullMemory(string Nodes) : Reason;
 
+    /// <summary>A quota has no room for the write.</summary>
+    /// <param name="Text">What clients are told. It names the quota.</param>
+    public sealed record OverQuota(string Text) : Reason;
+
     /// <summary>In a register mode: these voters have full disks. Their ids are joined by "and".</summary>
     public sealed record FullDisks(string Nodes) : Reason;
 

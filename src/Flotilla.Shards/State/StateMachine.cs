@@ -235,7 +235,7 @@ public sealed partial class StateMachine
     /// </summary>
     /// <param name="configuration">The group's configuration as of <see cref="LastApplied"/>, which becomes part of the
     /// image. Up to <see cref="StateImage.MaxConfigurationBytes"/>; must never change.</param>
-    /// <param name="forBackup">Leaves out what 1.0.0 can't read: renewal, checksum, transactions, guards, long results.</param>
+    /// <param name="forBackup">Leaves out what 1.0.0 can't read: renewal, checksum, transactions, guards, quotas, long results.</param>
     /// <exception cref="InvalidOperationException"><see cref="MayTakeImage"/> is false.</exception>
     public StateImage TakeImage(ReadOnlyMemory<byte> configuration, bool forBackup = false)
     {
@@ -249,7 +249,7 @@ public sealed partial class StateMachine
         var sessions = Array.FindAll(Sessions.Snapshot(), session => !forBackup || session.LongBytes == 0);
         return new(
             LastApplied, LastTerm, LogTimeMs, configuration, epochs, changes?.Records ?? _store.Snapshot(),
-            Ownership.Slots, Ownership.Encoded, sessions,
+            Ownership.Slots, forBackup ? OwnershipCodec.Encode(Ownership, withQuotas: false) : Ownership.Encoded, sessions,
             sessions.Sum(static session => (long)session.Weight), IdempotencyKeys.Snapshot())
         {
             Changes = changes,

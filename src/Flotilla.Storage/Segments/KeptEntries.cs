@@ -13,6 +13,9 @@ public sealed class KeptEntries
         Changes = changes;
     }
 
+    /// <summary>The group whose entries they are.</summary>
+    public GroupId Group => Log.Id;
+
     /// <summary>The first entry.</summary>
     public LogIndex First { get; }
 

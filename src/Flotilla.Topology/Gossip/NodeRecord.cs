@@ -35,6 +35,9 @@ public readonly record struct NodeTraits(string? Zone, bool IsCrowded = false, l
 
     /// <summary>The node's <c>--replace-after</c>, for routers; null for never. Only with a zone.</summary>
     public TimeSpan? ReplaceAfter { get; init; }
+
+    /// <summary>The most bytes in each replica of a cache for which the disk has room; 0 if all quotas fit.</summary>
+    public long CacheBytes { get; init; }
 }
 
 /// <summary>The published state of a node. Only the node itself writes it.</summary>
@@ -101,6 +104,7 @@ public sealed class NodeItem : GossipItem
             to.Varint((ulong)record.Traits.SyncMs);
             to.Byte(record.Traits.IsStalled ? (byte)1 : (byte)0);
             to.Varint((ulong)(record.Traits.ReplaceAfter?.TotalMilliseconds ?? 0));
+            to.Varint((ulong)record.Traits.CacheBytes);
         }
 
         return new NodeItem(record, Seal.Close(Kind, to.Written.Span));
@@ -167,5 +171,6 @@ public sealed class NodeItem : GossipItem
         {
             IsStalled = from.Remaining > 0 && from.Byte() != 0,
             ReplaceAfter = from.Remaining > 0 && from.Varint(int.MaxValue) is > 0 and var ms ? TimeSpan.FromMilliseconds(ms) : null,
+            CacheBytes = from.Remaining > 0 ? (long)from.Varint(long.MaxValue) : 0,
         };
 }

@@ -104,6 +104,7 @@ internal static class CallCodec
                     AccessVersion = change.AccessVersion,
                     Access = Check.Wrap(change.Access),
                     Above = change.Above,
+                    Reads = Check.Wrap(change.Reads),
                 };
                 if (change.IsPaused is { } isPaused)
                 {
@@ -154,7 +155,7 @@ internal static class CallCodec
             case Proto.CallRequest.CallOneofCase.Change:
                 var change = proto.Change;
                 Check.That(
-                    change.Kind is >= (uint)ChangeKind.AddMember and <= (uint)ChangeKind.ConfirmRemoval,
+                    change.Kind is >= (uint)ChangeKind.AddMember and <= (uint)ChangeKind.NoteReads,
                     "a change is of no kind that is known here");
                 Check.That(
                     change.Kind == (uint)ChangeKind.SetMode
@@ -180,6 +181,7 @@ internal static class CallCodec
                         AccessVersion = change.AccessVersion,
                         Access = change.Access.Memory,
                         Above = change.Above,
+                        Reads = change.Reads.Memory,
                     },
                 };
             default:

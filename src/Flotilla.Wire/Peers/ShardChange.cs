@@ -101,6 +101,12 @@ public enum ChangeKind : byte
     /// Change nothing, and say whether a node may delete its replica, once a majority has confirmed that the receiver leads.
     /// </summary>
     ConfirmRemoval = 26,
+
+    /// <summary>Copy the cluster's table of quotas into the shard's log, and say whether that has a version.</summary>
+    FollowQuotas = 27,
+
+    /// <summary>Change nothing, and note which records of caches were read at a follower.</summary>
+    NoteReads = 28,
 }
 
 /// <summary>The state of a change. Explicit and append-only.</summary>
@@ -162,7 +168,7 @@ public enum ChangeCode : byte
 /// <param name="Incarnation">The data directory to remove; none for the present member.</param>
 /// <param name="Index">For a snapshot: the index that it must reach, from the first reply; 0 in the first request. For a renewal of an
 /// epoch: the epoch to end. For new versions: the id of the renewal. For a view: its id. For a copy: how many replicas the
-/// sender believes the node to have.</param>
+/// sender believes the node to have. For quotas: the version of their table.</param>
 /// <param name="Mode">For a switch: the mode.</param>
 /// <param name="Force">For a switch out of async: do not wait for voters that do not answer. For a removal, from format level 9 on: do not
 /// wait for a successor.</param>
@@ -195,6 +201,9 @@ public sealed record ShardChange(
 
     /// <summary>For new versions: the mode epoch that they must exceed, or 0.</summary>
     public uint Above { get; init; }
+
+    /// <summary>For reads: the hashes of their keys.</summary>
+    public ReadOnlyMemory<byte> Reads { get; init; }
 }
 
 /// <summary>The state of a change; <see cref="CallReply.Detail"/> explains it.</summary>

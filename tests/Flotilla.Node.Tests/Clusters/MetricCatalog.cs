@@ -1,4 +1,5 @@
 using System.Diagnostics.Metrics;
+using Flotilla.Node.Tests.Quotas;
 
 namespace Flotilla.Node.Tests.Clusters;
 
@@ -35,6 +36,7 @@ public sealed class MetricCatalog
         isStarted = true;
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         await cluster[0].Gateway.WriteAsync("k", "v");
+        await cluster.SetQuotaAsync("k", 1000);
         using var http = cluster.HttpTo(0);
         await http.GetStringAsync("/kv/k");
         await http.GetStringAsync("/metrics");

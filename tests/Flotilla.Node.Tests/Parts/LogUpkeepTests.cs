@@ -86,6 +86,17 @@ public sealed class LogUpkeepTests
     }
 
     [Fact]
+    public void A_small_group_that_keeps_writing_is_asked_to_release_at_once_and_does_not_hold_up_the_log()
+    {
+        var upkeep = new LogUpkeep(Segment, Share, static () => 0, static () => long.MaxValue);
+        SegmentPin[] pins = [new(new GroupId(1), new LogIndex(9), 7, Bytes: 1000, Segment: 4)];
+        var now = new Instant(1_000_000);
+        Assert.Equal(Relief.Rewrite, upkeep.Next(pins, 0, 0, isWriting: false, now)?.How);
+        upkeep.Missed(new GroupId(1));
+        Assert.Equal(Relief.Release, upkeep.Next(pins, 0, 0, isWriting: false, now)?.How);
+    }
+
+    [Fact]
     public void Register_records_are_never_written_again_and_one_group_at_a_time_is_asked_to_release()
     {
         var upkeep = new LogUpkeep(Segment, Share, static () => 0, static () => long.MaxValue);

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -44,6 +45,9 @@ internal sealed class FakeChanges : IClusterChanges
 
     public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) =>
         Note($"{(isPaused ? "pause" : "resume")} placement {patience.TotalSeconds:0.#}");
+
+    public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience) =>
+        Note($"quota {prefix} {quota?.MaxBytes.ToString() ?? "none"}{(quota is { Evicts: true } ? " evicts" : "")}");
 
     public Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience) => Note($"finish upgrade {patience.TotalSeconds:0.#}");
 

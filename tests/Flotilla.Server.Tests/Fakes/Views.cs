@@ -25,7 +25,10 @@ internal static class Views
             new ReplicaView(
                 new ShardId(1), Role.Leader, new Term(7), new NodeId("n1"), new LogIndex(41), new LogIndex(40),
                 new LogIndex(42), new LogIndex(10), All, [], Admitted: true, Keys: 5, Bytes: 500, Slots: 5461,
-                Moves: Moves),
+                Moves: Moves)
+            {
+                Quotas = [new(new("orders/", 3000, Evicts: false), Use: null, ShareBytes: 1000, LimitBytes: 1000)],
+            },
             new ReplicaView(
                 new ShardId(2), leader ? Role.Follower : Role.PreCandidate, new Term(3),
                 leader ? new NodeId("n2") : default, new LogIndex(1), new LogIndex(1), new LogIndex(1), default, All,

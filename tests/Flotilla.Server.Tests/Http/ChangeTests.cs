@@ -21,6 +21,8 @@ public sealed class ChangeTests
     [InlineData("POST", "/raft/finish-upgrade?waitSeconds=2", "", "finish upgrade 2")]
     [InlineData("POST", "/raft/pause-placement?waitSeconds=2", "", "pause placement 2")]
     [InlineData("POST", "/raft/resume-placement?waitSeconds=2", "", "resume placement 2")]
+    [InlineData("PUT", "/config/quota", """{"prefix":"a/","maxBytes":9,"evict":true}""", "quota a/ 9 evicts")]
+    [InlineData("DELETE", "/config/quota?prefix=a%2F", "", "quota a/ none")]
     [InlineData("POST", "/raft/renew-versions?waitSeconds=2", "above=7", "renew versions above 7 2")]
     public async Task A_change_is_asked_for_in_the_query_or_in_a_form(string method, string target, string form, string asked)
     {
@@ -34,6 +36,20 @@ public sealed class ChangeTests
         Assert.Equal(asked, Assert.Single(door.Changes.Asked));
         Assert.True(reply.Json.GetProperty("done").GetBoolean());
         Assert.Equal("n4 votes", reply.Json.GetProperty("shards")[0].GetProperty("detail").GetString());
+    }
+
+    [Theory]
+    [InlineData("""{"prefix":"a/"}""")]
+    [InlineData("""{"prefix":"a/","maxBytes":0}""")]
+    [InlineData("""{"prefix":null,"maxBytes":9}""")]
+    [InlineData("""{"prefix":"a/","maxBytes":9,"evicts":true}""")]
+    [InlineData("""{"prefix":"","maxBytes":9,"evict":true}""")]
+    [InlineData("""{"prefix":"{redis:1","maxBytes":9,"evict":true}""")]
+    public async Task A_quota_that_may_be_a_mistake_is_refused(string body)
+    {
+        await using var door = await HttpFixture.StartAsync();
+        Assert.Equal(400, (await door.SendAsync("PUT", "/config/quota", bytes: Encoding.UTF8.GetBytes(body))).Status);
+        Assert.Empty(door.Changes.Asked);
     }
 
     [Theory]

@@ -78,7 +78,7 @@ public sealed class OpenApiTests
             }
         }
 
-        Assert.Equal("", string.Join('\n', _wrong));
+        Assert.True(_wrong.Count == 0, string.Join('\n', _wrong));
     }
 
     private static string Line(IEnumerable<string> statuses) =>
@@ -111,6 +111,7 @@ public sealed class OpenApiTests
                 "/addshard" or "/removeshard" => "shardID=4",
                 "/raft/join" or "/raft/leave" => "nodeid=n2&addr=127.0.0.1:50052",
                 "/raft/transfer" or "/raft/recover" => "shard=1",
+                "/config/quota" when method == "DELETE" => "prefix=a",
                 _ => "",
             };
             var body = (path, method) switch
@@ -118,6 +119,7 @@ public sealed class OpenApiTests
                 ("/batch", _) => $$"""{"atomic":true,"commands":[{"op":"check","key":"{{key}}","ifAbsent":true}]}""",
                 ("/redis", _) => $"RPUSH {key} x\n",
                 ("/config/mode", _) => """{"mode":"raft"}""",
+                ("/config/quota", "PUT") => """{"prefix":"a","maxBytes":9}""",
                 ("/users/{name}", "PUT") => """{"rights":["read a/"]}""",
                 ("/config/ring", _) => """{"paused":true}""",
                 ("/kv" or "/kv/{key}", "POST") => """{"increment":1}""",

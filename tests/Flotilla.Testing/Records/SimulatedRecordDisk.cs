@@ -41,6 +41,9 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     public long Bytes { get; private set; }
 
     /// <inheritdoc/>
+    public long MergingBytes { get; set; }
+
+    /// <inheritdoc/>
     public bool IsBehind { get; set; }
 
     /// <inheritdoc/>

@@ -140,6 +140,8 @@ internal sealed class ChangeServer(
             ChangeKind.SetRing => RingChange.Ask(replica, key, change, gossip.View, local.News.Meter.Describe()),
             ChangeKind.RenewVersions => VersionRenewal.Ask(replica, change),
             ChangeKind.SetAccess => AccessChange.Replace(replica, key, change, cluster.Access, gossip),
+            ChangeKind.FollowQuotas => QuotaChange.Follow(replica, change.Index.Value, cluster),
+            ChangeKind.NoteReads => QuotaChange.NoteReads(replica, change.Reads),
             _ => Snapshot(replica, change.Index),
         };
     }

@@ -115,7 +115,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
             + "the change.");
 
     /// <summary>Whether the version here was the newest one when this was called.</summary>
-    private async Task<bool> ConfirmAsync(Instant deadline)
+    public async Task<bool> ConfirmAsync(Instant deadline)
     {
         var (asked, _) = await AskKeeperAsync(new ShardChange(ChangeKind.ConfirmAccess, default));
         if (asked.Code is not (ChangeCode.Done or ChangeCode.NeedsUpgrade))

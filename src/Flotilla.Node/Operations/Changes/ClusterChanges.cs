@@ -7,6 +7,7 @@ using Flotilla.Node.Network;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Registers;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
@@ -222,6 +223,11 @@ internal sealed class ClusterChanges(
     /// <inheritdoc/>
     public async Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan patience)
     {
+        if (mode is ShardMode.Quorum or ShardMode.Async && cluster.Quotas().All.Count > 0)
+        {
+            return new ChangeAnswer(ChangeCode.Refused, [], $"Nothing was changed: {QuotaChange.ForbidsMode(mode)}.");
+        }
+
         var change = new ShardChange(ChangeKind.SetMode, default, Mode: mode, Force: force);
         Task<ChangeAnswer> SwitchAsync(ShardChoice choice) =>
             ForEachAsync(choice, patience, (route, deadline) => FollowAsync(route, change, deadline));
@@ -263,6 +269,24 @@ internal sealed class ClusterChanges(
     public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) => cluster.Level < FormatLevel.Placement
         ? Task.FromResult(UserChanges.NeedsUpgrade("healing and balancing"))
         : _document.PausePlacementAsync(isPaused, patience);
+
+    /// <inheritdoc/>
+    public async Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience)
+    {
+        var answer = QuotaChange.Refusal(cluster, quota) ?? await _document.SetQuotaAsync(prefix, quota, QuotaChange.Patience);
+        if (answer.Code != ChangeCode.Done)
+        {
+            return answer;
+        }
+
+        // A shard that bypasses its log has no quota to remove.
+        var change = new ShardChange(ChangeKind.FollowQuotas, default, Index: new LogIndex(cluster.Quotas().Version));
+        return await ForEachAsync(ShardChoice.All, patience, async (route, deadline) => await FollowAsync(route, change, deadline) switch
+        {
+            ({ Code: ChangeCode.Refused }, _) when quota is null => (new Asked(ChangeCode.Done), null),
+            var other => other,
+        });
+    }
 
     /// <inheritdoc/>
     public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan patience)

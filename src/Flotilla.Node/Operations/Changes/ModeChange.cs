@@ -14,6 +14,11 @@ internal static class ModeChange
     /// <summary>Asks the leader to switch, and says how far it is.</summary>
     public static (ChangeReply Reply, string? Detail) Ask(Replica replica, ShardMode mode, bool force, ClockReading clock)
     {
+        if (!replica.Ownership.Allows(mode))
+        {
+            return (new ChangeReply(ChangeCode.Refused), QuotaChange.ForbidsMode(mode));
+        }
+
         var name = ClusterState.NameOf(mode);
         var (state, phase, missing) = replica.Registers.SwitchMode(mode, force, clock);
         var who = string.Join(", ", missing);

@@ -1,6 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Cluster;
+using Flotilla.Node.Operations.Quotas;
 using Flotilla.Node.Replicas;
 using Flotilla.Primitives;
 using Flotilla.Raft;
@@ -53,6 +54,7 @@ internal sealed class DiskReport(ClusterState cluster, LocalReplicas replicas, R
         _syncMs = replicas.SyncTimes.TakeMeanMs() is { } ms ? ((3 * _syncMs) + ms) / 4 : _syncMs;
         var told = cluster.TraitsOf(cluster.Self) ?? default;
         told = told with { SyncMs = (int)Steady(told.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
+        told = told with { CacheBytes = Steady(told.CacheBytes, CacheRoom.Follow(replicas)) };
         cluster.LearnTraits(cluster.Self, told.Zone is null ? told : WithRoom(told) with { IsStalled = cluster.IsStalledHere });
         FollowSpeed();
         return new(Period);

@@ -41,6 +41,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     private volatile bool _refused;
     private volatile bool _isGone;
     private long _unwrittenBytes;
+    private long _mergingBytes;
 
     /// <summary>Whether the data directory is still where the node opened it.</summary>
     public Func<bool> IsInPlace { get; init; } = static () => true;
@@ -53,6 +54,12 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
     /// <summary>Returns about the size of the changes that wait for a checkpoint.</summary>
     public Func<long> MeasureUnwritten { get; init; } = static () => 0;
+
+    /// <summary>Returns the most bytes that the merges under way write.</summary>
+    public Func<long> MeasureMerging { get; init; } = static () => 0;
+
+    /// <summary>The space that the records and their merges may share. It does not change with their garbage.</summary>
+    public long RecordSpace { get; private set; }
 
     /// <summary>How many bytes may be written before the disk is low.</summary>
     public long Room => Math.Max(0, FreeBytes - LowBytes);
@@ -98,7 +105,9 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
     private long Floor => reserve / 2;
 
-    private long LowBytes => reserve + _unwrittenBytes + Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.MergeBytes);
+    // A merge may take the room that is reserved for it.
+    private long LowBytes =>
+        reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.MergeBytes) - _mergingBytes);
 
     // The last check did not know yet whether the log can grow.
     private bool IsNews => _noRoom is not null != _refused;
@@ -148,8 +157,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
             return;
         }
 
-        Obstacles.Try("reading the free disk space", () => FreeBytes = freeBytes());
-        (RecordBytes, _unwrittenBytes) = (MeasureRecords(), MeasureUnwritten());
+        Measure();
         var free = FreeBytes;
 
         // The limits for leaving a state are higher, so that the state does not flap.
@@ -205,6 +213,19 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
             _triedAt = NodeClock.Now;
             _prepareSpare?.Invoke();
         }
+    }
+
+    private void Measure()
+    {
+        var merging = MeasureMerging();
+        Obstacles.Try("reading the free disk space", () => FreeBytes = freeBytes());
+        RecordBytes = MeasureRecords();
+        _unwrittenBytes = MeasureUnwritten();
+        _mergingBytes = Math.Max(merging, MeasureMerging());
+
+        // How much a merge has written so far is not known. Meanwhile the last figure stays, if it may still be right.
+        var least = Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - reserve;
+        RecordSpace = Math.Clamp(RecordSpace, least, least + _mergingBytes);
     }
 
     private bool IsGone()

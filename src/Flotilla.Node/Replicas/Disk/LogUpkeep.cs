@@ -23,7 +23,7 @@ internal enum Relief
 /// <item>One snapshot is written at a time. The group with the oldest snapshot is in the oldest segment. So the groups take turns,
 /// and their snapshots are spread over the log from the first round on.</item>
 /// <item>If a group has less than a sixteenth of its share of the log, its entries are appended again instead. That costs less than
-/// a snapshot, and its followers lose nothing.</item>
+/// a snapshot, and its followers lose nothing. If it writes meanwhile, that fails, and it takes a snapshot after all.</item>
 /// <item>A snapshot can't contain uncommitted entries. If they are still uncommitted when their group is asked again, they are
 /// appended again, however many.</item>
 /// <item>On a small disk the log is shorter: at most half as long as the free space, but at least as long as the segments that
@@ -89,7 +89,8 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
         foreach (var pin in pins)
         {
             var turn = _turns.GetValueOrDefault(pin.Group);
-            var how = pin.Registers == 0 && (pin.Bytes <= bytesPerGroup / 16 || turn.Refusals > 1) ? Relief.Rewrite : Relief.Release;
+            var isSmallAndIdle = pin.Bytes <= bytesPerGroup / 16 && !turn.HasMissed;
+            var how = pin.Registers == 0 && (isSmallAndIdle || turn.Refusals > 1) ? Relief.Rewrite : Relief.Release;
             if (IsPatient(turn, now) || (how == Relief.Release && _releasing is not null))
             {
                 continue;
@@ -115,7 +116,16 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
         _releasing = _releasing == group ? null : _releasing;
     }
 
+    /// <summary>The group's entries could not be appended again. After the first time it does not wait for its next turn.</summary>
+    public void Missed(GroupId group)
+    {
+        if (_turns.TryGetValue(group, out var turn) && turn is { HasMissed: false, Refusals: 0 })
+        {
+            _turns[group] = new Turn(At: null, Refusals: 0, HasMissed: true);
+        }
+    }
+
     private static bool IsPatient(in Turn turn, Instant now) => turn.At is { } at && now.MsSince(at) < PatienceMs;
 
-    private readonly record struct Turn(Instant? At, int Refusals);
+    private readonly record struct Turn(Instant? At, int Refusals, bool HasMissed);
 }

@@ -14,12 +14,15 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <param name="fail">Ends the node, and the writes.</param>
 internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob> submit, Action<Exception> fail)
 {
-    private volatile bool _isTooLong;
+    private long _leftBytes;
     private long _lookAt;
     private volatile bool _isReadingAgain;
 
     /// <summary>The log is longer than <see cref="LogUpkeep.TargetBytes"/>. Any thread.</summary>
-    public bool IsTooLong => _isTooLong;
+    public bool IsTooLong => Volatile.Read(ref _leftBytes) < 0;
+
+    /// <summary>How much shorter it is than that. Any thread.</summary>
+    public long GrowthBytes => Math.Max(0, Volatile.Read(ref _leftBytes));
 
     /// <summary>Reports that a group can't free its entries yet. Any thread.</summary>
     public void Refuse(GroupId group)
@@ -50,7 +53,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         }
 
         _lookAt = written + LogUpkeep.MinSpacingBytes;
-        _isTooLong = length > upkeep.TargetBytes(groups);
+        Volatile.Write(ref _leftBytes, upkeep.TargetBytes(groups) - length);
         if (_isReadingAgain
             || !(isUrgent || upkeep.IsDue(length, written, groups))
             || upkeep.Next(
@@ -91,7 +94,10 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     {
         foreach (var kept in job.Rewrites)
         {
-            _ = wal.Rewrite(kept); // If the group has written meanwhile, it gets another turn.
+            if (!wal.Rewrite(kept))
+            {
+                upkeep.Missed(kept.Group);
+            }
         }
 
         foreach (var group in job.Refusals)
@@ -104,12 +110,10 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     {
         try
         {
-            if (wal.Read(kept))
-            {
-                var job = WalJob.Rent();
-                job.Rewrites.Add(kept);
-                submit(job);
-            }
+            _ = wal.Read(kept); // If it fails, so does the rewrite.
+            var job = WalJob.Rent();
+            job.Rewrites.Add(kept);
+            submit(job);
         }
         catch (ObjectDisposedException)
         {

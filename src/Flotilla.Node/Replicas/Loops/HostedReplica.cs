@@ -152,10 +152,10 @@ internal sealed partial class HostedReplica : ILocalReplica
 
     /// <summary>
     /// The replica has begun or ended to be quiet, or to wait for witnesses, and the view does not show it yet. It may not be stepped
-    /// again for long. Or it has saved a snapshot, which an operator is told at once.
+    /// again for long. Or it has saved a snapshot or taken new quotas, which an operator is told at once.
     /// </summary>
     public bool IsViewBehind => Replica.Raft.IsQuiet != _view.IsQuiet || Replica.Raft.IsListening != (_view.AwaitedWitnesses.Count > 0)
-        || Replica.Raft.SavedIndex != _view.SnapshotIndex;
+        || Replica.Raft.SavedIndex != _view.SnapshotIndex || Replica.Ownership.Quotas.Version != _view.QuotaVersion;
 
     /// <summary>A recent copy of the configuration in force here, and whether it was known to be committed. Any thread.</summary>
     public (Configuration Configuration, bool IsCommitted) Configuration => _configuration.Value;
@@ -289,6 +289,9 @@ internal sealed partial class HostedReplica : ILocalReplica
             Divergence = raft.Divergence,
             DatabaseKeys = Replica.InDatabases.Keys,
             Databases = Replica.Databases(),
+            Quotas = Replica.Quotas.Report(),
+            QuotaVersion = Replica.Ownership.Quotas.Version,
+            IsEvictionStuck = Replica.Quotas.IsStuck,
             Transactions = _transactions.Look(Replica, _published),
             Waiting = Replica.Admission.Count == 0
                 ? null

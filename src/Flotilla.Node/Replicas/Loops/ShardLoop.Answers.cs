@@ -56,6 +56,7 @@ internal sealed partial class ShardLoop
             $"the records that this batch names have more than {limit.MaxBytes >> 20} MiB, and must all be in memory at once. "
             + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)",
         Reason.Busy busy => busy.Text,
+        Reason.OverQuota quota => quota.Text,
         Reason.NoRoomHere => hosted.Replica.Room.DiskRefusal,
         Reason.FullMemory full => $"the memory of {full.Nodes} is full, and shard {hosted.Genesis.Shard} has a replica there. "
             + "Nothing was written. Delete records, or start the node with more memory (--memory); writes go on by themselves",

@@ -20,6 +20,7 @@ internal sealed partial class ShardLoop
             _unwritten.Note(hosted);
         }
 
+        _unwritten.DiskBytes = _services.Records.MaxCheckpointBytes;
         _unwritten.Throttle(_services.Records.Writer.WaitedForMergesMs);
         if (_unwritten.AreDue)
         {

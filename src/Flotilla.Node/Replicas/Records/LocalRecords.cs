@@ -38,6 +38,9 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <summary>About the bytes of deleted replicas that the files still have.</summary>
     public long UnreclaimedBytes => _upkeep.UnreclaimedBytes;
 
+    /// <summary>The most changes of one loop for which the disk has room in each checkpoint.</summary>
+    public long MaxCheckpointBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = long.MaxValue;
+
     /// <summary>Starts the upkeep.</summary>
     public void Start() => _upkeep.Start(_obstacles, _fatal);
 
@@ -57,6 +60,16 @@ internal sealed class LocalRecords : IAsyncDisposable
 
         throw new IOException(
             $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoRoom.DiskFull);
+    }
+
+    /// <summary>Frees the space of evicted records before the disk is low, if they take a tenth of the files.</summary>
+    public void CompactIfShortOfRoom()
+    {
+        if (_disk.Room < _disk.Capacity / 8 && Stores.LiveBytes < _disk.RecordBytes / 10 * 9)
+        {
+            _upkeep.AskForCompaction();
+            _upkeep.Wake();
+        }
     }
 
     /// <summary>

@@ -8,8 +8,8 @@ namespace Flotilla.Node.Replicas.Records;
 /// Bounds the changes of one loop's replicas that wait in memory. Their checkpoints begin together, so that they make one large file. A
 /// replica with few changes is neither asked nor held up. Only for the loop's thread.
 /// </summary>
-/// <param name="maxDueBytes">Checkpoints are due at this size at the latest.</param>
-internal sealed class UnwrittenChanges(long maxDueBytes)
+/// <param name="memoryBytes">Checkpoints are due at this size at the latest.</param>
+internal sealed class UnwrittenChanges(long memoryBytes)
 {
     /// <summary>The changes may be so many times those of one checkpoint.</summary>
     public const int MaxCheckpoints = 3;
@@ -25,10 +25,15 @@ internal sealed class UnwrittenChanges(long maxDueBytes)
     private long _bytesBeforeWait;
     private double _withheldBytes;
 
-    /// <summary>Whether checkpoints should begin.</summary>
-    public bool AreDue => _sum.Writes == 0 && (_sum.Bytes >= maxDueBytes || _sum.FileBytes >= UsualFileBytes + _sum.HeadBytes);
+    /// <summary>They are due at this size too, since the disk has no room for larger ones.</summary>
+    public long DiskBytes { get; set; } = long.MaxValue;
 
-    private double WritableBytes => (MaxCheckpoints - 0.5) * maxDueBytes;
+    /// <summary>Whether checkpoints should begin.</summary>
+    public bool AreDue => _sum.Writes == 0 && (_sum.Bytes >= MaxDueBytes || _sum.FileBytes >= UsualFileBytes + _sum.HeadBytes);
+
+    private long MaxDueBytes => Math.Min(memoryBytes, DiskBytes);
+
+    private double WritableBytes => (MaxCheckpoints - 0.5) * MaxDueBytes;
 
     /// <summary>A replica had an input or a flush.</summary>
     public void Note(HostedReplica hosted)
@@ -74,7 +79,7 @@ internal sealed class UnwrittenChanges(long maxDueBytes)
 
         if (_sum.Bytes >= WritableBytes)
         {
-            return _sum.Bytes >= MaxCheckpoints * maxDueBytes ? CheckpointLag.HoldsEntries : CheckpointLag.HoldsWrites;
+            return _sum.Bytes >= MaxCheckpoints * memoryBytes ? CheckpointLag.HoldsEntries : CheckpointLag.HoldsWrites;
         }
 
         if (AreDue)

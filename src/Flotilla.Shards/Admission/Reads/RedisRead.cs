@@ -184,6 +184,7 @@ public sealed class RedisRead : IDataRecords
             return false;
         }
 
+        _machine.Store.Reads?.Note(KeyOf(key.Span));
         var dueMs = LogTime.IsExpired(record.ExpiresAtMs, _nowMs) ? record.ExpiresAtMs : 0;
         _seen = (_seen.Found + 1, _seen.Bytes + record.Value.Length, Math.Max(_seen.DueMs, dueMs));
         return true;

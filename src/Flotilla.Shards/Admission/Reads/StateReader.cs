@@ -63,6 +63,11 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Late, expiresAtMs);
         }
 
+        if (result.Code == ResultCode.Ok)
+        {
+            Machine.Store.Reads?.Note(read.Key.Span);
+        }
+
         Output.Replies.Add((read.Id, isDue ? CommandResult.Of(ResultCode.NotFound) : result));
         return new(ReadState.Answered);
     }
@@ -118,6 +123,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
         var dueMs = request.Counts && !stale && Machine.NextExpiryMs <= atMs && Machine.LogTimeMs < atMs ? atMs : 0;
         foreach (var record in page.Records)
         {
+            (request.Keys is null ? null : Machine.Store.Reads)?.Note(record.Key.Span);
             _budget -= record.Key.Length + record.Value.Length + ReplyOverheadBytes;
             dueMs = LogTime.IsExpired(record.ExpiresAtMs, atMs) ? Math.Max(dueMs, record.ExpiresAtMs) : dueMs;
         }

@@ -5,12 +5,7 @@ using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
-/// <summary>A shard has no room for more records.</summary>
-/// <param name="Refusal">The answer for a batch with a script that needs room.</param>
-/// <param name="IsSevere">What is left must stay for deletes.</param>
-internal sealed record RoomShortage(CommandResult Refusal, bool IsSevere);
-
-/// <summary>Judges one script by its effect while its shard lacks room.</summary>
+/// <summary>Judges one script by its effect on the keys that lack room.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A script that adds before it has removed is refused at once.</item>
@@ -19,28 +14,46 @@ internal sealed record RoomShortage(CommandResult Refusal, bool IsSevere);
 /// <item>A change in place decides nothing: a queue numbers a new job so, and a lock counts its holders down. Then the total counts.</item>
 /// </list>
 /// </remarks>
-internal sealed class ScriptGrowth(Workspace records, RoomShortage shortage, bool allowsOom)
+internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool allowsOom)
 {
     private readonly long _grownBefore = records.GrownBytes;
     private bool _hasRemoved = allowsOom;
     private bool _mayFinish = allowsOom;
-    private bool _mayHaveAdded;
+    private ReadOnlyMemory<byte>? _added; // A key to which it may have added; one with a severe shortage if there is any.
 
-    /// <summary>The script must be stopped.</summary>
-    public bool IsRefused { get; private set; }
+    /// <summary>The answer for its batch if the script must be stopped; otherwise null.</summary>
+    public CommandResult? Refusal { get; private set; }
 
-    public void BeforeCall(in ScriptCall call) =>
-        IsRefused = !_hasRemoved && !ChangesInPlace(call.Command) && Growth.IsPossible(call.Command, call.Arguments, static _ => false);
+    public void BeforeCall(in ScriptCall call)
+    {
+        if (!_hasRemoved && !ChangesInPlace(call.Command) && shortage.GrownBy(call, records.Prefix, countersExist: false) is { } key)
+        {
+            Refusal ??= shortage.Refuse(key);
+        }
+    }
 
     public void AfterCall(in ScriptCall call)
     {
-        _mayHaveAdded |= Growth.IsPossible(call.Command, call.Arguments, exists: _ => records.Found > 0);
-        _hasRemoved |= call.Command.IsWrite && !ChangesInPlace(call.Command);
-        _mayFinish |= _hasRemoved && !_mayHaveAdded;
+        if (shortage.GrownBy(call, records.Prefix, records.Found > 0) is { } key && (_added is null || shortage.IsSevereFor(key)))
+        {
+            _added = key.ToArray();
+        }
+
+        _hasRemoved |= call.Command.IsWrite && !ChangesInPlace(call.Command) && NamesKeyWithoutRoom(call);
+        _mayFinish |= _hasRemoved && _added is null;
     }
 
-    public void End() => IsRefused = _mayHaveAdded && records.GrownBytes > _grownBefore && (!_mayFinish || shortage.IsSevere);
+    public void End()
+    {
+        if (_added is { } key && records.GrownBytes > _grownBefore && (!_mayFinish || shortage.IsSevereFor(key)))
+        {
+            Refusal ??= shortage.Refuse(key);
+        }
+    }
 
     private static bool ChangesInPlace(DataCommand command) =>
         command.Name is "incr" or "decr" or "incrby" or "decrby" or "hincrby" or "lset";
+
+    private bool NamesKeyWithoutRoom(ScriptCall call) => call.Command.NeededRights(call.Arguments)
+        .Any(key => key.IsWrite && shortage.Covers(RedisDatabase.KeyOf(records.Prefix, key.Prefix)));
 }

@@ -70,7 +70,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         : changes.Bytes > records.Limits.BatchBytes ? $"its writes exceed the limit of {records.Limits.BatchMebibytes} MiB"
         : changes.Count > MaxChanges ? $"its writes exceed the limit of {MaxChanges} keys and pages"
         : _messages > MaxMessages ? $"its messages exceed the limit of {MaxMessages}"
-        : Growth is { IsRefused: true } ? "there is no room for its writes"
+        : Growth is { Refusal: not null } ? "there is no room for its writes"
         : _limit ?? Listing?.Exceeded;
 
     private int TraceBytes => ScriptTrace.FrameBytes + _calls.Length + _reply.Length;

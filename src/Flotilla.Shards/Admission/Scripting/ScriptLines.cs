@@ -51,6 +51,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     private readonly List<Line> _running = []; // Those with a round, oldest first.
     private readonly ListingCursors _cursors = new();
     private readonly OpenRounds _open = new();
+    private readonly HashSet<Slot> _demanded = [];
     private Line? _needsMuch; // Only its round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
@@ -113,14 +114,29 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     }
 
     /// <summary>A write that has passed goes into a later entry, so the next rounds of its slots must wait for that.</summary>
-    public void AwaitAgain(in ParsedCommand postponed)
+    public void AwaitAgain(Slot slot)
     {
-        foreach (var slot in postponed.Slots())
-        {
-            _lines.GetValueOrDefault(slot)?.Awaited = null;
-            _ = _open.Take(slot);
-        }
+        _lines.GetValueOrDefault(slot)?.Awaited = null;
+        _ = _open.Take(slot);
     }
+
+    /// <summary>
+    /// Whether the leader can propose an entry of its own that writes to a slot, without outdating a script. If not, no further round of
+    /// the slot begins until <see cref="EndDemands"/>. Call <see cref="AwaitAgain"/> once the entry is proposed.
+    /// </summary>
+    public bool Demand(Slot slot)
+    {
+        var line = _lines.GetValueOrDefault(slot);
+        var isFree = line?.Round is null && !path.HasUnproposed(slot);
+        if (!isFree && line is not null)
+        {
+            _demanded.Add(slot);
+        }
+
+        return isFree;
+    }
+
+    public void EndDemands() => _demanded.Clear();
 
     /// <summary>Records have come from the disk, or a count of subscribers from the other nodes.</summary>
     public void Fetched()
@@ -231,8 +247,8 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         && (line.Round is null ? MayBegin(line) && _running.Count < MaxRounds && !claim.IsOverdue : !line.IsWaiting)
         && (RunningBytes <= MaxRunningBytes || line == (_needsMuch ?? _running[0]));
 
-    private bool MayBegin(Line line) =>
-        line.Awaited <= LastApplied || (line is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _open.Has(line.Slot));
+    private bool MayBegin(Line line) => !_demanded.Contains(line.Slot)
+        && (line.Awaited <= LastApplied || (line is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _open.Has(line.Slot)));
 
     // False if the round has ended.
     private bool Continue(Line line, ref double usedMs)
@@ -396,7 +412,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
 
         public IEnumerator<Pause>? Steps { get; set; }
 
-        /// <summary>Its script waits for the disk, or for a count of subscribers.</summary>
+        /// <summary>The script waits for the disk, or for a count of subscribers.</summary>
         public bool IsWaiting { get; set; }
 
         /// <summary>The script for which a hold was proposed; null for none.</summary>

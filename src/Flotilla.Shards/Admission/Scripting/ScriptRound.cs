@@ -69,8 +69,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>The limits of the entries that its batches will be in.</summary>
     public EntryLimits Limits { get; init; } = EntryLimits.Default;
 
-    /// <summary>The shard's lack of room for more records; null while it has room.</summary>
-    public RoomShortage? Shortage { get; init; }
+    /// <summary>Which keys lack room; null while all have room.</summary>
+    public IShortage? Shortage { get; init; }
 
     /// <summary>The time that it has taken, without its pauses.</summary>
     public double UsedMs { get; private set; }
@@ -136,7 +136,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             MaxValueBytes = command.MaxValueBytes,
             Level = machine.Level,
             Limits = Limits,
-            CountsGrowth = Shortage is not null,
+            CountsGrowth = Shortage is null ? null : Shortage.Covers,
             Version = new Version(0, 0, ulong.MaxValue, ++_batches),
         };
 
@@ -305,7 +305,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             }
         }
 
-        Refusal = host.Growth is { IsRefused: true } ? Shortage!.Refusal : null;
+        Refusal = host.Growth?.Refusal;
         _isSpoilt = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
         if (_trace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)
         {

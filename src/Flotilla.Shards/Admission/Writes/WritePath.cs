@@ -1,5 +1,6 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.Admission.Quotas;
 using Flotilla.Shards.Admission.Scripting;
 using Flotilla.Shards.Hosting;
 using Flotilla.Shards.Hosting.Memory;
@@ -12,7 +13,7 @@ namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
 /// The way of a write into the log: through the stages in their order, and then into the next entry. A new rule that delays or refuses
-/// writes, such as a quota, is one more <see cref="IWriteStage"/> at the head of the list. Behind the scripts nothing else may hold
+/// writes is one more <see cref="IWriteStage"/> at the head of the list. Behind the scripts nothing else may hold
 /// a write back, since their rounds wait only for locks and heavy writes.
 /// </summary>
 /// <remarks>No write in a stage is in a log, so every refusal here is definite.</remarks>
@@ -29,12 +30,15 @@ internal sealed class WritePath : ReplicaPart
         _held = held;
         _modes = modes;
         _room = room;
+        Quotas = new QuotaGate(context, this, room.Quotas);
         Scripts = new ScriptLines(context, this, room, claim);
         Locks = new LockLine(context, this);
         Heavy = new HeavyWrites(context, this);
-        _stages = [Scripts, Locks, Heavy];
+        _stages = [Quotas, Scripts, Locks, Heavy];
         Proposals = new Proposals(Options);
     }
+
+    public QuotaGate Quotas { get; }
 
     public ScriptLines Scripts { get; }
 
@@ -103,6 +107,9 @@ internal sealed class WritePath : ReplicaPart
     /// <summary>How many writes wait in a stage.</summary>
     public int CountIn(IWriteStage stage) => _held.CountOf(stage.WaitsFor);
 
+    /// <summary>A time not after the first deadline of the writes that wait in a stage.</summary>
+    public Instant NextRefusalIn(IWriteStage stage) => _held.EarliestDeadlineOf(stage.WaitsFor);
+
     /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
     public bool IsLocked(Slot slot) => Locks.Holds(slot);
 
@@ -151,6 +158,7 @@ internal sealed class WritePath : ReplicaPart
             RefuseAllIn(Heavy, refusal);
         }
 
+        Quotas.Proposed();
         Heavy.Proposed();
         Scripts.Proposed();
     }
@@ -193,7 +201,7 @@ internal sealed class WritePath : ReplicaPart
 
         while (Proposals.Postponed.TryDequeue(out var write))
         {
-            Scripts.AwaitAgain(write.Parsed);
+            Array.ForEach(write.Parsed.Slots(), Scripts.AwaitAgain);
             var runsAgain = write.Script is not null && write.Parsed.Redis!.Head.Guard is null;
             Admit(in write, Array.IndexOf(_stages, runsAgain ? Scripts : Heavy));
         }

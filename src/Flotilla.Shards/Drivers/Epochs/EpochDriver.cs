@@ -207,7 +207,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     private bool Between(Leading leading, StateMachine machine, Raft.Raft raft, Instant now)
     {
         (leading.Work, leading.Round) = (Work.None, null); // The applied state has the names of the lost voters now.
-        if (leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode)
+        if (leading.Switch is { } wish && wish.Mode != machine.Ownership.Mode && machine.Ownership.Allows(wish.Mode))
         {
             return leading.Await(setMode(wish.Mode)) || Again(now);
         }

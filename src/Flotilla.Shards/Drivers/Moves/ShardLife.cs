@@ -38,7 +38,7 @@ public static class ShardLife
 
             // The mode comes first, and the state after it is applied, since a shard in sync or chain must not move
             // slots to one with a weaker mode.
-            ShardState.Joining when ownership.Mode == ShardMode.Raft && ModeToTake(view) is { } mode =>
+            ShardState.Joining when ownership.Mode == ShardMode.Raft && ModeToTake(view) is { } mode && ownership.Allows(mode) =>
                 [new ShardLogEntry.SetMode(mode)],
             ShardState.Joining => [new ShardLogEntry.SetState(ShardState.Active)],
             ShardState.Leaving when IsLastResort(self, view) => [new ShardLogEntry.SetState(ShardState.Active)],

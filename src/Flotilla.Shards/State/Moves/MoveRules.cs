@@ -1,6 +1,7 @@
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.ExactlyOnce;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Shards.State.Records;
 using Flotilla.Shards.State.Transactions;
 using Flotilla.Topology;
@@ -89,6 +90,7 @@ internal sealed class MoveRules(
             ShardLogEntry.SetState s => SetState(s.State),
             ShardLogEntry.SetRing s => SetRing(s),
             ShardLogEntry.SetMode s => SetMode(s.Mode),
+            ShardLogEntry.SetQuotas s => SetQuotas(s.Table),
             ShardLogEntry.Yield s => Yield(s, index),
             ShardLogEntry.Bookmark s => KeepBookmark(s, index),
             ShardLogEntry.SetInSync s => s.IsIn
@@ -446,6 +448,11 @@ internal sealed class MoveRules(
 
     private bool SetMode(ShardMode mode)
     {
+        if (!ownership.Allows(mode))
+        {
+            return false;
+        }
+
         var changes = ownership.Mode != mode;
         if (changes && !ownership.NeedsAllInSync)
         {
@@ -456,6 +463,13 @@ internal sealed class MoveRules(
         ownership.Mode = mode;
 
         return changes;
+    }
+
+    private bool SetQuotas(QuotaTable table)
+    {
+        var takes = table.Version > ownership.Quotas.Version && StateMachine.KindOf(ownership.Mode) is null;
+        ownership.Quotas = takes ? table : ownership.Quotas;
+        return takes;
     }
 
     private bool SetRing(ShardLogEntry.SetRing step)

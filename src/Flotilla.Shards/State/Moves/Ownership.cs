@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
@@ -47,6 +48,9 @@ public sealed class Ownership
 
     /// <summary>That document.</summary>
     public AccessPages Access { get; private set; } = AccessPages.Empty;
+
+    /// <summary>The quotas that this shard enforces. It has none while its mode is quorum or async, which bypass the log.</summary>
+    public QuotaTable Quotas { get; internal set; } = QuotaTable.Empty;
 
     /// <summary>The shard's mode.</summary>
     public ShardMode Mode { get; internal set; } = ShardMode.Raft;
@@ -107,6 +111,9 @@ public sealed class Ownership
     /// there are many snapshots and few moves.
     /// </summary>
     internal byte[] Encoded => _encoded ??= OwnershipCodec.Encode(this);
+
+    /// <summary>Whether the shard may switch to a mode. Quorum and async would bypass its quotas.</summary>
+    public bool Allows(ShardMode mode) => Quotas.All.Count == 0 || mode is not (ShardMode.Quorum or ShardMode.Async);
 
     /// <summary>The epoch of a slot; 0 if the shard does not own it.</summary>
     internal uint EpochOf(Slot slot) => Slots[slot].Value;

@@ -1,5 +1,6 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
@@ -18,6 +19,7 @@ namespace Flotilla.Shards.State.Moves;
 ///             mode:u8   count × node:bytes                                                  since image format 4
 ///             [ring:varint  isPaused:u8 (0, 1)]             unless version 1, not paused, and nothing follows
 ///             [access:varint (1 or more)  document:bytes]   users and rights (AccessPages), if there is a version
+///             [quotas]                                      QuotaTable, if there is a version; without users, a 0 comes before
 /// outgoing  = begin:varint  phase:u8  shard:varint  group:varint  [slots, if open or frozen]
 ///             [frozenAt:varint  frozenTime:varint (ms)  sessions, if frozen]
 /// incoming  = id  phase:u8  shard:varint  [attempt  chunks:varint  slots  sets  sessions, if it is not decided]
@@ -28,7 +30,7 @@ internal static class OwnershipCodec
     // Where releases up to 1.6.0 had a weight of the shard on the ring. No command set it.
     private const int Weight = 100;
 
-    public static byte[] Encode(Ownership ownership, byte format = StateImage.Format)
+    public static byte[] Encode(Ownership ownership, byte format = StateImage.Format, bool withQuotas = true)
     {
         var to = new EncodedWriter();
         to.Byte((byte)ownership.State);
@@ -80,7 +82,8 @@ internal static class OwnershipCodec
         }
 
         // Earlier releases never read these fields, because they need a format level that those releases refuse.
-        if (ownership.RingVersion > Ring.First || ownership.IsPaused || ownership.AccessVersion > 0)
+        withQuotas &= ownership.Quotas.Version > 0;
+        if (ownership.RingVersion > Ring.First || ownership.IsPaused || ownership.AccessVersion > 0 || withQuotas)
         {
             to.Varint((uint)ownership.RingVersion);
             to.Byte(ownership.IsPaused ? (byte)1 : (byte)0);
@@ -90,6 +93,15 @@ internal static class OwnershipCodec
         {
             to.Varint(ownership.AccessVersion);
             to.Bytes(ownership.Access.Write().Span);
+        }
+        else if (withQuotas)
+        {
+            to.Varint(0);
+        }
+
+        if (withQuotas)
+        {
+            ownership.Quotas.Write(to);
         }
 
         return to.ToArray();
@@ -159,9 +171,14 @@ internal static class OwnershipCodec
             ownership.IsPaused = reader.Byte() == 1;
         }
 
+        if (reader.Remaining > 0 && reader.Varint(ulong.MaxValue) is > 0 and var accessVersion)
+        {
+            reader.Require(ownership.RestoreAccess(accessVersion, reader.Bytes()), "the users are malformed");
+        }
+
         if (reader.Remaining > 0)
         {
-            reader.Require(ownership.RestoreAccess(reader.Varint(ulong.MaxValue), reader.Bytes()), "the users are malformed");
+            ownership.Quotas = QuotaTable.Read(ref reader);
         }
 
         reader.Require(reader.Remaining == 0, "bytes follow the ownership");

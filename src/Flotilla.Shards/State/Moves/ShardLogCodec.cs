@@ -2,6 +2,7 @@ using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.State.Epochs;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
@@ -33,6 +34,8 @@ namespace Flotilla.Shards.State.Moves;
 ///   22 Yield    ownerShard:varint (1 or more)  owner:varint  slots                 since format level 7
 ///   23 Bookmark move:varint  through:varint  from:bytes                            since format level 9
 ///   24 Hold     slot:varint  until:varint (ms)                                     since format level 9
+///   25 SetQuotas  QuotaTable                                                       since format level 9
+///   26 Evict    count:varint  count × (key:bytes  version)                         since format level 9
 /// id      = source:varint  begin:varint             attempt = term:varint  number:varint
 /// set     = ranges:varint  ranges × (gap:varint  length:varint (1 or more))    gap: slots that are not in it before the range
 /// slots   = set   runs of (epoch:varint (1 or more)  count:varint), neighbours with different epochs, over the set's slots
@@ -169,6 +172,20 @@ public static class ShardLogCodec
                 writer.Varint(s.Slot.Value);
                 writer.Varint((ulong)s.UntilMs);
                 break;
+            case ShardLogEntry.SetQuotas s:
+                writer.Byte(25);
+                s.Table.Write(writer);
+                break;
+            case ShardLogEntry.Evict s:
+                writer.Byte(26);
+                writer.Varint((ulong)s.Victims.Count);
+                foreach (var (key, version) in s.Victims)
+                {
+                    writer.Bytes(key.Span);
+                    writer.Version(version);
+                }
+
+                break;
             default:
                 throw new InvalidOperationException($"{step.GetType().Name} is not encoded.");
         }
@@ -273,9 +290,24 @@ public static class ShardLogCodec
                 return new ShardLogEntry.Bookmark(reader.Index(), reader.Index(), reader.Bytes());
             case 24:
                 return new ShardLogEntry.Hold(new Slot((ushort)reader.Varint(Slot.Count - 1)), (long)reader.Varint(long.MaxValue));
+            case 25:
+                return new ShardLogEntry.SetQuotas(QuotaTable.Read(ref reader));
+            case 26:
+                return ReadEvict(ref reader);
             default:
                 throw new MalformedPayloadException($"there is no step of kind {kind}", reader.At - 1);
         }
+    }
+
+    private static ShardLogEntry.Evict ReadEvict(ref EncodedReader<MalformedPayloadException> reader)
+    {
+        var victims = new List<(ReadOnlyMemory<byte>, Data.Version)>();
+        for (var left = reader.Int32(0, int.MaxValue); left > 0; left--)
+        {
+            victims.Add((reader.Bytes(), reader.Version()));
+        }
+
+        return new ShardLogEntry.Evict(victims);
     }
 
     private static ShardLogEntry.Receive ReadReceive(ref EncodedReader<MalformedPayloadException> reader)

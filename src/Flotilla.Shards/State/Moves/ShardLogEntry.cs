@@ -1,8 +1,10 @@
 using Flotilla.Primitives;
 using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
 using Flotilla.Topology.Descriptors;
+using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Moves;
 
@@ -144,6 +146,16 @@ public abstract record ShardLogEntry
     /// <param name="Slot">The slot.</param>
     /// <param name="UntilMs">The log time at which the hold ends at the latest. 0 ends an earlier one.</param>
     public sealed record Hold(Slot Slot, long UntilMs) : ShardLogEntry;
+
+    /// <summary>
+    /// Replaces the table of quotas by a newer one. In the modes quorum and async it has no effect, and neither has a switch to these
+    /// while there are quotas. Only at format level <see cref="FormatLevel.Quotas"/> and above.
+    /// </summary>
+    public sealed record SetQuotas(QuotaTable Table) : ShardLogEntry;
+
+    /// <summary>Removes records of caches (<c>Eviction</c>). Only at format level <see cref="FormatLevel.Quotas"/> and above.</summary>
+    /// <param name="Victims">Their keys, with the versions that the leader has seen.</param>
+    public sealed record Evict(IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Victims) : ShardLogEntry;
 
     /// <summary>
     /// Gives up slots that another shard has under higher epochs (<c>MissedMoves</c>). Only at format level

@@ -3,6 +3,7 @@ using Flotilla.Data.Cache;
 using Flotilla.Raft;
 using Flotilla.Redis;
 using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology;
 using Version = Flotilla.Data.Version;
 
@@ -46,6 +47,12 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
 
     /// <summary>The records and bytes in each slot.</summary>
     public SlotCounts Counts { get; set; } = new();
+
+    /// <summary>What the records use of each quota.</summary>
+    public QuotaCounts Quotas { get; } = new();
+
+    /// <summary>Hears of the records that clients read; null while no quota evicts.</summary>
+    public RecentReads? Reads { get; set; }
 
     /// <summary>False if certainly no record has pages.</summary>
     public bool HasHidden => Counts.Hidden.Keys > 0 || HasDeferred;
@@ -147,7 +154,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         Note(key, value, version, expiresAtMs); // First, since the spans may be of the store.
         _ = DropDeferred(key);
-        var before = BeginChange(key, RecordCount.Of(key, value, expiresAtMs));
+        var before = BeginChange(key, value, RecordCount.Of(key, value, expiresAtMs));
         store.Put(key, value, version, expiresAtMs);
         EndChange(before);
     }
@@ -157,7 +164,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     {
         Note(key, value.Span, version, expiresAtMs);
         _ = DropDeferred(key);
-        var before = BeginChange(key, RecordCount.Of(key, value.Span, expiresAtMs));
+        var before = BeginChange(key, value.Span, RecordCount.Of(key, value.Span, expiresAtMs));
         store.PutKept(key, value, version, expiresAtMs);
         EndChange(before);
     }
@@ -189,7 +196,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             }
             else
             {
-                var before = BeginChange(key.Span, RecordCount.Of(key.Span, value.Span, expiresAtMs));
+                var before = BeginChange(key.Span, value.Span, RecordCount.Of(key.Span, value.Span, expiresAtMs));
                 store.Put(key.Span, value.Span, version, expiresAtMs);
                 EndChange(before);
             }
@@ -204,7 +211,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         TellMoves(key, [], version: null, 0);
         Listener?.Note(key);
         var change = DigestOfRemoval(key);
-        var (before, existed) = (BeginChange(key, default), DropDeferred(key) | store.Remove(key));
+        var (before, existed) = (BeginChange(key, [], default), DropDeferred(key) | store.Remove(key));
         EndChange(before);
         _changes += existed ? change : 0;
         return existed;
@@ -230,6 +237,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>A cursor over the records of some slots. It sees deferred records only after <see cref="WriteDeferred"/>.</summary>
     public RecordCursor OpenCursor(SlotSet slots, bool hasValues) =>
         new(store, new RecordSelection(key => slots.Contains(Slot.Of(key)), hasValues));
+
+    /// <summary>A cursor over any selection. It sees no deferred record.</summary>
+    public RecordCursor OpenCursor(RecordSelection selection) => new(store, selection);
 
     /// <summary>A cursor over the keys below one, with summaries of their values. It sees no deferred record.</summary>
     public RecordCursor OpenKeys(byte[]? end, int? most = null) =>
@@ -265,8 +275,13 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     }
 
     // Only databases and hidden records count expiries, and so need the old record. Other changes follow from the store's totals.
-    private (Slot Slot, long Count, long Bytes)? BeginChange(ReadOnlySpan<byte> key, RecordCount next)
+    private (Slot Slot, long Count, long Bytes)? BeginChange(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, RecordCount next)
     {
+        if (Quotas.Any)
+        {
+            Quotas.NoteChange(store, key, value, isRemoved: next.Keys == 0);
+        }
+
         if (!key.StartsWith(RedisDatabase.Mark) && !HiddenRange.Contains(key))
         {
             return (Slot.Of(key), Count, Bytes);

@@ -74,6 +74,15 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
+    /// <summary>Removes a record of a cache to make room.</summary>
+    public void Evict(ReadOnlySpan<byte> key, in Record old)
+    {
+        machine.Guards.NoteWrite(key);
+        machine.KeyEvents?.Add(KeyEventKinds.Evicted, "evicted", key);
+        Remove(key, old.Version, ShardEventKind.Delete, Plain);
+        machine.Expiry.Change(key, old.ExpiresAtMs, 0);
+    }
+
     Version IMergeTarget.VersionOf(ReadOnlySpan<byte> key) => Store.TryGet(key, out var record) ? record.Version : Version.None;
 
     void IMergeTarget.Put(in Item item) => Put(new Record(item.Key, item.Value, item.Stamp.Version, item.ExpiresAtMs), ExpiryOf(item.Key));

@@ -135,7 +135,7 @@ internal static class ScanPages
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            value = request.OmitsValues ? value[..Math.Min(value.Length, RecordSelection.HeadBytes)] : value;
+            value = request.OmitsValues ? value[..Math.Min(value.Length, RecordSelection.TypeBytes)] : value;
             if (Admits(key, value.Length, expiresAtMs))
             {
                 // One array for key and value halves the allocations.

@@ -52,6 +52,9 @@ internal sealed record RunSettings(
     /// <summary>The operator also switches to mode async.</summary>
     public bool UsesAsync { get; init; }
 
+    /// <summary>The clients write to caches, whose quotas change.</summary>
+    public bool HasQuotas { get; init; }
+
     /// <summary>What the cluster loses after it has healed.</summary>
     public Disaster Disaster { get; init; }
 
@@ -91,6 +94,18 @@ internal sealed record RunSettings(
         {
             1 => Disaster.LosesMajority,
             2 => Disaster.DiskIsPutBack,
+            _ => Disaster.None,
+        },
+    };
+
+    public RunSettings ForQuotas(ulong seed) => this with
+    {
+        HasQuotas = true,
+        UsesQuorum = false,
+        Disaster = (seed % 8) switch
+        {
+            1 or 2 => Disaster.LosesAll,
+            3 or 4 => Disaster.LosesMajority,
             _ => Disaster.None,
         },
     };

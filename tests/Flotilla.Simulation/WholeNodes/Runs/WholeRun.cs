@@ -7,6 +7,7 @@ using Flotilla.Primitives;
 using Flotilla.Simulation.WholeNodes.Clients;
 using Flotilla.Simulation.WholeNodes.Fleet;
 using Flotilla.Simulation.WholeNodes.Limits;
+using Flotilla.Simulation.WholeNodes.Quotas;
 using Flotilla.Simulation.WholeNodes.Transactions;
 using Flotilla.Testing.Machines;
 
@@ -33,6 +34,9 @@ public sealed class WholeRun
     /// <summary>From this one on, the nodes have zones, and the cluster heals and balances itself among the faults.</summary>
     public const ulong FirstFleetSeed = 9_000_001;
 
+    /// <summary>From this one on, caches evict while their quotas change, and some clusters are restored or recovered.</summary>
+    public const ulong FirstQuotaSeed = 10_000_001;
+
     private const double FaultSeconds = 15;
 
     private readonly SortedDictionary<string, int> _counts = new(StringComparer.Ordinal);
@@ -48,6 +52,7 @@ public sealed class WholeRun
         {
             < FirstTransactionSeed => Settings,
             < FirstLimitSeed => Settings with { Transacts = true, Shards = Settings.Shards + 1 },
+            >= FirstQuotaSeed => Settings.ForQuotas(seed),
             >= FirstFleetSeed => Settings.ForFleet(seed, Random),
             >= FirstTransferSeed => Settings.ForTransfers(kind: seed % 5) with { HasLargeShards = seed % 3 != 0 },
             _ => Settings.WithSmallLimits() with
@@ -217,6 +222,7 @@ public sealed class WholeRun
         await StartClusterAsync();
         await (Settings switch
         {
+            { HasQuotas: true } => new QuotaRun(this).RunAsync(),
             { Zones: > 0 } => new FleetRun(this).RunAsync(),
             { HasSmallNodes: true } => new LimitRun(this).RunAsync(),
             { Transacts: true } => ServeTransactionsAsync(),
@@ -232,7 +238,7 @@ public sealed class WholeRun
         Router = new HostPort($"{_router.Host.Address}", 3000);
         Supervisor = new Supervisor(this);
         _ = BeginAsync(Supervisor.RunAsync());
-        if (Settings.HasSmallNodes || Settings.Zones > 0)
+        if (Settings.HasSmallNodes || Settings.Zones > 0 || Settings.HasQuotas)
         {
             await AwaitLevelAsync(FormatLevel.Newest);
         }

@@ -1,0 +1,80 @@
+using System.Text;
+using Flotilla.Cli.Status;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
+using Flotilla.Server;
+using Flotilla.Shards.State.Quotas;
+
+namespace Flotilla.Cli.Commands;
+
+/// <summary>Finds out what a change of quotas means for the records that exist, so that the operator can be asked first.</summary>
+internal sealed class EvictionNotice(Invocation invocation, QuotasDocument present)
+{
+    /// <summary>A cache evicts down to about this part of its quota.</summary>
+    private const double Kept = 0.9;
+
+    /// <summary>A warning of <c>GET /sizes</c> with these words does not concern the sum.</summary>
+    private const string OnlyRows = "The total is right";
+
+    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(10);
+
+    /// <summary>What the operator must know before a quota is set, or with null removed. Null if no record is at stake.</summary>
+    public async Task<string?> OfAsync(string prefix, Quota? next)
+    {
+        var own = present.Quotas.FirstOrDefault(quota => quota.Prefix == prefix);
+        var outer = present.Quotas.LastOrDefault(quota => IsWithin(prefix, quota.Prefix));
+        if (next is null)
+        {
+            return own is not null && outer is { Evict: true } && (own.Keys > 0 || !own.Counted)
+                ? Notice(prefix, own, outer.Prefix, outer.Bytes + own.Bytes - (Kept * outer.MaxBytes))
+                : null;
+        }
+
+        if (!next.Evicts)
+        {
+            return null;
+        }
+
+        var records = own is { Counted: true } ? own : await MeasureAsync(prefix);
+        var excess = records.Bytes - (Kept * next.MaxBytes);
+        var changesNothing = own is { Evict: true } && (own.MaxBytes <= next.MaxBytes || (records.Counted && excess <= 0));
+        return changesNothing || records is { Counted: true, Keys: 0 } ? null : Notice(prefix, records, prefix, excess);
+    }
+
+    private static bool IsWithin(string inner, string outer) =>
+        inner.Length > outer.Length && inner.StartsWith(outer, StringComparison.Ordinal);
+
+    private static string Notice(string prefix, QuotaDocument records, string cache, double excess)
+    {
+        var atOnce = excess > 0 ? $"About {ByteSize.Text((long)excess)} go at once" : "None goes now";
+        return $"{QuotaGrid.NameOf(prefix)} has {(records.Counted ? "" : "at least ")}{records.Keys:N0} records of "
+            + $"{ByteSize.Text(records.Bytes)}. From now on the quota for {QuotaGrid.NameOf(cache)} may evict any of them. "
+            + (records.Counted ? $"{atOnce}." : "They could not all be counted, so any number may go at once.");
+    }
+
+    // The records under a prefix, without those of inner quotas.
+    private async Task<QuotaDocument> MeasureAsync(string prefix)
+    {
+        var options = CommonFlags.ClientOptions(invocation);
+        var patience = invocation.Has(CommonFlags.Timeout) ? options.Timeout : Patience;
+        using var client = new FlotillaClient(options with { Timeout = patience, ReadAttemptTimeout = patience });
+        var (_, sizes, error) = await client.SizesAsync(Encoding.UTF8.GetBytes(prefix), limit: 1, invocation.Shell.Stop);
+        invocation.Shell.Stop.ThrowIfCancellationRequested();
+        if (sizes is null)
+        {
+            invocation.Warn($"the records can't be counted: {Printable.Field(error?.Message ?? "no answer")}");
+        }
+
+        // A user is only told of the records that he may read.
+        var config = await client.ConfigAsync(invocation.Shell.Stop);
+        var seesAll = (config.Document?.WritablePrefixes ?? [""]).Any(allowed => prefix.StartsWith(allowed, StringComparison.Ordinal));
+        var inner = present.Quotas.Where(quota => IsWithin(quota.Prefix, prefix)).ToList();
+        return new QuotaDocument(prefix, 0, Evict: false)
+        {
+            Keys = Math.Max(0, (sizes?.Keys ?? 0) - inner.Sum(static quota => quota.Keys)),
+            Bytes = Math.Max(0, (sizes?.Bytes ?? 0) - inner.Sum(static quota => quota.Bytes)),
+            Counted = seesAll && sizes?.Warnings.All(static warning => warning.Contains(OnlyRows, StringComparison.Ordinal)) == true,
+        };
+    }
+}

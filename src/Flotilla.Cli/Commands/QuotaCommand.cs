@@ -1,0 +1,150 @@
+using System.CommandLine;
+using System.Text;
+using Flotilla.Cli.Flags;
+using Flotilla.Cli.Output;
+using Flotilla.Cli.Status;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Server;
+using Flotilla.Shards.State.Quotas;
+
+namespace Flotilla.Cli.Commands;
+
+/// <summary><c>flotilla quota</c>.</summary>
+internal sealed class QuotaCommand : CliCommand
+{
+    private static readonly Flag<RedisDatabase?> Database =
+        new("--database", "NAME", "A Redis database; a prefix then means its keys", Readers.Database) { IsOnlyTyped = true };
+
+    private static readonly Toggle Evict = new("--evict", "set: the records are a cache, and the least recently used ones go to make room");
+    private static readonly Toggle Yes = new("--yes", "Do not ask before existing records can be evicted");
+
+    private readonly Argument<string> _step = new("STEP") { Description = "list, set or remove" };
+    private readonly Argument<string[]> _words = new("PREFIX SIZE")
+    {
+        Description = "What the keys begin with; and for set, the most bytes of their keys and values",
+        Arity = ArgumentArity.ZeroOrMore,
+    };
+
+    public QuotaCommand()
+        : base(
+            "quota",
+            "Limits the size of a prefix or a Redis database. A full quota refuses growth, or evicts. The longest prefix of a key counts.",
+            "flotilla quota set orders/ 50GiB", "refuses growth",
+            "flotilla quota set --database 3 2GiB --evict", "a cache; asks first if it has records",
+            "flotilla quota set --database 3 session: 1GiB", "protects a part of that cache",
+            "flotilla quota list", "use, refusals and evictions",
+            "flotilla quota remove orders/", "no limit any more")
+    {
+        Add(_step);
+        Add(_words);
+        Use(Database, Evict, Yes, ChangeRun.Wait);
+        Use(CommonFlags.Client);
+    }
+
+    /// <inheritdoc/>
+    public override async Task<int> RunAsync(Invocation invocation)
+    {
+        var step = invocation.Argument(_step)!;
+        var words = invocation.Argument(_words) ?? [];
+        if (step is not ("list" or "set" or "remove"))
+        {
+            throw new UsageException($"there is no quota command '{step}': list, set or remove");
+        }
+
+        if (step is "list" && (words.Length > 0 || invocation.Has(Database)))
+        {
+            throw new UsageException("list takes no prefix or database: flotilla quota list");
+        }
+
+        if (step is not "set" && invocation.IsTyped(Evict))
+        {
+            throw new UsageException($"{Evict.Name} belongs to: flotilla quota set PREFIX SIZE");
+        }
+
+        var quota = step is "set" ? QuotaOf(invocation, words) : null;
+        var prefix = step is "remove" ? PrefixOf(invocation, words, "flotilla quota remove PREFIX") : quota?.Prefix;
+        using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
+        var (outcome, present, error) = await client.QuotasAsync(invocation.Shell.Stop);
+        if (present is null)
+        {
+            return CommonFlags.Explain(invocation, outcome, error);
+        }
+
+        return prefix is null ? List(invocation, present) : await ChangeAsync(invocation, present, prefix, quota);
+    }
+
+    private static Quota QuotaOf(Invocation invocation, string[] words)
+    {
+        const string Form = "flotilla quota set PREFIX SIZE";
+        var prefix = PrefixOf(invocation, words is [.. var first, _] ? first : throw new UsageException($"a size is needed: {Form}"), Form);
+        if (!Readers.Size(1, Quota.MostBytes)(words[^1], out var bytes, out var expected))
+        {
+            throw new UsageException($"'{words[^1]}' is no size: {expected}");
+        }
+
+        // Only what is typed may remove records, and no variable or config file.
+        var quota = new Quota(prefix, bytes, invocation.IsTyped(Evict) && invocation.Get(Evict));
+        return quota.Refusal is { } refusal ? throw new UsageException(refusal) : quota;
+    }
+
+    private static string PrefixOf(Invocation invocation, string[] words, string form)
+    {
+        if (invocation.TryGet(Database, out var database) && database is null && words is [] or [""])
+        {
+            throw new UsageException("the sharded database has no prefix of its own: name one, or the database of --resp-database");
+        }
+
+        return words.Length == 1 || (words.Length == 0 && database is not null)
+            ? Encoding.UTF8.GetString((database?.Prefix ?? default).Span) + string.Concat(words)
+            : throw new UsageException($"write it as {form}, or with {Database.Name}");
+    }
+
+    private static int List(Invocation invocation, QuotasDocument present)
+    {
+        if (CommonFlags.Json(invocation))
+        {
+            Json.WriteLine(invocation.Shell.Out, present);
+        }
+        else if (present.Quotas.Count == 0)
+        {
+            invocation.Shell.Err.WriteLine("there is no quota; to make one: flotilla quota set PREFIX SIZE");
+        }
+        else
+        {
+            QuotaGrid.Of(present.Quotas).Write(invocation.Shell);
+        }
+
+        foreach (var warning in present.Warnings)
+        {
+            invocation.Warn(Printable.Field(warning));
+        }
+
+        return ExitCode.Done;
+    }
+
+    // Without a quota it removes that of the prefix. That is sent also if the table lacks it, since shards may still have it.
+    private static async Task<int> ChangeAsync(Invocation invocation, QuotasDocument present, string prefix, Quota? quota)
+    {
+        var name = QuotaGrid.NameOf(prefix);
+        if (!invocation.Get(Yes) && await new EvictionNotice(invocation, present).OfAsync(prefix, quota) is { } notice
+            && !await Consent.AskAsync(invocation.Shell, $"{notice}\n", "Nothing was changed."))
+        {
+            return ExitCode.Failed;
+        }
+
+        if (quota is null)
+        {
+            var done = present.Quotas.Any(other => other.Prefix == prefix) ? $"the quota for {name} is removed" : $"{name} had no quota";
+            return await ChangeRun.FollowAsync(invocation, (client, wait, cancel) => client.RemoveQuotaAsync(prefix, wait, cancel), done);
+        }
+
+        var setting = new QuotaSetting(prefix, quota.MaxBytes, quota.Evicts);
+        var whenFull = quota.Evicts ? "evicts to make room" : "refuses growth beyond that";
+        return await ChangeRun.FollowAsync(
+            invocation, (client, wait, cancel) => client.SetQuotaAsync(setting, wait, cancel),
+            $"{name} may have {ByteSize.Text(quota.MaxBytes)}, and {whenFull}");
+    }
+}

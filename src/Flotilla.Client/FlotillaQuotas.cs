@@ -1,0 +1,41 @@
+using System.Globalization;
+using System.Text.Json;
+using Flotilla.Contracts.Http;
+
+namespace Flotilla.Client;
+
+/// <summary>The calls of a <see cref="FlotillaClient"/> for quotas.</summary>
+public static class FlotillaQuotas
+{
+    /// <summary>All quotas with their use: <c>GET /quotas</c>.</summary>
+    public static ValueTask<DocumentResult<QuotasDocument>> QuotasAsync(this FlotillaClient client, CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(client);
+        return client.DocumentAsync(new KvRequest { Method = "GET", Path = "/quotas" }, DocumentsJson.Default.QuotasDocument, cancel);
+    }
+
+    /// <summary>
+    /// Adds a quota, or replaces that of the same prefix: <c>PUT /config/quota</c>. One that evicts removes existing records without
+    /// asking. The change is done when all shards have it. Otherwise like <see cref="FlotillaClient.AddNodeAsync"/>.
+    /// </summary>
+    public static ValueTask<DocumentResult<ChangeDocument>> SetQuotaAsync(
+        this FlotillaClient client, QuotaSetting quota, TimeSpan wait, CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(client);
+        var body = JsonSerializer.SerializeToUtf8Bytes(quota, DocumentsJson.Default.QuotaSetting);
+        var request = Change("PUT", "", wait) with { Body = body, ContentType = KvRequest.Json };
+        return client.DocumentAsync(request, DocumentsJson.Default.ChangeDocument, cancel);
+    }
+
+    /// <summary>Removes the quota of a prefix, if it has one: <c>DELETE /config/quota</c>. Its keys then count for an outer one.</summary>
+    public static ValueTask<DocumentResult<ChangeDocument>> RemoveQuotaAsync(
+        this FlotillaClient client, string prefix, TimeSpan wait, CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(client);
+        var request = Change("DELETE", $"prefix={Uri.EscapeDataString(prefix)}&", wait);
+        return client.DocumentAsync(request, DocumentsJson.Default.ChangeDocument, cancel);
+    }
+
+    private static KvRequest Change(string method, string fields, TimeSpan wait) => ChangeRequests.RepeatableChange(
+        method, string.Create(CultureInfo.InvariantCulture, $"/config/quota?{fields}waitSeconds={wait.TotalSeconds:0.###}"));
+}

@@ -1,0 +1,77 @@
+using Flotilla.Data;
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Replicas;
+using Flotilla.Shards.Drivers.Quotas;
+
+namespace Flotilla.Node.Operations.Quotas;
+
+/// <summary>
+/// How large the caches of a node may be, so that its disk does not become low. The answer is a level, and not an amount to
+/// remove. So a shortage evicts only once, although deletes free the disk only later.
+/// </summary>
+internal static class CacheRoom
+{
+    /// <summary>A cache, and a checkpoint, may have this much on any disk.</summary>
+    private const long LeastBytes = 1 << 20;
+
+    /// <summary>The files of all records should stay within this part of their room.</summary>
+    private const double Usable = 0.9;
+
+    /// <summary>Caches get this part of what other records leave. The rest is for evicted records, until a merge.</summary>
+    private const double ForCaches = 0.75;
+
+    /// <summary>How many checkpoints should fit into that rest. Writes wait for merges before there are as many.</summary>
+    private const int Checkpoints = 32;
+
+    /// <summary>
+    /// Fits the checkpoints of a node with caches to its disk. Returns the most bytes for each replica of a cache, so the largest ones
+    /// shrink first; 0 if all quotas fit.
+    /// </summary>
+    public static long Follow(LocalReplicas node)
+    {
+        var replicas = node.Host.Replicas.Select(static hosted => hosted.View).ToList();
+        var caches = replicas.SelectMany(static replica => replica.Quotas).Where(static quota => quota.Quota.Evicts).ToList();
+        if (caches.Count == 0)
+        {
+            node.Records.MaxCheckpointBytes = long.MaxValue;
+            return 0;
+        }
+
+        // Beside the files, a disk keeps room to merge them.
+        var space = node.Disk.RecordSpace - node.LogGrowthBytes;
+        var capacity = Math.Max(space / 2, space - IRecordDisk.MergeBytes);
+        node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, (capacity - node.Records.Stores.LiveBytes) / Checkpoints);
+        node.Records.CompactIfShortOfRoom();
+
+        var cached = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
+        var stored = caches.Sum(static cache => RecordMemory.Of(cache.Use?.Bytes ?? 0, cache.Use?.Keys ?? 0));
+        var others = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - stored;
+
+        // Other records may be compressed, so they take no more than the files do.
+        var room = ForCaches * ((Usable * capacity) - Math.Clamp(others, 0, node.Disk.RecordBytes));
+        return LevelOf(caches, cached > 0 && stored > 0 ? room * cached / stored : room);
+    }
+
+    // Small caches keep room to double, and the others get equal parts of the rest.
+    private static long LevelOf(List<QuotaUse> caches, double room)
+    {
+        if (caches.Sum(static cache => (double)cache.ShareBytes) <= room || caches.Count == 0)
+        {
+            return 0;
+        }
+
+        var left = caches.Count;
+        foreach (var bytes in caches.Select(static cache => cache.Use?.Bytes ?? 0).Order().SkipLast(1))
+        {
+            if (2.0 * bytes * left > room)
+            {
+                break;
+            }
+
+            room -= 2.0 * bytes;
+            left--;
+        }
+
+        return Math.Max(LeastBytes, (long)(room / left));
+    }
+}

@@ -1,0 +1,105 @@
+using Flotilla.Node.Access;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Quotas;
+using Flotilla.Shards.State.Quotas;
+using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Quotas;
+
+/// <summary>
+/// Gives the replicas here what their quotas need from the cluster: the newest table, its confirmation, the room on the voters' disks, and
+/// the reads at the followers. It rests while there is no quota.
+/// </summary>
+internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, ChangeSender sender) : PeriodicTask("the upkeep of quotas")
+{
+    private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+
+    private readonly UserChanges _document = new(access);
+    private readonly Dictionary<ShardRoute, Task> _telling = [];
+    private Task _confirming = Task.CompletedTask;
+
+    /// <inheritdoc/>
+    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    {
+        var table = cluster.Quotas();
+        var routes = cluster.Table.Shards.Where(route => route.Hosted is { View: var view } && IsConcerned(view, table)).ToList();
+        var visits = (await Task.WhenAll(routes.Select(route => VisitAsync(route, table)))).OfType<Visit>().ToList();
+
+        // No answer is awaited here, so a silent node holds up nothing else.
+        foreach (var (route, _) in _telling.Where(static told => told.Value.IsCompleted).ToList())
+        {
+            await _telling[route];
+            _telling.Remove(route);
+        }
+
+        foreach (var visit in visits.Where(visit => visit.Reads.Length > 0 && !_telling.ContainsKey(visit.Route)))
+        {
+            _telling[visit.Route] = sender.AskAsync(visit.Route, new ShardChange(ChangeKind.NoteReads, default) { Reads = visit.Reads });
+        }
+
+        if (_confirming.IsCompleted)
+        {
+            await _confirming;
+            _confirming = ConfirmAsync(visits.FindAll(visit => visit.Unconfirmed is not null || visit.Table.Version > table.Version));
+        }
+
+        return routes.Count == 0 ? Patience : Period;
+    }
+
+    private static bool IsConcerned(ReplicaView replica, QuotaTable table) =>
+        replica.Quotas.Count > 0 || (replica.Role == Role.Leader && replica.QuotaVersion != table.Version);
+
+    private Task<Visit?> VisitAsync(ShardRoute route, QuotaTable table)
+    {
+        var limits = route.Voters.Where(cluster.IsAlive).Select(voter => cluster.TraitsOf(voter)?.CacheBytes ?? 0);
+        var diskLimit = limits.Where(static bytes => bytes > 0).DefaultIfEmpty(long.MaxValue).Min();
+        return route.Hosted is { } local
+            ? ChangeServer.ActAsync<Visit?>(local, (replica, _) => Look(replica), otherwise: null, Patience)
+            : Task.FromResult<Visit?>(null);
+
+        Visit Look(Replica replica)
+        {
+            replica.Quotas.DiskLimit = diskLimit;
+
+            // A new shard takes the mode of the others first, which quotas could forbid.
+            if (replica.Ownership.State is ShardState.Active or ShardState.Leaving)
+            {
+                replica.Quotas.Follow(table);
+            }
+
+            return new Visit(route, replica.Ownership.Quotas, replica.Quotas.Unconfirmed, replica.Quotas.TakeReads());
+        }
+    }
+
+    private async Task ConfirmAsync(List<Visit> visits)
+    {
+        if (visits.Count == 0 || !await access.ConfirmAsync(NodeClock.Now.PlusMs(Patience.TotalMilliseconds)))
+        {
+            return;
+        }
+
+        var table = cluster.Quotas();
+        foreach (var visit in visits.Where(static visit => visit.Unconfirmed is not null))
+        {
+            visit.Route.Hosted?.Tell((replica, _) => replica.Quotas.Confirm(visit.Unconfirmed!, table));
+        }
+
+        if (visits.Select(static visit => visit.Table).MaxBy(static known => known.Version) is { } newest && newest.Version > table.Version)
+        {
+            _ = await _document.AdoptQuotasAsync(newest, Patience);
+        }
+    }
+
+    /// <summary>What a replica has told.</summary>
+    /// <param name="Route">Its shard.</param>
+    /// <param name="Table">The table of its log.</param>
+    /// <param name="Unconfirmed">Its tenure, if it waits for a confirmation of the table.</param>
+    /// <param name="Reads">The reads that its leader should know of.</param>
+    private sealed record Visit(ShardRoute Route, QuotaTable Table, Tenure? Unconfirmed, byte[] Reads);
+}

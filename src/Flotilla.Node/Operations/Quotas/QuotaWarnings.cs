@@ -1,0 +1,49 @@
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Drivers.Quotas;
+using Flotilla.Shards.State.Quotas;
+
+namespace Flotilla.Node.Operations.Quotas;
+
+/// <summary>What <c>status</c> says about the quotas of the shards that a node leads.</summary>
+internal static class QuotaWarnings
+{
+    private const int NearlyFullPercent = 90;
+
+    public static IEnumerable<StatusProblem> Of(IEnumerable<ReplicaView> replicas, QuotaTable table) => replicas
+        .Where(static replica => replica.Role == Role.Leader)
+        .SelectMany(replica => replica.Quotas.Select(quota => TextOf(quota, replica)).Append(TextOf(replica, table)))
+        .OfType<string>()
+        .Select(static text => new StatusProblem(StatusProblem.Warning, text, ShellLine.Flotilla("quota list")));
+
+    private static string? TextOf(ReplicaView replica, QuotaTable table) => replica switch
+    {
+        { IsEvictionStuck: true } =>
+            $"shard {replica.Shard} evicts nothing, since the shard that keeps the quotas does not answer. Its full caches refuse writes",
+        { Epoch: not null } when table.All.Count > 0 =>
+            $"shard {replica.Shard} enforces no quota, since it is in mode quorum or async. Switch it to mode raft",
+        _ => null,
+    };
+
+    private static string? TextOf(QuotaUse quota, ReplicaView replica)
+    {
+        var name = $"the quota for {Quota.NameOf(quota.Quota.Prefix)}";
+        var percent = (quota.Use?.Bytes ?? 0) * 100 / quota.LimitBytes;
+        if (quota.Quota.Evicts)
+        {
+            return quota.LimitBytes < quota.ShareBytes && 2 * percent >= NearlyFullPercent
+                ? $"{name} evicts early in shard {replica.Shard}: the disks have room for {ByteSize.Text(quota.LimitBytes)} of its "
+                    + $"{ByteSize.Text(quota.ShareBytes)}. Add disk space, or lower the quota"
+                : null;
+        }
+
+        return percent switch
+        {
+            >= 100 => $"{name} is full in shard {replica.Shard}, and refuses growth. Delete records, or raise it",
+            >= NearlyFullPercent => $"{name} is {percent} % full in shard {replica.Shard}. Delete records, or raise it",
+            _ => null,
+        };
+    }
+}

@@ -1,0 +1,75 @@
+using System.Text;
+using Flotilla.Contracts.Http;
+using Flotilla.Node;
+using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Insight;
+
+/// <summary>What the leader of a shard says of one quota. The members are those of <c>QuotaUse</c>.</summary>
+internal sealed record QuotaShare(
+    int Shard, string Prefix, long Keys, long Bytes, long ShareBytes, long LimitBytes, bool IsCounting, long Refused, long Evicted);
+
+/// <summary>Adds up the shares of quotas.</summary>
+internal static class QuotaSums
+{
+    /// <summary>The shares of the shards that a node leads.</summary>
+    public static List<QuotaShare> LedIn(ClusterView view) =>
+    [
+        .. view.Local.Where(static replica => replica.Role == Role.Leader).SelectMany(static replica => replica.Quotas.Select(one =>
+            new QuotaShare(
+                replica.Shard.Value, one.Quota.Prefix, one.Use?.Keys ?? 0, one.Use?.Bytes ?? 0, one.ShareBytes, one.LimitBytes,
+                one.IsCounting, one.Refused, one.Evicted))),
+    ];
+
+    /// <summary>Whether a shard may have keys of a quota.</summary>
+    public static bool HasShare(ShardView shard, Quota quota)
+    {
+        var prefix = Encoding.UTF8.GetBytes(quota.Prefix);
+        var slot = Quota.HasTag(prefix) ? Slot.Of(prefix).Value : (int?)null;
+        return shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last));
+    }
+
+    public static QuotasDocument Of(List<Quota> quotas, List<ShardView> shards, List<QuotaShare> shares)
+    {
+        var byPrefix = shares.ToLookup(static share => share.Prefix, StringComparer.Ordinal);
+        var missing = new SortedSet<int>();
+        var documents = quotas.ConvertAll(quota =>
+        {
+            var expected = shards.Where(shard => HasShare(shard, quota)).Select(static shard => shard.Shard.Value).ToHashSet();
+            var told = byPrefix[quota.Prefix].Where(share => expected.Remove(share.Shard)).ToList();
+            missing.UnionWith(expected);
+            return Sum(quota, told) with { Counted = expected.Count == 0 && !told.Exists(static share => share.IsCounting) };
+        });
+        List<string> warnings = [];
+        if (missing.Count > 0)
+        {
+            warnings.Add($"These shards are missing, since they have not answered or lack a quota: {string.Join(", ", missing)}.");
+        }
+
+        if (shares.Exists(share => share.IsCounting && quotas.Exists(quota => quota.Prefix == share.Prefix)))
+        {
+            warnings.Add("Records are being counted. Until a shard has counted a new quota, it does not enforce it.");
+        }
+
+        return new QuotasDocument(documents, warnings);
+    }
+
+    private static QuotaDocument Sum(Quota quota, List<QuotaShare> shares)
+    {
+        var fullest = shares.MaxBy(static share => (double)share.Bytes / share.ShareBytes);
+        return new QuotaDocument(quota.Prefix, quota.MaxBytes, quota.Evicts)
+        {
+            Bytes = shares.Sum(static share => share.Bytes),
+            Keys = shares.Sum(static share => share.Keys),
+            Refused = shares.Sum(static share => share.Refused),
+            Evicted = shares.Sum(static share => share.Evicted),
+            FullestShard = fullest?.Shard,
+            FullestPercent = fullest is null ? null : (int)Math.Min(int.MaxValue, fullest.Bytes * 100.0 / fullest.ShareBytes),
+            DiskLimitBytes = shares.Exists(static share => share.LimitBytes < share.ShareBytes)
+                ? shares.Sum(static share => share.LimitBytes)
+                : null,
+        };
+    }
+}

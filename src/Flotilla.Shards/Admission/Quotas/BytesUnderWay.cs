@@ -1,0 +1,50 @@
+using System.Runtime.InteropServices;
+using Flotilla.Raft;
+using Flotilla.Shards.State.Quotas;
+
+namespace Flotilla.Shards.Admission.Quotas;
+
+/// <summary>For each quota, the bytes of the writes that were admitted and are not applied yet.</summary>
+internal sealed class BytesUnderWay
+{
+    private readonly Dictionary<PrefixCount, long> _all = [];
+    private readonly Dictionary<PrefixCount, long> _unproposed = [];
+    private readonly Queue<(LogIndex LastEntry, PrefixCount Quota, long Bytes)> _proposed = new();
+
+    public bool HasUnproposed => _unproposed.Count > 0;
+
+    public long Of(PrefixCount quota) => _all.GetValueOrDefault(quota);
+
+    public void Add(PrefixCount quota, long bytes)
+    {
+        CollectionsMarshal.GetValueRefOrAddDefault(_all, quota, out _) += bytes;
+        CollectionsMarshal.GetValueRefOrAddDefault(_unproposed, quota, out _) += bytes;
+    }
+
+    /// <summary>The writes so far lie in the log up to this entry.</summary>
+    public void NoteProposed(LogIndex lastEntry)
+    {
+        foreach (var (quota, bytes) in _unproposed)
+        {
+            _proposed.Enqueue((lastEntry, quota, bytes));
+        }
+
+        _unproposed.Clear();
+    }
+
+    /// <summary>Forgets the writes up to an entry. False if there were none.</summary>
+    public bool ForgetUpTo(LogIndex applied)
+    {
+        var before = _proposed.Count;
+        while (_proposed.TryPeek(out var oldest) && oldest.LastEntry <= applied)
+        {
+            _proposed.Dequeue();
+            if ((_all[oldest.Quota] -= oldest.Bytes) == 0)
+            {
+                _all.Remove(oldest.Quota);
+            }
+        }
+
+        return _proposed.Count < before;
+    }
+}

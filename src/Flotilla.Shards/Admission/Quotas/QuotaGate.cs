@@ -1,0 +1,159 @@
+using Flotilla.Data;
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Quotas;
+
+namespace Flotilla.Shards.Admission.Quotas;
+
+/// <summary>Holds back or refuses the writes that may add to a quota without room. Only the leader does so, before the log.</summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A write to a full quota is refused, unless the quota evicts. Then it waits for room.</item>
+/// <item>A write also waits while those under way may fill its quota. So a burst exceeds a quota by one write at most.</item>
+/// <item>Whatever adds nothing passes, and so does a retry whose first attempt may have been executed.</item>
+/// <item>The writes to a key keep their order. Redis clients keep it themselves, with one batch for a slot at a time.</item>
+/// </list>
+/// </remarks>
+internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRules rules) : ReplicaPart(context), IWriteStage
+{
+    private readonly Queue<HeldWrite> _waiting = new();
+    private readonly HashSet<ReadOnlyMemory<byte>> _waitingKeys = new(SameBytes.Instance);
+    private readonly BytesUnderWay _underWay = new();
+    private (LogIndex Applied, long DiskLimit, bool IsStuck) _seen;
+    private bool _isStirred;
+
+    private enum Judgement
+    {
+        Passes,
+        Waits,
+        IsRefused,
+    }
+
+    public WaitReason WaitsFor => WaitReason.Quota;
+
+    public Instant NextRelease => HasWaiting && HasNews ? Now : Instant.Never;
+
+    public bool HasWaiting => _waiting.Count > 0;
+
+    private bool HasNews => _isStirred || _seen != (LastApplied, rules.DiskLimit, rules.IsEvictionStuck);
+
+    public Verdict Admit(in PendingWrite write)
+    {
+        if ((!rules.Counts.Any && !HasWaiting) || !Leads)
+        {
+            return Verdict.Pass;
+        }
+
+        switch (Judge(write.Parsed, out var quota))
+        {
+            case Judgement.Passes:
+                return Verdict.Pass;
+            case Judgement.IsRefused:
+                return new Verdict.Refuse(rules.Refuse(quota));
+            case Judgement.Waits when path.CountIn(this) > Options.MaxWaiting / 2:
+                return Verdict.QueueFull;
+            default:
+                var held = new HeldWrite(write, write.Deadline);
+                Enqueue(held);
+                return new Verdict.Wait(held);
+        }
+    }
+
+    /// <summary>A count has ended, or records have come from the disk.</summary>
+    public void Stir() => _isStirred = true;
+
+    public void Release(ClockReading clock)
+    {
+        _isStirred |= _underWay.ForgetUpTo(Leads ? LastApplied : new LogIndex(ulong.MaxValue));
+        if (!HasWaiting || !(HasNews || Now >= path.NextRefusalIn(this)))
+        {
+            return;
+        }
+
+        _isStirred = false;
+        _seen = (LastApplied, rules.DiskLimit, rules.IsEvictionStuck);
+        _waitingKeys.Clear();
+        for (var left = _waiting.Count; left > 0; left--)
+        {
+            var write = _waiting.Dequeue();
+            var judgement = Judge(write.Parsed, out var quota);
+            if (judgement == Judgement.Passes)
+            {
+                path.Pass(this, write);
+            }
+            else if (judgement == Judgement.IsRefused || (write.Deadline <= Now && quota != QuotaTable.None && rules.RoomOf(quota) <= 0))
+            {
+                path.Refuse(write, rules.Refuse(quota));
+            }
+            else
+            {
+                Enqueue(write);
+            }
+        }
+    }
+
+    public void ForgetRefused()
+    {
+        HeldRequests.ForgetRefused(_waiting);
+        _isStirred = true;
+        if (!HasWaiting)
+        {
+            _waitingKeys.Clear();
+        }
+    }
+
+    /// <summary>Call it after writes were proposed.</summary>
+    public void Proposed()
+    {
+        if (_underWay.HasUnproposed && (!path.Proposals.HasGathered || !Leads))
+        {
+            _underWay.NoteProposed(Raft.Log.LastIndex);
+            _isStirred |= Raft.Log.LastIndex <= LastApplied;
+        }
+    }
+
+    private void Enqueue(HeldWrite write)
+    {
+        _waiting.Enqueue(write);
+        _waitingKeys.UnionWith(write.Parsed.Redis is null ? write.Parsed.Keys() : []);
+    }
+
+    // If the write passes, its bytes count as under way.
+    private Judgement Judge(ParsedCommand write, out int obstacle)
+    {
+        obstacle = QuotaTable.None;
+        if (_waitingKeys.Count > 0 && write.Redis is null && write.Keys().Any(_waitingKeys.Contains))
+        {
+            return Judgement.Waits;
+        }
+
+        var lacksCounter = false;
+        var quotas = rules.GrownBy(write, Exists).Distinct().ToList();
+        foreach (var quota in quotas.OrderBy(rules.MakesRoom))
+        {
+            var room = rules.RoomOf(quota);
+            if (room > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command))
+            {
+                continue;
+            }
+
+            obstacle = quota;
+            return room > 0 || lacksCounter || rules.MakesRoom(quota) ? Judgement.Waits : Judgement.IsRefused;
+        }
+
+        quotas.ForEach(quota => _underWay.Add(rules.Counts.All[quota], write.Command.Key.Length + write.Command.Value.Length));
+        return Judgement.Passes;
+
+        bool Exists(ReadOnlyMemory<byte> counter)
+        {
+            lacksCounter |= !Machine.Store.Fetch(counter.Span);
+            return !lacksCounter && Machine.Store.TryGet(counter.Span, out _);
+        }
+    }
+
+    // Any client may call its write a retry. Only a node's own word counts, or a stored result.
+    private bool IsRetry(in Command command) =>
+        command.WriteIdentity is WriteIdentity.InSession { IsRetry: true } || Machine.TryRecall(in command, outlived: false, out _);
+}

@@ -1,0 +1,91 @@
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Quotas;
+
+namespace Flotilla.Shards.Admission.Quotas;
+
+/// <summary>How full each quota is at this shard, and which quotas a write may add to. Quotas are named by their indexes.</summary>
+internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
+{
+    /// <summary>Writes under way, and scripts that begin by removing, may fill a quota up to this.</summary>
+    private const int OverfullPercent = 110;
+
+    public QuotaCounts Counts => Machine.Store.Quotas;
+
+    public QuotaTable Table => Counts.Table;
+
+    /// <summary>The most bytes of a cache for which the disks of all voters have room.</summary>
+    public long DiskLimit { get; set; } = long.MaxValue;
+
+    /// <summary>The leader has not been allowed to evict for a while, so writes to a full cache would wait in vain.</summary>
+    public bool IsEvictionStuck { get; set; }
+
+    /// <summary>The most bytes of a quota at this shard.</summary>
+    public long LimitOf(int quota) => Math.Min(Counts.ShareOf(quota), Table.All[quota].Evicts ? DiskLimit : long.MaxValue);
+
+    /// <summary>The bytes that a quota has left. Until its records are counted, it has no limit.</summary>
+    public long RoomOf(int quota) => Counts.UseOf(quota) is { } use ? LimitOf(quota) - use.Bytes : long.MaxValue;
+
+    /// <summary>Whether a quota is far beyond its limit.</summary>
+    public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= LimitOf(quota) * OverfullPercent;
+
+    /// <summary>Whether a quota that has no room will get some by itself.</summary>
+    public bool MakesRoom(int quota) => Table.All[quota].Evicts && !IsEvictionStuck;
+
+    /// <summary>The quotas to which a write may add. A script is judged while it runs, so only the caches that it names count.</summary>
+    /// <param name="write">The write.</param>
+    /// <param name="exists">Whether the key of a counter has a record.</param>
+    public IEnumerable<int> GrownBy(ParsedCommand write, Func<ReadOnlyMemory<byte>, bool> exists)
+    {
+        var keys = write.Redis is { Head.Prefix: var database } batch
+            ? batch.Commands.SelectMany(one => one.Command.IsScript
+                ? CachedKeysOf(one.Command, one.Arguments, database)
+                : GrownKeys(Table, one.Command, one.Arguments, database, exists))
+            : (write.Atomic ?? [write.Command])
+                .Where(one => one.Kind != CommandKind.LearnKeys && ParsedCommand.MayGrow(in one, exists)).Select(static one => one.Key);
+        return keys.Select(key => Table.IndexOf(key.Span)).Where(static quota => quota != QuotaTable.None);
+    }
+
+    /// <summary>The keys of the records to which a Redis command may add, unless it takes as much from the same quota.</summary>
+    /// <param name="table">The quotas.</param>
+    /// <param name="command">The command.</param>
+    /// <param name="arguments">All arguments, with the name.</param>
+    /// <param name="database">The prefix of its database.</param>
+    /// <param name="exists">Whether the key of a counter has a record.</param>
+    public static IEnumerable<ReadOnlyMemory<byte>> GrownKeys(
+        QuotaTable table, DataCommand command, ReadOnlyMemory<byte>[] arguments, ReadOnlyMemory<byte> database,
+        Func<ReadOnlyMemory<byte>, bool> exists)
+    {
+        foreach (var (name, source) in Growth.TargetsOf(command, arguments, counter => exists(RedisDatabase.KeyOf(database, counter))))
+        {
+            var key = RedisDatabase.KeyOf(database, name);
+            if (source is not { } from || table.IndexOf(RedisDatabase.KeyOf(database, from).Span) != table.IndexOf(key.Span))
+            {
+                yield return key;
+            }
+        }
+    }
+
+    /// <summary>Counts a refusal, and returns it.</summary>
+    public CommandResult Refuse(int quota)
+    {
+        Counts.All[quota].Refused++;
+        var (prefix, maxBytes, evicts) = Table.All[quota];
+        var limit = LimitOf(quota) == maxBytes ? "" : $", of which this shard has {ByteSize.Text(LimitOf(quota))}";
+        var remedy = evicts
+            ? "It evicts, but has not made room in time. Nothing was written. flotilla status says why"
+            : "Nothing was written. Delete records, or raise it with flotilla quota set";
+        var text = $"the quota for {Quota.NameOf(prefix)} is full ({ByteSize.Text(maxBytes)}{limit}). {remedy}";
+        return CommandResult.Of(new Reason.OverQuota(text));
+    }
+
+    // In a database, a script may use keys that it does not name.
+    private IEnumerable<ReadOnlyMemory<byte>> CachedKeysOf(
+        DataCommand script, ReadOnlyMemory<byte>[] arguments, ReadOnlyMemory<byte> database)
+    {
+        var keys = script.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(database, key)).Append(database);
+        return keys.Where(key => script.IsWrite && !IsEvictionStuck && Table.Find(key.Span) is { Evicts: true });
+    }
+}

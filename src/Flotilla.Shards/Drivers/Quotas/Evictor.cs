@@ -1,0 +1,165 @@
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Quotas;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Quotas;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Drivers.Quotas;
+
+/// <summary>
+/// Keeps the caches of a shard below their limits, as its leader. It lasts for one term, table and set of slots. It only chooses: the log
+/// names its victims, and <c>Eviction</c> decides.
+/// </summary>
+internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules rules, RecentReads reads) : ReplicaPart(context)
+{
+    /// <summary>A cache evicts above the first of these parts of its limit, down to the second. Writers wait at the limit.</summary>
+    private const int BeginPercent = 90;
+    private const int EndPercent = 88;
+
+    private const int MaxVictims = 1024;
+    private const int MaxKeyBytes = 256 << 10;
+    private const int PagesPerFlush = 4;
+
+    /// <summary>After so many rounds without a victim, all records are locked, frozen or marks. Then a cache rests.</summary>
+    private const int RoundsUntilRest = 3;
+    private const double RestMs = 100;
+
+    private readonly Dictionary<int, Cache> _caches = [];
+    private readonly List<Victim> _chosen = [];
+    private List<Victim> _proposed = [];
+    private LogIndex _proposedAt;
+    private int _turn; // The cache that is asked first.
+
+    /// <summary>When <see cref="Drive"/> has work, if nothing is applied or fetched before.</summary>
+    public Instant NextDeadline { get; private set; } = Instant.Never;
+
+    /// <summary>Chooses victims, and proposes them if the last ones are applied. True if it has proposed an entry.</summary>
+    public bool Drive(ClockReading clock)
+    {
+        NextDeadline = Instant.Never;
+        if (_proposedAt <= LastApplied)
+        {
+            _proposed.ForEach(Forget);
+            _proposed.Clear();
+        }
+
+        var count = rules.Table.All.Count;
+        for (var i = 0; i < count; i++)
+        {
+            if (rules.Table.All[(_turn + i) % count].Evicts)
+            {
+                Choose((_turn + i) % count);
+            }
+        }
+
+        ResolveMarks();
+        return _chosen.Count > 0 && _proposed.Count == 0 && Propose(clock);
+    }
+
+    private void Choose(int quota)
+    {
+        var limit = rules.LimitOf(quota);
+        if (rules.Counts.UseOf(quota) is not { Bytes: var use } || use * 100 <= limit * EndPercent)
+        {
+            _caches.GetValueOrDefault(quota)?.Evicts = false;
+            return;
+        }
+
+        var cache = _caches.GetValueOrDefault(quota) ?? (_caches[quota] = new Cache(new VictimWalk(Machine, reads, quota)));
+        cache.Evicts |= use * 100 > limit * BeginPercent;
+        for (var pages = 0; cache.Evicts && _chosen.Count < MaxVictims && Excess() > 0; pages++)
+        {
+            if (Now < cache.RestsUntil || pages == PagesPerFlush)
+            {
+                NextDeadline = Instant.Min(NextDeadline, pages == PagesPerFlush ? Now : cache.RestsUntil);
+                return;
+            }
+
+            foreach (var record in cache.Walk.Pick(Excess(), isUrgent: path.Quotas.HasWaiting || use >= limit))
+            {
+                _chosen.Add(new Victim(cache, record) { Page = CacheMarks.PageOf(record.Key) });
+                cache.ChosenBytes += _chosen[^1].Page is null ? record.Bytes : 0;
+            }
+
+            if (cache.Walk.IdleRounds >= RoundsUntilRest)
+            {
+                cache.Walk.IdleRounds = 0;
+                cache.RestsUntil = Now.PlusMs(RestMs);
+            }
+            else if (cache.Walk.WaitsForDisk)
+            {
+                return;
+            }
+        }
+
+        long Excess() => use - cache.ChosenBytes - (limit * EndPercent / 100);
+    }
+
+    // The mark of a page may go once the page has gone. If both are written again, the mark gets another version.
+    private void ResolveMarks() => _chosen.RemoveAll(victim =>
+    {
+        if (victim.Page is not { } page || !Machine.Store.Fetch(page))
+        {
+            return false;
+        }
+
+        if (Machine.Store.TryGet(page, out _))
+        {
+            return true;
+        }
+
+        victim.Page = null;
+        victim.Cache.ChosenBytes += victim.Record.Bytes;
+        victim.Cache.Walk.IdleRounds = 0;
+        return false;
+    });
+
+    private bool Propose(ClockReading clock)
+    {
+        var keyBytes = 0;
+        var ready = _chosen.Where(victim => victim.Page is null && path.Scripts.Demand(victim.Slot))
+            .TakeWhile(victim => (keyBytes += victim.Record.Key.Length) <= MaxKeyBytes).ToList();
+        var step = new ShardLogEntry.Evict(ready.ConvertAll(static one => ((ReadOnlyMemory<byte>)one.Record.Key, one.Record.Version)));
+        var stampMs = Context.LogClock.Stamp(clock);
+        if (ready.Count == 0 || Context.Propose(ShardLogCodec.Encode(stampMs, step), stampMs, Now) is not { } index)
+        {
+            return false;
+        }
+
+        ready.ForEach(victim => path.Scripts.AwaitAgain(victim.Slot));
+        _chosen.RemoveAll(ready.ToHashSet().Contains);
+        _proposed = ready;
+        _proposedAt = index;
+        _turn = (_turn + 1) % rules.Table.All.Count;
+        return true;
+    }
+
+    private static void Forget(Victim victim) => victim.Cache.ChosenBytes -= victim.Record.Bytes;
+
+    private sealed class Cache(VictimWalk walk)
+    {
+        public VictimWalk Walk => walk;
+
+        /// <summary>The cache has been above the upper mark, and is not down to the lower one yet.</summary>
+        public bool Evicts { get; set; }
+
+        /// <summary>The bytes of its victims that are not applied yet.</summary>
+        public long ChosenBytes { get; set; }
+
+        public Instant RestsUntil { get; set; }
+    }
+
+    private sealed class Victim(Cache cache, SizedRecord record)
+    {
+        public Cache Cache => cache;
+
+        public SizedRecord Record => record;
+
+        public Slot Slot { get; } = Slot.Of(record.Key);
+
+        /// <summary>The page that must have gone first, while that is not known; otherwise null.</summary>
+        public byte[]? Page { get; set; }
+    }
+}

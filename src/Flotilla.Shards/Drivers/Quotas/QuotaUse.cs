@@ -1,0 +1,21 @@
+using Flotilla.Shards.State.Quotas;
+using Flotilla.Shards.State.Records;
+
+namespace Flotilla.Shards.Drivers.Quotas;
+
+/// <summary>A quota at one replica.</summary>
+/// <param name="Quota">The quota.</param>
+/// <param name="Use">Its records in this shard; null until they were counted.</param>
+/// <param name="ShareBytes">This shard's part of the quota.</param>
+/// <param name="LimitBytes">The same, or less for a cache whose voters lack the disks for it.</param>
+public sealed record QuotaUse(Quota Quota, RecordCount? Use, long ShareBytes, long LimitBytes)
+{
+    /// <summary>The records are being counted, so the use is an estimate or missing.</summary>
+    public bool IsCounting { get; init; }
+
+    /// <summary>The writes that this replica has refused since its start.</summary>
+    public long Refused { get; init; }
+
+    /// <summary>The records that were evicted since this replica got its copy.</summary>
+    public long Evicted { get; init; }
+}

@@ -1,0 +1,160 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards.Admission.Quotas;
+using Flotilla.Shards.Admission.Writes;
+using Flotilla.Shards.Drivers.Moves;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Shards.State.Quotas;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.Drivers.Quotas;
+
+/// <summary>A time in which one replica leads, and its shard has the same slots.</summary>
+/// <param name="Term">The term.</param>
+/// <param name="Slots">The slots with their epochs.</param>
+public sealed record Tenure(Term Term, SlotEpochs Slots);
+
+/// <summary>The quotas at a replica: what the node gives it and asks of it (docs/internals/quotas.md).</summary>
+/// <remarks>
+/// A recovery can bring back an older table, and slots can come from a shard that has a newer one. The older table may call keys a cache
+/// that no longer are one. So a leader evicts only after the cluster's table was confirmed during its <see cref="Tenure"/>, and once its
+/// log has that version.
+/// </remarks>
+public sealed class ReplicaQuotas : ReplicaPart
+{
+    /// <summary>Writes to a full cache wait so long for a confirmation.</summary>
+    private const double StuckAfterMs = 2000;
+
+    /// <summary>The times of reads take this part of what the replica's cache may take, at most.</summary>
+    private const int PartForReads = 16;
+
+    private readonly WritePath _path;
+    private readonly QuotaRules _rules;
+    private readonly ReplicaMoves _moves;
+    private readonly QuotaCounter _counter;
+    private (Tenure Tenure, ulong Version)? _confirmed;
+    private (QuotaTable Table, Evictor Evictor)? _evicting;
+    private Instant _stuckAt = Instant.Never;
+
+    internal ReplicaQuotas(ReplicaContext context, WritePath path, QuotaRules rules, ReplicaMoves moves)
+        : base(context)
+    {
+        _path = path;
+        _rules = rules;
+        _moves = moves;
+        _counter = new QuotaCounter(context);
+    }
+
+    /// <summary>The most bytes of a cache for which the disks of all voters have room. The node sets this.</summary>
+    public long DiskLimit
+    {
+        get => _rules.DiskLimit;
+        set => _rules.DiskLimit = value;
+    }
+
+    /// <summary>This replica leads, and has waited long for a <see cref="Confirm"/>.</summary>
+    public bool IsStuck => _rules.IsEvictionStuck;
+
+    /// <summary>The present tenure, if it needs a <see cref="Confirm"/>; otherwise null.</summary>
+    public Tenure? Unconfirmed => Leads && Ownership.Quotas.HasCaches && !IsConfirmed ? new Tenure(Raft.Term, Ownership.Slots) : null;
+
+    /// <summary>The shard's mode bypasses the log, so it takes no quotas.</summary>
+    public bool BypassesLog => StateMachine.KindOf(Ownership.Mode) is not null;
+
+    internal Instant NextDeadline => _counter.HasMore
+        ? Now
+        : Instant.Min(_evicting?.Evictor.NextDeadline ?? Instant.Never, IsStuck ? Instant.Never : _stuckAt);
+
+    private bool IsConfirmed =>
+        _confirmed is { Tenure: var tenure } && tenure.Term == Raft.Term && ReferenceEquals(tenure.Slots, Ownership.Slots);
+
+    /// <summary>Proposes the cluster's table if this replica leads, and its log has an older one. Repeat it until the log has it.</summary>
+    public void Follow(QuotaTable table)
+    {
+        ArgumentNullException.ThrowIfNull(table);
+        if (table.Version > Ownership.Quotas.Version && Raft.Level >= FormatLevel.Quotas && !BypassesLog)
+        {
+            _ = _moves.Propose(new ShardLogEntry.SetQuotas(table));
+        }
+    }
+
+    /// <summary>A table was the cluster's newest at a moment after <see cref="Unconfirmed"/> returned this tenure.</summary>
+    public void Confirm(Tenure tenure, QuotaTable table)
+    {
+        Follow(table);
+        _confirmed = (tenure, table.Version);
+        _evicting = null;
+    }
+
+    /// <summary>The reads of caches that this follower has served since the last call, for its leader's <see cref="NoteReads"/>.</summary>
+    public byte[] TakeReads() => Machine.Store.Reads?.TakeGathered() ?? [];
+
+    /// <summary>A follower has served these reads.</summary>
+    public void NoteReads(ReadOnlySpan<byte> reads) => Machine.Store.Reads?.NoteGathered(reads);
+
+    /// <summary>The quotas of which this shard has a share.</summary>
+    public IReadOnlyList<QuotaUse> Report()
+    {
+        var counts = _rules.Counts;
+        return !counts.Any ? [] :
+        [
+            .. counts.Table.All.Select((quota, i) => new QuotaUse(quota, counts.UseOf(i), counts.ShareOf(i), _rules.LimitOf(i))
+            {
+                IsCounting = counts.All.Any(other => other.Hand is not null && other.Prefix.AsSpan().StartsWith(counts.All[i].Prefix)),
+                Refused = counts.All[i].Refused,
+                Evicted = counts.All[i].Evicted,
+            }).Where(static use => use.ShareBytes > 0),
+        ];
+    }
+
+    /// <summary>Counts, and evicts. Runs after entries are applied. True if it has proposed an entry.</summary>
+    internal bool Drive(ClockReading clock)
+    {
+        var store = Machine.Store;
+        if (!store.Quotas.Any && store.Reads is null && !_counter.HasMore)
+        {
+            return false;
+        }
+
+        if (_counter.Drive())
+        {
+            _path.Quotas.Stir();
+        }
+
+        _path.Scripts.EndDemands();
+        var table = Ownership.Quotas;
+        store.Reads = table.HasCaches ? store.Reads ?? new RecentReads(store.Quotas) : null;
+        var leadsCaches = Leads && table.HasCaches;
+        KeepReads(leadsCaches);
+
+        var mayEvict = leadsCaches && IsConfirmed && table.Version >= _confirmed!.Value.Version;
+        _stuckAt = leadsCaches && !mayEvict ? Instant.Min(_stuckAt, Now.PlusMs(StuckAfterMs)) : Instant.Never;
+        _rules.IsEvictionStuck = Now >= _stuckAt;
+        if (!mayEvict || !Raft.AcceptsProposals || Raft.ReplicasDiffer)
+        {
+            _evicting = null;
+            return false;
+        }
+
+        if (_evicting?.Table != table)
+        {
+            _evicting = (table, new Evictor(Context, _path, _rules, store.Reads!));
+        }
+
+        return _evicting.Value.Evictor.Drive(clock);
+    }
+
+    private void KeepReads(bool leadsCaches)
+    {
+        if (!leadsCaches)
+        {
+            Machine.Store.Reads?.ForgetTimes();
+            return;
+        }
+
+        var records = _rules.Counts.All.Where((_, quota) => _rules.Table.All[quota].Evicts).Sum(static count => count.Total?.Keys ?? 0);
+        Machine.Store.Reads!.Keep(LastApplied, records, (Machine.Store.Cache?.MaxBytes ?? long.MaxValue) / PartForReads);
+    }
+}

@@ -1,0 +1,86 @@
+using Flotilla.Primitives;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Quotas;
+
+/// <summary>The records under a quota's prefix in a shard's slots, with those of inner quotas.</summary>
+/// <remarks>
+/// A hand counts the keys in their order, while writes go on. A change before the hand is added to its sum, and the hand will meet a change
+/// behind it. So the sum is exact when the hand arrives at the end.
+/// </remarks>
+internal sealed class PrefixCount(byte[] prefix)
+{
+    private RecordCount _beforeHand;
+
+    public byte[] Prefix { get; } = prefix;
+
+    /// <summary>The records; null until they were counted. While the hand counts again, it is an estimate.</summary>
+    public RecordCount? Total { get; private set; }
+
+    /// <summary>The first key that was not counted yet; null if all were.</summary>
+    public byte[]? Hand { get; private set; } = prefix;
+
+    /// <summary>How many records this quota has evicted.</summary>
+    public long Evicted { get; set; }
+
+    /// <summary>How many writes this replica has refused for this quota since its start.</summary>
+    public long Refused { get; set; }
+
+    /// <summary>The part of the prefix's slots that a set has, in <see cref="Slot.Count"/> parts.</summary>
+    public int PartIn(SlotSet slots) => !Quota.HasTag(Prefix) ? slots.Count : slots.Contains(Slot.Of(Prefix)) ? Slot.Count : 0;
+
+    public void Add(ReadOnlySpan<byte> key, RecordCount change)
+    {
+        Total = Total?.Plus(change);
+        if (Hand is not null && key.SequenceCompareTo(Hand) < 0)
+        {
+            _beforeHand = _beforeHand.Plus(change);
+        }
+    }
+
+    /// <summary>The hand has passed some records, and stands at another key; at null if it has passed all.</summary>
+    public void Advance(RecordCount passed, byte[]? hand)
+    {
+        _beforeHand = _beforeHand.Plus(passed);
+        Hand = hand;
+        Total = hand is null ? _beforeHand : Total;
+    }
+
+    /// <summary>Begins to count again, unless the prefix has the same slots as before.</summary>
+    public void ChangeSlots(SlotSet before, SlotSet after)
+    {
+        var partBefore = PartIn(before);
+        if (Quota.HasTag(Prefix) && partBefore == PartIn(after))
+        {
+            return;
+        }
+
+        var factor = (double)PartIn(after) / partBefore;
+        Total = partBefore > 0 && Total is { } total ? new((long)(total.Keys * factor), 0, (long)(total.Bytes * factor)) : null;
+        Hand = Prefix;
+        _beforeHand = default;
+    }
+
+    /// <summary>Encodes it for a <c>Head</c>. An estimate may be below zero, so the numbers have 64 bits.</summary>
+    public void Write(EncodedWriter to)
+    {
+        to.Byte((byte)((Total is null ? 0 : 1) | (Hand is null ? 0 : 2)));
+        to.Bytes(Hand ?? []);
+        foreach (var number in (ReadOnlySpan<long>)[Total?.Keys ?? 0, Total?.Bytes ?? 0, _beforeHand.Keys, _beforeHand.Bytes, Evicted])
+        {
+            to.Int64(number);
+        }
+    }
+
+    public void Read(ref EncodedReader<MalformedImageException> from)
+    {
+        var has = from.Byte();
+        var hand = from.Bytes();
+        var total = new RecordCount(from.Int64(), 0, from.Int64());
+        Total = (has & 1) == 0 ? null : total;
+        Hand = (has & 2) == 0 ? null : hand.ToArray();
+        _beforeHand = new RecordCount(from.Int64(), 0, from.Int64());
+        Evicted = from.Int64();
+    }
+}

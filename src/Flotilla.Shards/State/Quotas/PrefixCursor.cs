@@ -1,0 +1,65 @@
+using Flotilla.Data;
+using Flotilla.Data.Cache;
+using Flotilla.Redis.Collections;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Shards.State.Quotas;
+
+/// <summary>A record with its size, as quotas count it.</summary>
+internal readonly record struct SizedRecord(byte[] Key, Version Version, long Bytes);
+
+/// <summary>Some records under a prefix.</summary>
+/// <param name="Records">Those of the slots that count.</param>
+/// <param name="Next">The key at which the next page begins; null at the end.</param>
+/// <param name="WaitsForDisk">The next page was requested from the disk.</param>
+internal sealed record PrefixPage(List<SizedRecord> Records, byte[]? Next, bool WaitsForDisk);
+
+/// <summary>Reads the keys and sizes under a prefix in pages, past the cache.</summary>
+internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
+{
+    /// <summary>A page passes so many records at most.</summary>
+    public const int PageRecords = 512;
+
+    private readonly RecordCursor _cursor = store.OpenCursor(
+        new RecordSelection(static _ => true, HasValues: false) { End = Prefixes.Behind(prefix), HeadBytes = Root.MaxFieldBytes });
+
+    public PrefixPage Read(byte[] from)
+    {
+        var page = new Visitor(prefix, store.Quotas.Slots);
+        var unknown = _cursor.VisitKnown(from, ref page);
+        return new PrefixPage(page.Records, page.Next ?? unknown, WaitsForDisk: unknown is not null);
+    }
+
+    private struct Visitor(byte[] prefix, SlotSet slots) : IRecordVisitor
+    {
+        private int _passed;
+
+        public List<SizedRecord> Records { get; } = [];
+
+        public byte[]? Next { get; private set; }
+
+        public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+        {
+            if (!key.StartsWith(prefix))
+            {
+                return false;
+            }
+
+            if (HiddenRange.Contains(key) || _passed++ == PageRecords)
+            {
+                Next = (HiddenRange.Contains(key) ? HiddenRange.Behind : key).ToArray();
+                return false;
+            }
+
+            if (slots.Contains(Slot.Of(key)))
+            {
+                var bytes = key.Length + Root.SizeOf(RecordSelection.HeadOf(value), RecordSelection.LengthOf(value));
+                Records.Add(new SizedRecord(key.ToArray(), version, bytes));
+            }
+
+            return true;
+        }
+    }
+}

@@ -1,0 +1,43 @@
+using System.Text;
+using Flotilla.Redis;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Quotas;
+
+/// <summary>A limit for the keys and values under a prefix (docs/operate/quotas.md). Immutable.</summary>
+/// <param name="Prefix">What its keys begin with. A Redis database is a prefix too.</param>
+/// <param name="MaxBytes">The limit for the whole cluster.</param>
+/// <param name="Evicts">It is a cache: its records are removed to make room. Otherwise it refuses growth.</param>
+public sealed record Quota(string Prefix, long MaxBytes, bool Evicts)
+{
+    /// <summary>The longest prefix, in bytes.</summary>
+    public const int MaxPrefixBytes = 256;
+
+    /// <summary>The largest limit. Multiplied by the number of slots, it still fits into 64 bits.</summary>
+    public const long MostBytes = 256L << 40;
+
+    /// <summary>Why it is not valid, as a sentence; null if it is.</summary>
+    public string? Refusal => this switch
+    {
+        { MaxBytes: < 1 or > MostBytes } => "A quota has from 1 byte to 256 TiB.",
+        { Prefix: "", Evicts: true } => "The empty prefix has all records, also locks and queues, so it can't evict. Name a prefix.",
+        _ when Encoding.UTF8.GetByteCount(Prefix) > MaxPrefixBytes => $"The prefix of a quota has up to {MaxPrefixBytes} bytes.",
+        _ when CoversSomeDatabases(Encoding.UTF8.GetBytes(Prefix)) =>
+            "This prefix ends within the name of a Redis database, and so would cover others too. Name the database with --database.",
+        _ => null,
+    };
+
+    /// <summary>What messages call the quota of a prefix: <c>"orders/"</c>, or <c>database 3</c>.</summary>
+    public static string NameOf(string prefix)
+    {
+        var length = RedisDatabase.PrefixLength(Encoding.UTF8.GetBytes(prefix));
+        var database = length == 0 ? "" : $"database {prefix[RedisDatabase.Mark.Length..(length - 1)]}";
+        return length == 0 ? $"\"{prefix}\"" : length == prefix.Length ? database : $"\"{prefix[length..]}\" in {database}";
+    }
+
+    private static bool CoversSomeDatabases(ReadOnlySpan<byte> prefix) =>
+        !prefix.IsEmpty && (RedisDatabase.Mark.StartsWith(prefix) || (prefix.StartsWith(RedisDatabase.Mark) && !HasTag(prefix)));
+
+    /// <summary>Whether a prefix has a whole hash tag, so that all its keys have one slot.</summary>
+    public static bool HasTag(ReadOnlySpan<byte> prefix) => Slot.Hashed(prefix).Length < prefix.Length;
+}

@@ -1,0 +1,90 @@
+using Flotilla.Data;
+using Flotilla.Redis.Collections;
+using Flotilla.Shards.State.Records;
+using Flotilla.Topology;
+
+namespace Flotilla.Shards.State.Quotas;
+
+/// <summary>
+/// How much of each quota a replica's records use. Only owned slots count, and a collection counts with all its elements at its key.
+/// Replicas count at their own pace, so no result of a log entry may depend on this.
+/// </summary>
+internal sealed class QuotaCounts
+{
+    private PrefixCount[] _counts = [];
+
+    public QuotaTable Table { get; private set; } = QuotaTable.Empty;
+
+    /// <summary>The slots that count.</summary>
+    public SlotSet Slots { get; private set; } = SlotSet.Empty;
+
+    /// <summary>There is a quota.</summary>
+    public bool Any => _counts.Length > 0;
+
+    /// <summary>The counts, in the order of the table.</summary>
+    public IReadOnlyList<PrefixCount> All => _counts;
+
+    /// <summary>The size of a record, as quotas count it.</summary>
+    public static RecordCount SizeOf(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+        new(1, 0, key.Length + Root.SizeOf(value, value.Length));
+
+    /// <summary>Takes over the log's table and slots. A prefix that stays keeps its count.</summary>
+    public void Follow(QuotaTable table, SlotSet slots)
+    {
+        if (Any && !ReferenceEquals(slots, Slots) && !slots.Equals(Slots))
+        {
+            Array.ForEach(_counts, count => count.ChangeSlots(Slots, slots));
+        }
+
+        Slots = slots;
+        if (table != Table)
+        {
+            var known = _counts.ToDictionary(static count => (ReadOnlyMemory<byte>)count.Prefix, SameBytes.Instance);
+            _counts = [.. Enumerable.Range(0, table.All.Count).Select(table.PrefixOf).Select(p => known.GetValueOrDefault(p) ?? new(p))];
+            Table = table;
+        }
+    }
+
+    /// <summary>A record of a store is about to change.</summary>
+    /// <param name="store">The store, which knows the key.</param>
+    /// <param name="key">The key.</param>
+    /// <param name="value">Its next value.</param>
+    /// <param name="isRemoved">It gets none.</param>
+    public void NoteChange(IRecordView store, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, bool isRemoved)
+    {
+        var index = Table.IndexOf(key);
+        if (index == QuotaTable.None || !Slots.Contains(Slot.Of(key)))
+        {
+            return;
+        }
+
+        var before = store.TryGet(key, out var old) ? SizeOf(key, old.Value.Span) : default;
+        var change = (isRemoved ? default : SizeOf(key, value)).Minus(before);
+        for (; index != QuotaTable.None; index = Table.OuterOf(index))
+        {
+            _counts[index].Add(key, change);
+        }
+    }
+
+    /// <summary>The records for which a quota counts, without those of inner ones; null until all of these were counted.</summary>
+    public RecordCount? UseOf(int index)
+    {
+        var use = _counts[index].Total;
+        for (var inner = index + 1; inner < _counts.Length && Table.OuterOf(inner) >= index; inner++)
+        {
+            if (Table.OuterOf(inner) == index)
+            {
+                use = _counts[inner].Total is { } total ? use?.Minus(total) : null;
+            }
+        }
+
+        return use;
+    }
+
+    /// <summary>This shard's part of a quota: by its slots, or all of it if the prefix has a hash tag of them.</summary>
+    public long ShareOf(int index)
+    {
+        var product = Table.All[index].MaxBytes * _counts[index].PartIn(Slots);
+        return (product + Slot.Count - 1) / Slot.Count;
+    }
+}

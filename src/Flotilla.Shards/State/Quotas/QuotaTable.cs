@@ -1,0 +1,117 @@
+using System.Text;
+using Flotilla.Data;
+using Flotilla.Primitives;
+
+namespace Flotilla.Shards.State.Quotas;
+
+/// <summary>
+/// One version of a cluster's quotas, in the order of their prefixes. The longest prefix of a key counts alone, so an inner quota can
+/// protect a part of a cache. Immutable.
+/// </summary>
+/// <remarks><code>table = version:varint  count:varint  count × (prefix:bytes  maxBytes:varint  evicts:u8)</code></remarks>
+public sealed class QuotaTable
+{
+    /// <summary>The most quotas of a cluster.</summary>
+    public const int MaxQuotas = 256;
+
+    /// <summary>In place of the index of a quota.</summary>
+    internal const int None = -1;
+
+    private readonly byte[][] _prefixes;
+    private readonly int[] _outer;
+
+    /// <summary>Makes a table of quotas with different prefixes.</summary>
+    public QuotaTable(ulong version, IEnumerable<Quota> quotas)
+    {
+        Version = version;
+        All = [.. quotas.OrderBy(static quota => Encoding.UTF8.GetBytes(quota.Prefix), BytewiseOrder.Instance)];
+        HasCaches = All.Any(static quota => quota.Evicts);
+        _prefixes = [.. All.Select(static quota => Encoding.UTF8.GetBytes(quota.Prefix))];
+        _outer = new int[All.Count];
+        for (var i = 0; i < _outer.Length; i++)
+        {
+            _outer[i] = Around(_prefixes[i], i - 1);
+        }
+    }
+
+    /// <summary>The table of a cluster that never had a quota.</summary>
+    public static QuotaTable Empty { get; } = new(0, []);
+
+    /// <summary>A later table has a higher one.</summary>
+    public ulong Version { get; }
+
+    /// <summary>The quotas.</summary>
+    public IReadOnlyList<Quota> All { get; }
+
+    /// <summary>Whether a quota evicts.</summary>
+    public bool HasCaches { get; }
+
+    /// <summary>The quota that counts for a key; null for none.</summary>
+    public Quota? Find(ReadOnlySpan<byte> key) => IndexOf(key) is not None and var index ? All[index] : null;
+
+    /// <summary>The index of the quota that counts for a key, or <see cref="None"/>.</summary>
+    internal int IndexOf(ReadOnlySpan<byte> key)
+    {
+        var low = 0;
+        for (var high = HiddenRange.Contains(key) ? 0 : _prefixes.Length; low < high;)
+        {
+            var middle = (low + high) / 2;
+            if (key.SequenceCompareTo(_prefixes[middle]) >= 0)
+            {
+                low = middle + 1;
+            }
+            else
+            {
+                high = middle;
+            }
+        }
+
+        return Around(key, low - 1);
+    }
+
+    /// <summary>The index of the quota with the next shorter prefix of a quota's keys, or <see cref="None"/>.</summary>
+    internal int OuterOf(int index) => _outer[index];
+
+    internal byte[] PrefixOf(int index) => _prefixes[index];
+
+    internal void Write(EncodedWriter to)
+    {
+        to.Varint(Version);
+        to.Varint((ulong)All.Count);
+        foreach (var (index, quota) in All.Index())
+        {
+            to.Bytes(_prefixes[index]);
+            to.Varint((ulong)quota.MaxBytes);
+            to.Byte(quota.Evicts ? (byte)1 : (byte)0);
+        }
+    }
+
+    internal static QuotaTable Read<TException>(ref EncodedReader<TException> from)
+        where TException : IMalformed
+    {
+        var version = from.Varint(ulong.MaxValue);
+        var quotas = new Quota[from.Int32(0, MaxQuotas)];
+        ReadOnlyMemory<byte> last = default;
+        for (var i = 0; i < quotas.Length; i++)
+        {
+            var prefix = from.Bytes();
+            var isNext = i == 0 || prefix.Span.SequenceCompareTo(last.Span) > 0;
+            from.Require(isNext && System.Text.Unicode.Utf8.IsValid(prefix.Span), "the prefixes of quotas are no texts in order");
+            quotas[i] = new Quota(Encoding.UTF8.GetString(prefix.Span), (long)from.Varint(Quota.MostBytes), from.Int32(0, 1) == 1);
+            last = prefix;
+        }
+
+        return new QuotaTable(version, quotas);
+    }
+
+    // A prefix of the key is also one of the last prefix before the key.
+    private int Around(ReadOnlySpan<byte> key, int before)
+    {
+        while (before != None && !key.StartsWith(_prefixes[before]))
+        {
+            before = _outer[before];
+        }
+
+        return before;
+    }
+}

@@ -1,0 +1,51 @@
+using Flotilla.Cli.Tests.Fakes;
+
+namespace Flotilla.Cli.Tests.Commands;
+
+public sealed class Quotas
+{
+    [Fact]
+    public async Task Existing_records_become_a_cache_only_after_a_yes_and_a_backup_brings_the_quotas_back_when_asked()
+    {
+        await using var cluster = await RealCluster.StartAsync(nodes: 1, shards: 1);
+        Task<CliResult> RunAsync(string line, string? input = null) => Terminal.RunAsync(Terminal.Words(line), cluster.Env, input);
+        foreach (var key in new[] { "cache/a", "cache/b", "cache/kept/c" })
+        {
+            Assert.Equal(0, (await RunAsync($"put {key} {new string('x', 1017)}")).Exit);
+        }
+
+        var declined = await RunAsync("quota set cache/ 1KiB --evict", "no");
+        Assert.Equal(1, declined.Exit);
+        Assert.Matches("has 3 records of 3.0 KiB.* About 2.1 KiB go at once", declined.Err);
+        Assert.Equal("", (await RunAsync("quota list")).Out);
+
+        Assert.Equal(0, (await RunAsync("quota set cache/kept/ 1GiB")).Exit);
+        Assert.Equal(0, (await RunAsync("quota set cache/ 1MiB --evict", "yes")).Exit);
+        Assert.Equal(0, (await RunAsync("quota set --database 3 2GiB --evict")).Exit); // It has no records, so nobody is asked.
+        Assert.Contains("database 3\tevicts\t2.0 GiB\t", (await RunAsync("status")).Out, StringComparison.Ordinal);
+        Assert.Equal(1, (await RunAsync("quota remove cache/kept/")).Exit); // Its record would become a part of the cache.
+
+        var backup = Path.Combine(Terminal.TempDir(), "backup");
+        Assert.Equal(0, (await RunAsync($"backup {backup}")).Exit);
+        Assert.Equal(0, (await RunAsync("quota remove --database 3")).Exit);
+        Assert.DoesNotContain("database 3", (await RunAsync("quota list")).Out, StringComparison.Ordinal);
+        var restored = await RunAsync($"restore {backup} --only-users", "yes");
+        Assert.Contains("A quota comes back: database 3 EVICTS records at 2.0 GiB.", restored.Err, StringComparison.Ordinal);
+        Assert.Contains("database 3\tevicts", (await RunAsync("quota list")).Out, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("quota set orders/", "PREFIX SIZE")]
+    [InlineData("quota set 1GiB", "PREFIX SIZE")]
+    [InlineData("quota set a b 1GiB", "PREFIX SIZE")]
+    [InlineData("quota set a 0", "is no size")]
+    [InlineData("quota set {redis:1 1GiB --evict", "would cover others too")]
+    [InlineData("quota remove a --evict", "belongs to")]
+    [InlineData("quota list a", "takes no prefix")]
+    public async Task A_mistake_is_refused_before_anything_is_sent(string line, string words)
+    {
+        var result = await Terminal.RunAsync([.. Terminal.Words(line), "--endpoint", $"{Loopback.Closed}"]);
+        Assert.Equal(2, result.Exit);
+        Assert.Contains(words, result.Err, StringComparison.Ordinal);
+    }
+}

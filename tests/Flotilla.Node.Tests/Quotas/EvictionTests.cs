@@ -1,0 +1,166 @@
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.State.Quotas;
+using Flotilla.Topology;
+using Flotilla.Wire.Peers;
+using static Flotilla.Node.Tests.Quotas.QuotaSteps;
+using static Flotilla.Node.Tests.Redis.OneRedisTests;
+
+namespace Flotilla.Node.Tests.Quotas;
+
+/// <summary>Quotas that evict, on whole nodes.</summary>
+public sealed class EvictionTests
+{
+    private static readonly string Value = new('x', 100);
+
+    [SimulatedTheory, InlineData(false), InlineData(true), Trait("Hazard", "100")]
+    public async Task A_cache_takes_ten_times_its_quota_and_nothing_else_goes(bool isOnDisk)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, change: isOnDisk ? WithSmallCache : null);
+        await cluster[0].Gateway.WriteKeysAsync(50, Value, "cache/sessions/");
+        await cluster[0].Gateway.WriteKeysAsync(50, Value, "locks/");
+        await cluster.SetQuotaAsync("cache/sessions/", 1 << 20);
+        await cluster.SetQuotaAsync("cache/", 30_000, evicts: true);
+        for (var round = 0; round < 5; round++)
+        {
+            await cluster[round % 3].Gateway.WriteKeysAsync(550, Value, $"cache/{round}/");
+            Assert.InRange((await cluster.QuotaAsync("cache/")).Bytes, 25_000, 27_000);
+        }
+
+        using var client = await cluster.RedisToAsync(0);
+        Assert.Equal(100, (await client.AskWordsAsync("KEYS *s/*")).Length);
+        var cache = await cluster.QuotaAsync("cache/");
+        Assert.Equal((2750, 0), (cache.Keys + cache.Evicted, cache.Refused));
+    }
+
+    [SimulatedTheory, InlineData(0), InlineData(1), Trait("Hazard", "100")]
+    public async Task Records_that_are_read_stay_whichever_replica_serves_the_reads(int stepsFromLeader)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster.SetQuotaAsync(Database, 60_000, evicts: true);
+        using var reader = await cluster.DatabaseAtAsync((cluster.LeaderOf(new ShardId(1)) + stepsFromLeader) % 3);
+        string[] hot = [.. Enumerable.Range(0, 100).Select(static i => $"hot{i}")];
+        _ = await reader.AskAsync(["MSET", .. hot.SelectMany(static key => new[] { key, Value })]);
+        for (var round = 0; round < 30; round++)
+        {
+            await cluster[0].Gateway.WriteKeysAsync(60, Value, $"{Database}cold{round}/");
+            Assert.Equal(":100", await reader.AskAsync(["EXISTS", .. hot]));
+            await Claim.PassAsync(0.15);
+        }
+
+        Assert.InRange((await cluster.QuotaAsync(Database)).Evicted, 1400, 1500);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Redis_clients_see_the_limit_the_policy_and_the_evictions_of_their_own_database()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        using var client = await cluster.DatabaseAtAsync(0);
+        using var listener = await cluster.RedisToAsync(1);
+        _ = await client.AskAsync("CONFIG", "SET", "notify-keyspace-events", "Ege");
+        _ = await listener.AskAsync("PSUBSCRIBE", "__keyevent@1__:*");
+        _ = await client.AskAsync("EVAL", "for i = 1, 500 do redis.call('rpush', 'list', ('x'):rep(100)) end", "0");
+        _ = await client.AskAsync("SET", "new", "1");
+        await cluster.SetQuotaAsync(Database, 10_000, evicts: true);
+
+        Assert.Equal("*[$pmessage $__keyevent@1__:* $__keyevent@1__:evicted $list]", await listener.ReadAsync());
+        Assert.Equal("*[$maxmemory $10000 $maxmemory-policy $allkeys-lru]", await AskAsync(client, "CONFIG GET maxmemory*"));
+        Assert.Equal("*[$new]", await client.AskAsync("KEYS", "*"));
+        Assert.Matches("(?s)used_memory:13\\b.*maxmemory:10000\\b.*policy:allkeys-lru.*evicted_keys:1\\b", await client.AskAsync("INFO"));
+        _ = await client.AskAsync("SELECT", "2");
+        Assert.Matches("(?s)policy:noeviction.*evicted_keys:0\\b", await client.AskAsync("INFO"));
+        Assert.All(cluster[0].Gateway.View.Local, static replica => Assert.InRange(replica.Bytes, 0, 500)); // The pages have gone too.
+    }
+
+    [SimulatedFact, Trait("Hazard", "100")]
+    public async Task Scripts_beside_steady_evictions_of_their_database_run_once()
+    {
+        const string Script = "redis.log(redis.LOG_WARNING, 'runs') return redis.call('incr', 'kept:n')";
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster.SetQuotaAsync(Database + "cache:", 5000, evicts: true);
+        using var client = await cluster.DatabaseAtAsync(0);
+        var writing = cluster[1].Gateway.WriteKeysAsync(1000, Value, Database + "cache:");
+        for (var i = 1; i <= 8; i++)
+        {
+            Assert.Equal($":{i}", await client.AskAsync("EVAL", Script, "0"));
+        }
+
+        await writing;
+        Assert.Equal(8, cluster.Log.Count(eventId: 1090));
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "100")]
+    public async Task The_marks_by_which_caches_invalidate_outlast_what_they_invalidate()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, change: WithSmallCache);
+        var gateway = cluster[0].Gateway;
+        await cluster.SetQuotaAsync("shop/", 20_000, evicts: true);
+        await gateway.WriteAsync("shop/hybrid/v2/__fc:t:prices", "a time");
+        for (var page = 0; page < 1000; page++)
+        {
+            await gateway.WriteAsync($"shop/output/page/{{{page}}}", Value);
+            await gateway.WriteAsync($"shop/output/tag/all/{{{page}}}", "");
+            Assert.NotNull(await gateway.ReadAsync("shop/output/page/{0}"));
+        }
+
+        using var client = await cluster.RedisToAsync(0);
+        var pages = await client.AskWordsAsync("KEYS shop/output/page/*");
+        var marks = await client.AskWordsAsync("KEYS shop/output/tag/*");
+        var pagesOfMarks = marks.Select(static mark => mark.Replace("tag/all/", "page/", StringComparison.Ordinal));
+        Assert.Empty(pages.Except(pagesOfMarks, StringComparer.Ordinal));
+        Assert.InRange(marks.Length, 80, 200);
+        Assert.NotNull(await gateway.ReadAsync("shop/hybrid/v2/__fc:t:prices"));
+    }
+
+    [SimulatedFact, Trait("Hazard", "100")]
+    public async Task A_recovered_shard_does_not_evict_by_its_older_table()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, witness, survivor) = cluster.Roles();
+        await cluster.SetQuotaAsync("cache/", 10_000, evicts: true);
+        await cluster[0].Gateway.WriteKeysAsync(70, Value, "cache/sessions/");
+        await Claim.PassAsync(0.5);
+        cluster.World.Network.Cut(leader.Host, survivor.Host);
+        _ = await leader.Changes.SetQuotaAsync("cache/sessions/", new Quota("cache/sessions/", 1 << 20, Evicts: false), Patience);
+        await Claim.WithinAsync(5, () => survivor.Gateway.View.Quotas.All.Count == 2, "gossip brings the table");
+        Assert.Single(survivor.Replicas.Single().Ownership.Quotas.All);
+        await Task.WhenAll(leader.KillAsync(), witness.KillAsync());
+
+        var writing = survivor.Gateway.WriteKeysAsync(100, Value, "cache/pages/");
+        Assert.Equal(ChangeCode.Done, (await survivor.Changes.RecoverAsync(new ShardId(1), confirmed: true, Patience)).Code);
+        await writing;
+        Assert.Equal(70, (await cluster.QuotaAsync("cache/sessions/")).Keys);
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_cache_that_can_evict_nothing_refuses_with_its_name()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        await cluster[0].Gateway.WriteKeysAsync(20, Value, "cache/__fc:t:");
+        await cluster.SetQuotaAsync("cache/", 1000, evicts: true);
+        var answer = await cluster[0].Gateway.PutAsync("cache/new", Value);
+        Assert.IsType<Reason.OverQuota>(answer.Result.Reason);
+        Assert.Contains("has not made room in time", answer.Detail, StringComparison.Ordinal);
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task A_small_disk_at_a_follower_evicts_before_it_is_low_and_only_once()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, follower, _) = cluster.Roles();
+        await cluster.SetQuotaAsync("cache/", 1 << 30, evicts: true);
+        await leader.Gateway.WriteKeysAsync(400, new string('x', 20_000), "cache/");
+        _ = await leader.Changes.SnapshotAsync(ShardChoice.All, Patience);
+        await Claim.PassAsync(20);
+        follower.Host.Disk.CapacityBytes = follower.Host.Disk.UsedBytes + follower.Options.DiskReserveBytes + (10 << 20);
+        await Claim.PassAsync(3);
+
+        var cache = await cluster.QuotaAsync("cache/");
+        Assert.InRange(cache.Bytes, 2 << 20, 7 << 20);
+        Assert.InRange(cache.DiskLimitBytes!.Value, cache.Bytes, 8 << 20);
+        Assert.Contains(cluster.Nodes(), static node => node.Warns("evicts early"));
+        await Claim.PassAsync(20);
+        Assert.Equal(cache.Evicted, (await cluster.QuotaAsync("cache/")).Evicted);
+        Assert.False(follower.Warns("nearly full"));
+    }
+}

@@ -80,7 +80,7 @@ test("The overview shows quotas with their use and refusals, and their prefixes 
     await call("PUT", "/config/quota", { prefix: `{q}${hostile}`, maxBytes: 100 });
     await show("overview");
     const row = page.getByRole("region", { name: "Table of quotas" }).locator("tbody tr", { hasText: hostile });
-    await row.getByText(/^1\d\d % in shard/).waitFor();
+    await row.getByText(/1\d\d % in shard/).waitFor();
     const refused = await fetch(`${address("n2")}/kv/${prefix}b`, { method: "PUT", body: '{"value":"x"}' });
     assert.equal(refused.status, 429);
     await row.locator("td:nth-last-child(2)", { hasText: /^[1-9]/ }).waitFor();

@@ -74,7 +74,8 @@ public sealed class Targets(ICluster cluster) : ITargets
 
         if ((ask.Stale || attempt > 0) && AnotherOf(route, leader) is { IsNone: false } other)
         {
-            return new Target(Location.There, route, leader) { Node = other, AnyReplica = true };
+            // Without a leader, that node may be the last one, which has fallen silent. So the attempt ends when another one leads.
+            return new Target(Location.There, route, leader) { Node = other, AnyReplica = !leader.IsNone };
         }
 
         return leader.IsNone

@@ -50,5 +50,10 @@ public static class Growth
             : [];
     }
 
+    /// <summary>Whether a command may add far more than its arguments have, since it fills a gap or copies from other keys.</summary>
+    public static bool MayExceedArguments(DataCommand command) => command?.Name is { } name
+        && (name.EndsWith("store", StringComparison.Ordinal)
+            || name is "setrange" or "setbit" or "bitfield" or "bitop" or "copy" or "sort" or "pfmerge" or "rename" or "renamenx");
+
     private static bool Is(ReadOnlyMemory<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument.Span, word);
 }

@@ -80,4 +80,16 @@ public sealed class ForwardingTests
     /// <summary>Skips the reads with which a node probes a shard without a majority.</summary>
     private static CallRequest? TakeWrite(FakePeer peer) =>
         !peer.Requests.TryRead(out var request) ? null : request.Command.Kind == CommandKind.Get ? TakeWrite(peer) : request;
+
+    [SimulatedFact(Seeds = "1..6")]
+    public async Task Reads_that_were_sent_on_to_a_silent_leader_go_to_the_next_one()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, first, second) = cluster.Roles();
+        await leader.Gateway.WriteAsync("k", "v");
+        await leader.KillAsync(losesPower: true);
+        var began = cluster.World.Now;
+        Assert.Equal("vv", string.Concat(await Task.WhenAll(first.Gateway.ReadAsync("k"), second.Gateway.ReadAsync("k"))));
+        Assert.InRange((cluster.World.Now - began).TotalSeconds, 0, 1);
+    }
 }

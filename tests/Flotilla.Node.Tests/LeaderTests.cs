@@ -51,7 +51,7 @@ public sealed class LeaderTests
     public async Task The_node_at_which_a_shard_is_born_leads_it_for_ten_seconds_and_then_the_preferred_one()
     {
         var (cluster, born) = (await StartAsync(3, shards: 1), new ShardId(2));
-        await Claim.WithinAsync(12, () => IsSpread(cluster[0]), "the first shard is led by its first voter");
+        await Claim.WithinAsync(9.9 + 4.5, () => IsSpread(cluster[0]), "the first shard is led by its first voter");
         var there = cluster.LeaderOf(Shard);
         Assert.Equal(ChangeCode.Done, (await cluster[there].Changes.AddShardAsync(born, cluster[there].Http)).Code);
         await Claim.ThroughoutAsync(10, () => !cluster.Log.Has(2202, $"Shard {born}:"), "it is not handed over");

@@ -13,6 +13,7 @@ public sealed class ReasonTests
         (new Reason.Busy(BusyCause.Scripts), "Overloaded 0.0.0.1 "),
         (new Reason.TooManyRecords(9), "Overloaded 0.0.9.0 "),
         (new Reason.FullMemory("n1"), "Overloaded 0.0.0.0 6E31"),
+        (new Reason.OverQuota("a"), "Overloaded 4294967295.4294967295.0.18446744073709551615 61"),
         (new Reason.FullDisks("n1"), "NoRoom 0.0.0.0 6E31"),
         (new Reason.NoRoomHere(), "Overloaded 0.0.0.0 "),
         (new Reason.SilentMember(new("n1")), "ReplicaUnavailable 0.0.0.0 6E31"),

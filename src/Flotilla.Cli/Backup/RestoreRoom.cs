@@ -26,6 +26,9 @@ internal sealed class RestoreRoom(IReadOnlyList<ShardDocument> shards)
     /// <summary>Counts values that outlast the restore. Keys do not count, since a node stores their common prefixes once.</summary>
     public void Add(Slot slot, long bytes) => _bytesBySlot[slot.Value] += bytes;
 
+    /// <summary>The size of all values that are restored.</summary>
+    public long Bytes => _bytesBySlot.Sum();
+
     private bool LacksMajority(ShardDocument shard) =>
         BytesOf(shard) > 0 && shard.Voters.Any(IsShort) && 2 * shard.Voters.Count(IsShort) >= shard.Voters.Count;
 

@@ -33,7 +33,9 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
 
         if (!next.Evicts)
         {
-            return null;
+            return own is { Evict: true }
+                ? $"{QuotaGrid.NameOf(prefix)} is a cache. Without --evict it refuses writes when it is full."
+                : null;
         }
 
         var records = own is { Counted: true } ? own : await MeasureAsync(prefix);

@@ -116,6 +116,7 @@ internal sealed class RestoreCommand : CliCommand
             return ExitCode.Failed;
         }
 
+        await WarnOfQuotasAsync(invocation, client, target.Room.Bytes);
         var (warning, failure) = await NewVersions.BeginAsync(client.Options, check.ModeEpoch, invocation.Get(GiveUpAfter), shell.Stop);
         if (failure is { } problem)
         {
@@ -222,6 +223,18 @@ internal sealed class RestoreCommand : CliCommand
             $"flotilla restore: {(check.Refused > 0 ? $"{check.Refused:N0} of {cover.Records:N0} records" : "they")} can't be restored. "
                 + $"Nothing was written. Remove the causes above, or restore all else with {SkipRefused.Name}.");
         return null;
+    }
+
+    private static async Task WarnOfQuotasAsync(Invocation invocation, FlotillaClient client, long bytes)
+    {
+        var quotas = (await client.QuotasAsync(invocation.Shell.Stop)).Document?.Quotas ?? [];
+        foreach (var quota in quotas.Where(quota => quota.Bytes + bytes > quota.MaxBytes))
+        {
+            var effect = quota.Evict ? "evicts restored records, and a collection that does not fit fails" : "holds up the restore";
+            invocation.Warn(
+                $"the backup is larger than the room in the quota for {QuotaGrid.NameOf(quota.Prefix)}. If that fills, it {effect}. "
+                    + "Raise it with flotilla quota set");
+        }
     }
 
     private static async Task<int> WriteAsync(

@@ -189,7 +189,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
     /// <summary>The table of quotas in a document, such as that of a backup.</summary>
     public static QuotaTable QuotasIn(AccessPages pages) =>
-        pages?[0] is { } first && UserPage.Of(first.Content).Document.Quotas is { } stored ? stored.ToTable() : QuotaTable.Empty;
+        (pages?[0] is { } first ? UserPage.Read(first.Content).Quotas?.ToTable() : null) ?? QuotaTable.Empty;
 
     /// <summary>
     /// Refuses every certificate of these names that was made until now. Later ones are accepted. Returns once a new certificate is certain

@@ -46,16 +46,18 @@ internal sealed class UserPage
         bytes + document.Users.Sum(static user => Math.Max(0, TokensWithRoom - user.Tokens.Count) * StoredToken.MaxChars);
 
     /// <summary>Reads a page. One that can't be read is empty.</summary>
-    public static UserPage Of(ReadOnlyMemory<byte> content)
+    public static UserPage Of(ReadOnlyMemory<byte> content) => new(Read(content), content.Length);
+
+    /// <summary>Only the <see cref="Document"/> of such a page.</summary>
+    public static AccessDocument Read(ReadOnlyMemory<byte> content)
     {
         try
         {
-            return new UserPage(
-                JsonSerializer.Deserialize(content.Span, AccessJson.Default.AccessDocument) ?? new AccessDocument(), content.Length);
+            return JsonSerializer.Deserialize(content.Span, AccessJson.Default.AccessDocument) ?? new AccessDocument();
         }
         catch (JsonException)
         {
-            return new UserPage(new AccessDocument(), content.Length);
+            return new AccessDocument();
         }
     }
 

@@ -35,6 +35,7 @@ public sealed class Json_output
         ["transfer-leader"] = "transfer-leader 1 n1",
         ["mode"] = "mode",
         ["placement"] = "placement resume",
+        ["quota"] = "quota list",
         ["ring"] = "ring",
         ["upgrade"] = "upgrade",
         ["backup"] = "backup BACKUP",

@@ -24,6 +24,7 @@ public sealed class Quotas
         Assert.Equal(0, (await RunAsync("quota set --database 3 2GiB --evict")).Exit); // It has no records, so nobody is asked.
         Assert.Contains("database 3\tevicts\t2.0 GiB\t", (await RunAsync("status")).Out, StringComparison.Ordinal);
         Assert.Equal(1, (await RunAsync("quota remove cache/kept/")).Exit); // Its record would become a part of the cache.
+        Assert.Contains("is a cache. Without --evict", (await RunAsync("quota set cache/ 2MiB")).Err, StringComparison.Ordinal);
 
         var backup = Path.Combine(Terminal.TempDir(), "backup");
         Assert.Equal(0, (await RunAsync($"backup {backup}")).Exit);
@@ -32,6 +33,10 @@ public sealed class Quotas
         var restored = await RunAsync($"restore {backup} --only-users", "yes");
         Assert.Contains("A quota comes back: database 3 EVICTS records at 2.0 GiB.", restored.Err, StringComparison.Ordinal);
         Assert.Contains("database 3\tevicts", (await RunAsync("quota list")).Out, StringComparison.Ordinal);
+
+        Assert.Equal(0, (await RunAsync("quota set other/ 1KiB")).Exit);
+        var again = await RunAsync($"restore {backup} --force");
+        Assert.Contains("larger than the room in the quota for \"other/\"", again.Err, StringComparison.Ordinal);
     }
 
     [Theory]

@@ -133,14 +133,32 @@ public sealed class EvictionTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_cache_that_can_evict_nothing_refuses_with_its_name()
+    public async Task A_cache_that_can_evict_nothing_says_so_refuses_at_once_and_holds_up_no_script()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
-        await cluster[0].Gateway.WriteKeysAsync(20, Value, "cache/__fc:t:");
-        await cluster.SetQuotaAsync("cache/", 1000, evicts: true);
-        var answer = await cluster[0].Gateway.PutAsync("cache/new", Value);
-        Assert.IsType<Reason.OverQuota>(answer.Result.Reason);
-        Assert.Contains("has not made room in time", answer.Detail, StringComparison.Ordinal);
+        using var client = await cluster.DatabaseAtAsync(0);
+        await cluster[0].Gateway.WriteKeysAsync(20, Value, Database + "__fc:t:");
+        _ = await client.AskAsync("SET", "lock", "me");
+        await cluster.SetQuotaAsync(Database + "lock", 1000);
+        await cluster.SetQuotaAsync(Database, 1000, evicts: true);
+        await Claim.WithinAsync(2, () => cluster[0].Warns("finds nothing to evict"), "a warning");
+
+        var began = cluster.World.Now;
+        Assert.Matches("^-OOM the quota for database 1 .* has not made room", await client.AskAsync("SET", "new", "1"));
+        Assert.Equal(":1", await client.AskAsync("EVAL", "return redis.call('del', 'lock')", "0"));
+        Assert.InRange((cluster.World.Now - began).TotalSeconds, 0, 0.1);
+
+        _ = await client.AskAsync("FLUSHDB");
+        Assert.Equal("+OK", await client.AskAsync("SET", "new", "1"));
+        await Claim.WithinAsync(2, () => !cluster[0].Warns(), "no warning");
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Shards_without_a_share_of_a_cache_warn_of_nothing()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3);
+        await cluster.SetQuotaAsync(Database, 1000, evicts: true);
+        await Claim.ThroughoutAsync(4, () => !cluster.Nodes().Any(static node => node.Warns("evicts")), "no warning");
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]

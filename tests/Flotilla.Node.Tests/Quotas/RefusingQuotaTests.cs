@@ -93,6 +93,30 @@ public sealed class RefusingQuotaTests
         Assert.Equal(351, answers.Count(static answer => answer.Result.Reason is Reason.OverQuota));
     }
 
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "101")]
+    public async Task So_does_a_burst_of_small_commands_that_make_large_values()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        await cluster.SetQuotaAsync(Database, 100_000);
+        var clients = await Task.WhenAll(Enumerable.Range(0, 20).Select(i => cluster.DatabaseAtAsync(i % 3)));
+        _ = await Task.WhenAll(clients.Select(static (client, i) => client.AskAsync("SETRANGE", $"k{i}", "90000", "x")));
+        Assert.Equal(2, (await cluster.QuotaAsync(Database)).Keys);
+        Array.ForEach(clients, static client => client.Dispose());
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "101")]
+    public async Task A_lease_is_renewed_in_a_full_quota_but_its_record_does_not_grow()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        await cluster[0].Gateway.WriteAsync("lease", "ann");
+        await cluster.SetQuotaAsync("lease", 1);
+        using var http = cluster.HttpTo(0);
+        http.DefaultRequestHeaders.IfMatch.Add((await http.GetAsync("/kv/lease")).Headers.ETag!);
+        using var longer = await http.PutAsync("/kv/lease", new StringContent("""{"value":"anna"}"""));
+        using var renewed = await http.PutAsync("/kv/lease", new StringContent("""{"value":"ann","ttlSeconds":9}"""));
+        Assert.Equal((HttpStatusCode.TooManyRequests, HttpStatusCode.OK), (longer.StatusCode, renewed.StatusCode));
+    }
+
     [SimulatedFact, Trait("Hazard", "101")]
     public async Task The_count_equals_a_scan_after_writes_during_the_count_restarts_and_moves()
     {

@@ -149,6 +149,8 @@ internal sealed class ClusterChanges(
                 return (seen with { Code = ChangeCode.Done }, $"{node} is a member again, with another data directory");
             }
 
+            // While its removal is committed, a leader no longer knows the member's directory.
+            seen = seen.Incarnation.IsNone && earlier is [var first, ..] ? seen with { Incarnation = first } : seen;
             removed.Enqueue(seen.Incarnation);
 
             // A swap takes long, and all shards must learn soon that the node leaves. So only the later rounds wait.

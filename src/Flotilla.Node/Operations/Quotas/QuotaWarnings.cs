@@ -31,6 +31,12 @@ internal static class QuotaWarnings
     {
         var name = $"the quota for {Quota.NameOf(quota.Quota.Prefix)}";
         var percent = (quota.Use?.Bytes ?? 0) * 100 / quota.LimitBytes;
+        if (quota.HasNoVictims)
+        {
+            return $"{name} finds nothing to evict in shard {replica.Shard}: its records are locked, or mark removed tags of a hybrid "
+                + "cache. It refuses writes when it is full. Raise it";
+        }
+
         if (quota.Quota.Evicts)
         {
             return quota.LimitBytes < quota.ShareBytes && 2 * percent >= NearlyFullPercent

@@ -11,7 +11,7 @@ namespace Flotilla.Shards.Admission.Quotas;
 /// <remarks>
 /// <list type="number">
 /// <item>A write to a full quota is refused, unless the quota evicts. Then it waits for room.</item>
-/// <item>A write also waits while those under way may fill its quota. So a burst exceeds a quota by one write at most.</item>
+/// <item>A write also waits while those under way may fill its quota. So only the last write of a burst exceeds a quota.</item>
 /// <item>Whatever adds nothing passes, and so does a retry whose first attempt may have been executed.</item>
 /// <item>The writes to a key keep their order. Redis clients keep it themselves, with one batch for a slot at a time.</item>
 /// </list>
@@ -129,8 +129,8 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
             return Judgement.Waits;
         }
 
-        var lacksCounter = false;
-        var quotas = rules.GrownBy(write, Exists).Distinct().ToList();
+        var lacksRecord = false;
+        var quotas = rules.GrownBy(write, SizeOf).Distinct().ToList();
         foreach (var quota in quotas.OrderBy(rules.MakesRoom))
         {
             var room = rules.RoomOf(quota);
@@ -140,16 +140,16 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
             }
 
             obstacle = quota;
-            return room > 0 || lacksCounter || rules.MakesRoom(quota) ? Judgement.Waits : Judgement.IsRefused;
+            return room > 0 || lacksRecord || rules.MakesRoom(quota) ? Judgement.Waits : Judgement.IsRefused;
         }
 
-        quotas.ForEach(quota => _underWay.Add(rules.Counts.All[quota], write.Command.Key.Length + write.Command.Value.Length));
+        quotas.ForEach(quota => _underWay.Add(rules.Counts.All[quota], rules.BytesOf(write)));
         return Judgement.Passes;
 
-        bool Exists(ReadOnlyMemory<byte> counter)
+        int? SizeOf(ReadOnlyMemory<byte> key)
         {
-            lacksCounter |= !Machine.Store.Fetch(counter.Span);
-            return !lacksCounter && Machine.Store.TryGet(counter.Span, out _);
+            lacksRecord |= !Machine.Store.Fetch(key.Span);
+            return !lacksRecord && Machine.Store.TryGet(key.Span, out var record) ? record.Value.Length : null;
         }
     }
 

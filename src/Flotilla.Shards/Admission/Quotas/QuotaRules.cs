@@ -22,6 +22,9 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     /// <summary>The leader has not been allowed to evict for a while, so writes to a full cache would wait in vain.</summary>
     public bool IsEvictionStuck { get; set; }
 
+    /// <summary>The caches in which the leader has found no record for a while that may go.</summary>
+    public HashSet<Quota> WithoutVictims { get; } = [];
+
     /// <summary>The most bytes of a quota at this shard.</summary>
     public long LimitOf(int quota) => Math.Min(Counts.ShareOf(quota), Table.All[quota].Evicts ? DiskLimit : long.MaxValue);
 
@@ -32,21 +35,30 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= LimitOf(quota) * OverfullPercent;
 
     /// <summary>Whether a quota that has no room will get some by itself.</summary>
-    public bool MakesRoom(int quota) => Table.All[quota].Evicts && !IsEvictionStuck;
+    public bool MakesRoom(int quota) => MakesRoom(Table.All[quota]);
 
     /// <summary>The quotas to which a write may add. A script is judged while it runs, so only the caches that it names count.</summary>
     /// <param name="write">The write.</param>
-    /// <param name="exists">Whether the key of a counter has a record.</param>
-    public IEnumerable<int> GrownBy(ParsedCommand write, Func<ReadOnlyMemory<byte>, bool> exists)
+    /// <param name="sizeOf">The size of the value that a key has; null if it may have none.</param>
+    public IEnumerable<int> GrownBy(ParsedCommand write, Func<ReadOnlyMemory<byte>, int?> sizeOf)
     {
         var keys = write.Redis is { Head.Prefix: var database } batch
             ? batch.Commands.SelectMany(one => one.Command.IsScript
                 ? CachedKeysOf(one.Command, one.Arguments, database)
-                : GrownKeys(Table, one.Command, one.Arguments, database, exists))
-            : (write.Atomic ?? [write.Command])
-                .Where(one => one.Kind != CommandKind.LearnKeys && ParsedCommand.MayGrow(in one, exists)).Select(static one => one.Key);
+                : GrownKeys(Table, one.Command, one.Arguments, database, Exists))
+            : (write.Atomic ?? [write.Command]).Where(Grows).Select(static one => one.Key);
         return keys.Select(key => Table.IndexOf(key.Span)).Where(static quota => quota != QuotaTable.None);
+
+        bool Exists(ReadOnlyMemory<byte> key) => sizeOf(key) is not null;
+
+        // The .NET locks renew their leases by a compare-and-swap.
+        bool Grows(Command one) => one.Kind != CommandKind.LearnKeys && ParsedCommand.MayGrow(in one, Exists)
+            && !(one.Kind == CommandKind.CompareAndSwap && Table.Find(one.Key.Span) is not null && one.Value.Length <= sizeOf(one.Key));
     }
+
+    /// <summary>About the most bytes that a write adds.</summary>
+    public long BytesOf(ParsedCommand write) => write.Command.Key.Length + write.Command.Value.Length
+        + ((long)Options.MaxValueBytes * (write.Redis?.Commands.Count(static one => Growth.MayExceedArguments(one.Command)) ?? 0));
 
     /// <summary>The keys of the records to which a Redis command may add, unless it takes as much from the same quota.</summary>
     /// <param name="table">The quotas.</param>
@@ -81,11 +93,13 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
         return CommandResult.Of(new Reason.OverQuota(text));
     }
 
-    // In a database, a script may use keys that it does not name.
+    private bool MakesRoom(Quota? quota) => quota is { Evicts: true } && !IsEvictionStuck && !WithoutVictims.Contains(quota);
+
+    // In a database, a script need not name its keys.
     private IEnumerable<ReadOnlyMemory<byte>> CachedKeysOf(
         DataCommand script, ReadOnlyMemory<byte>[] arguments, ReadOnlyMemory<byte> database)
     {
-        var keys = script.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(database, key)).Append(database);
-        return keys.Where(key => script.IsWrite && !IsEvictionStuck && Table.Find(key.Span) is { Evicts: true });
+        var keys = script.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(database, key)).DefaultIfEmpty(database);
+        return keys.Where(key => script.IsWrite && MakesRoom(Table.Find(key.Span)));
     }
 }

@@ -26,6 +26,9 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     private const int RoundsUntilRest = 3;
     private const double RestMs = 100;
 
+    /// <summary>After so many rests in a row, writers no longer wait for the cache.</summary>
+    private const int RestsUntilRefusals = 10;
+
     private readonly Dictionary<int, Cache> _caches = [];
     private readonly List<Victim> _chosen = [];
     private List<Victim> _proposed = [];
@@ -64,6 +67,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         if (rules.Counts.UseOf(quota) is not { Bytes: var use } || use * 100 <= limit * EndPercent)
         {
             _caches.GetValueOrDefault(quota)?.Evicts = false;
+            SetRests(quota, 0);
             return;
         }
 
@@ -81,12 +85,14 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
             {
                 _chosen.Add(new Victim(cache, record) { Page = CacheMarks.PageOf(record.Key) });
                 cache.ChosenBytes += _chosen[^1].Page is null ? record.Bytes : 0;
+                SetRests(quota, _chosen[^1].Page is null ? 0 : cache.Rests);
             }
 
             if (cache.Walk.IdleRounds >= RoundsUntilRest)
             {
                 cache.Walk.IdleRounds = 0;
                 cache.RestsUntil = Now.PlusMs(RestMs);
+                SetRests(quota, cache.Rests + 1);
             }
             else if (cache.Walk.WaitsForDisk)
             {
@@ -95,6 +101,23 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         }
 
         long Excess() => use - cache.ChosenBytes - (limit * EndPercent / 100);
+    }
+
+    private void SetRests(int quota, int rests)
+    {
+        if (!_caches.TryGetValue(quota, out var cache) || cache.Rests == rests)
+        {
+            return;
+        }
+
+        cache.Rests = rests;
+        rules.WithoutVictims.Remove(rules.Table.All[quota]);
+        if (rests >= RestsUntilRefusals)
+        {
+            rules.WithoutVictims.Add(rules.Table.All[quota]);
+        }
+
+        path.Quotas.Stir();
     }
 
     // The mark of a page may go once the page has gone. If both are written again, the mark gets another version.
@@ -149,6 +172,9 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         public long ChosenBytes { get; set; }
 
         public Instant RestsUntil { get; set; }
+
+        /// <summary>How often it has rested since its last victim.</summary>
+        public int Rests { get; set; }
     }
 
     private sealed class Victim(Cache cache, SizedRecord record)

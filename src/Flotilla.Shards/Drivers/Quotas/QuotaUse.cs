@@ -13,6 +13,9 @@ public sealed record QuotaUse(Quota Quota, RecordCount? Use, long ShareBytes, lo
     /// <summary>The records are being counted, so the use is an estimate or missing.</summary>
     public bool IsCounting { get; init; }
 
+    /// <summary>The cache is too large, but its leader has found no record that may go.</summary>
+    public bool HasNoVictims { get; init; }
+
     /// <summary>The writes that this replica has refused since its start.</summary>
     public long Refused { get; init; }
 

@@ -58,7 +58,7 @@ public sealed class ReplicaQuotas : ReplicaPart
     public bool IsStuck => _rules.IsEvictionStuck;
 
     /// <summary>The present tenure, if it needs a <see cref="Confirm"/>; otherwise null.</summary>
-    public Tenure? Unconfirmed => Leads && Ownership.Quotas.HasCaches && !IsConfirmed ? new Tenure(Raft.Term, Ownership.Slots) : null;
+    public Tenure? Unconfirmed => LeadsCaches && !IsConfirmed ? new Tenure(Raft.Term, Ownership.Slots) : null;
 
     /// <summary>The shard's mode bypasses the log, so it takes no quotas.</summary>
     public bool BypassesLog => StateMachine.KindOf(Ownership.Mode) is not null;
@@ -66,6 +66,8 @@ public sealed class ReplicaQuotas : ReplicaPart
     internal Instant NextDeadline => _counter.HasMore
         ? Now
         : Instant.Min(_evicting?.Evictor.NextDeadline ?? Instant.Never, IsStuck ? Instant.Never : _stuckAt);
+
+    private bool LeadsCaches => Leads && _rules.Counts.HasShareOfCache;
 
     private bool IsConfirmed =>
         _confirmed is { Tenure: var tenure } && tenure.Term == Raft.Term && ReferenceEquals(tenure.Slots, Ownership.Slots);
@@ -103,6 +105,7 @@ public sealed class ReplicaQuotas : ReplicaPart
             .. counts.Table.All.Select((quota, i) => new QuotaUse(quota, counts.UseOf(i), counts.ShareOf(i), _rules.LimitOf(i))
             {
                 IsCounting = counts.All.Any(other => other.Hand is not null && other.Prefix.AsSpan().StartsWith(counts.All[i].Prefix)),
+                HasNoVictims = _rules.WithoutVictims.Contains(quota),
                 Refused = counts.All[i].Refused,
                 Evicted = counts.All[i].Evicted,
             }).Where(static use => use.ShareBytes > 0),
@@ -126,7 +129,7 @@ public sealed class ReplicaQuotas : ReplicaPart
         _path.Scripts.EndDemands();
         var table = Ownership.Quotas;
         store.Reads = table.HasCaches ? store.Reads ?? new RecentReads(store.Quotas) : null;
-        var leadsCaches = Leads && table.HasCaches;
+        var leadsCaches = LeadsCaches;
         KeepReads(leadsCaches);
 
         var mayEvict = leadsCaches && IsConfirmed && table.Version >= _confirmed!.Value.Version;
@@ -135,11 +138,13 @@ public sealed class ReplicaQuotas : ReplicaPart
         if (!mayEvict || !Raft.AcceptsProposals || Raft.ReplicasDiffer)
         {
             _evicting = null;
+            _rules.WithoutVictims.Clear();
             return false;
         }
 
         if (_evicting?.Table != table)
         {
+            _rules.WithoutVictims.Clear();
             _evicting = (table, new Evictor(Context, _path, _rules, store.Reads!));
         }
 

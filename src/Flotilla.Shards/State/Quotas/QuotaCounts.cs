@@ -21,6 +21,9 @@ internal sealed class QuotaCounts
     /// <summary>There is a quota.</summary>
     public bool Any => _counts.Length > 0;
 
+    /// <summary>The slots have a share of a quota that evicts.</summary>
+    public bool HasShareOfCache { get; private set; }
+
     /// <summary>The counts, in the order of the table.</summary>
     public IReadOnlyList<PrefixCount> All => _counts;
 
@@ -31,7 +34,12 @@ internal sealed class QuotaCounts
     /// <summary>Takes over the log's table and slots. A prefix that stays keeps its count.</summary>
     public void Follow(QuotaTable table, SlotSet slots)
     {
-        if (Any && !ReferenceEquals(slots, Slots) && !slots.Equals(Slots))
+        if (ReferenceEquals(slots, Slots) && table == Table)
+        {
+            return;
+        }
+
+        if (Any && !slots.Equals(Slots))
         {
             Array.ForEach(_counts, count => count.ChangeSlots(Slots, slots));
         }
@@ -43,6 +51,8 @@ internal sealed class QuotaCounts
             _counts = [.. Enumerable.Range(0, table.All.Count).Select(table.PrefixOf).Select(p => known.GetValueOrDefault(p) ?? new(p))];
             Table = table;
         }
+
+        HasShareOfCache = table.All.Where((quota, index) => quota.Evicts && ShareOf(index) > 0).Any();
     }
 
     /// <summary>A record of a store is about to change.</summary>

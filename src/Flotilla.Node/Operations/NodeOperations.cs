@@ -56,7 +56,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             meters,
             access,
             new AccessHandover(cluster, Changes),
-            new QuotaKeeper(cluster, access, sender),
+            new QuotaKeeper(cluster, access, sender, replicas.Disk),
             new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, changes),
             new ClockWatch(options.NodeId, transport, log),
             new LeaderMover(options, cluster, replicas.Host.Loops, log),

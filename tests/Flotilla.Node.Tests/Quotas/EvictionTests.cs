@@ -162,6 +162,24 @@ public sealed class EvictionTests
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task The_last_room_of_a_disk_is_not_for_caches_whose_writes_wait_for_more()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        var node = cluster[0];
+        await node.Gateway.WriteKeysAsync(200, new string('x', 20_000), "orders/");
+        _ = await node.Changes.SnapshotAsync(ShardChoice.All, Patience);
+        await cluster.SetQuotaAsync("cache/", 1 << 30, evicts: true);
+        node.Host.Disk.CapacityBytes = node.Host.Disk.UsedBytes + node.Options.DiskReserveBytes + 4_500_000;
+        await Claim.PassAsync(1.5);
+
+        var cached = node.Gateway.WriteAsync("cache/a", Value);
+        await node.Gateway.WriteAsync("locks/a", Value);
+        await Claim.ThroughoutAsync(0.5, () => !cached.IsCompleted, "the write to the cache waits");
+        node.Host.Disk.CapacityBytes += 10 << 20;
+        await cached;
+    }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
     public async Task A_small_disk_at_a_follower_evicts_before_it_is_low_and_only_once()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);

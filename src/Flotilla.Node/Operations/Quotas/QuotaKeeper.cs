@@ -1,6 +1,7 @@
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
 using Flotilla.Shards;
@@ -15,7 +16,8 @@ namespace Flotilla.Node.Operations.Quotas;
 /// Gives the replicas here what their quotas need from the cluster: the newest table, its confirmation, the room on the voters' disks, and
 /// the reads at the followers. It rests while there is no quota.
 /// </summary>
-internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, ChangeSender sender) : PeriodicTask("the upkeep of quotas")
+internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, ChangeSender sender, DiskWatch disk)
+    : PeriodicTask("the upkeep of quotas")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
@@ -29,6 +31,11 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
     {
         var table = cluster.Quotas();
         var routes = cluster.Table.Shards.Where(route => route.Hosted is { View: var view } && IsConcerned(view, table)).ToList();
+        if (table.HasCaches && disk.Room < disk.RecordSpace / 2)
+        {
+            disk.Wake(); // Caches can fill that within a second.
+        }
+
         var visits = (await Task.WhenAll(routes.Select(route => VisitAsync(route, table)))).OfType<Visit>().ToList();
 
         // No answer is awaited here, so a silent node holds up nothing else.
@@ -66,6 +73,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         Visit Look(Replica replica)
         {
             replica.Quotas.DiskLimit = diskLimit;
+            replica.Quotas.IsDiskShort = disk.IsShort;
 
             // A new shard takes the mode of the others first, which quotas could forbid.
             if (replica.Ownership.State is ShardState.Active or ShardState.Leaving)

@@ -65,7 +65,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <summary>Frees the space of evicted records before the disk is low, if they take a tenth of the files.</summary>
     public void CompactIfShortOfRoom()
     {
-        if (_disk.Room < _disk.Capacity / 8 && Stores.LiveBytes < _disk.RecordBytes / 10 * 9)
+        if (_disk.IsShort && Stores.LiveBytes < _disk.RecordBytes / 10 * 9)
         {
             _upkeep.AskForCompaction();
             _upkeep.Wake();

@@ -21,7 +21,7 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
     private readonly Queue<HeldWrite> _waiting = new();
     private readonly HashSet<ReadOnlyMemory<byte>> _waitingKeys = new(SameBytes.Instance);
     private readonly BytesUnderWay _underWay = new();
-    private (LogIndex Applied, long DiskLimit, bool IsStuck) _seen;
+    private (LogIndex Applied, long DiskLimit, bool IsDiskShort, bool IsStuck) _seen;
     private bool _isStirred;
 
     private enum Judgement
@@ -37,7 +37,7 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
 
     public bool HasWaiting => _waiting.Count > 0;
 
-    private bool HasNews => _isStirred || _seen != (LastApplied, rules.DiskLimit, rules.IsEvictionStuck);
+    private bool HasNews => _isStirred || _seen != (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
 
     public Verdict Admit(in PendingWrite write)
     {
@@ -73,7 +73,7 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
         }
 
         _isStirred = false;
-        _seen = (LastApplied, rules.DiskLimit, rules.IsEvictionStuck);
+        _seen = (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
         _waitingKeys.Clear();
         for (var left = _waiting.Count; left > 0; left--)
         {

@@ -19,6 +19,9 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     /// <summary>The most bytes of a cache for which the disks of all voters have room.</summary>
     public long DiskLimit { get; set; } = long.MaxValue;
 
+    /// <summary>This node's disk is nearly low. Evictions would not help at once, so the writers of caches wait.</summary>
+    public bool IsDiskShort { get; set; }
+
     /// <summary>The leader has not been allowed to evict for a while, so writes to a full cache would wait in vain.</summary>
     public bool IsEvictionStuck { get; set; }
 
@@ -29,7 +32,8 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     public long LimitOf(int quota) => Math.Min(Counts.ShareOf(quota), Table.All[quota].Evicts ? DiskLimit : long.MaxValue);
 
     /// <summary>The bytes that a quota has left. Until its records are counted, it has no limit.</summary>
-    public long RoomOf(int quota) => Counts.UseOf(quota) is { } use ? LimitOf(quota) - use.Bytes : long.MaxValue;
+    public long RoomOf(int quota) =>
+        IsDiskShort && Table.All[quota].Evicts ? 0 : LimitOf(quota) - Counts.UseOf(quota)?.Bytes ?? long.MaxValue;
 
     /// <summary>Whether a quota is far beyond its limit.</summary>
     public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= LimitOf(quota) * OverfullPercent;
@@ -87,7 +91,8 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
         var (prefix, maxBytes, evicts) = Table.All[quota];
         var limit = LimitOf(quota) == maxBytes ? "" : $", of which this shard has {ByteSize.Text(LimitOf(quota))}";
         var remedy = evicts
-            ? "It evicts, but has not made room in time. Nothing was written. flotilla status says why"
+            ? $"It evicts, but {(IsDiskShort ? "the disk is nearly full" : "has not made room in time")}. Nothing was written. "
+                + "flotilla status says more"
             : "Nothing was written. Delete records, or raise it with flotilla quota set";
         var text = $"the quota for {Quota.NameOf(prefix)} is full ({ByteSize.Text(maxBytes)}{limit}). {remedy}";
         return CommandResult.Of(new Reason.OverQuota(text));

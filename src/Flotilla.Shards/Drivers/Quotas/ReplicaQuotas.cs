@@ -54,6 +54,13 @@ public sealed class ReplicaQuotas : ReplicaPart
         set => _rules.DiskLimit = value;
     }
 
+    /// <summary>The disk here is nearly low, so writes to caches wait. The node sets this.</summary>
+    public bool IsDiskShort
+    {
+        get => _rules.IsDiskShort;
+        set => _rules.IsDiskShort = value;
+    }
+
     /// <summary>This replica leads, and has waited long for a <see cref="Confirm"/>.</summary>
     public bool IsStuck => _rules.IsEvictionStuck;
 

@@ -42,6 +42,7 @@ pids+=($!)
 began=$SECONDS
 node tests/soak/jobs/cache.js $resp $((10 * disk)) || { cat "$work/samples"; tail -n 20 "$work"/n?.log; exit 1; }
 
+kill "${pids[-1]}"
 awk -v seconds=$((SECONDS - began)) -v began=$began -v least=$((4 * quota > disk ? 0 : 70)) '
     $3 > 0 {
         if (low == "" || $2 < low) low = $2

@@ -4,7 +4,7 @@
 # With a quota above a quarter of the disk, the disks may limit the cache first. Needs bullmq and ioredis in NODE_PATH.
 # NO_BUILD=1 uses the last build.
 #
-#   tests/soak/cache.sh [DISK_MIB [QUOTA_MIB [SEGMENT_MIB]]]
+#   tests/soak/cache.sh [DISK_MIB [QUOTA_MIB [SEGMENT_MIB [WRITTEN_MIB]]]]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 disk=${1:-256} quota=${2:-64} segment=${3:-2}
@@ -40,7 +40,7 @@ sample() {
 sample > "$work/samples" &
 pids+=($!)
 began=$SECONDS
-node tests/soak/jobs/cache.js $resp $((10 * disk)) || { cat "$work/samples"; tail -n 20 "$work"/n?.log; exit 1; }
+node tests/soak/jobs/cache.js $resp "${4:-$((10 * disk))}" || { cat "$work/samples"; tail -n 20 "$work"/n?.log; exit 1; }
 
 kill "${pids[-1]}"
 awk -v seconds=$((SECONDS - began)) -v began=$began -v least=$((4 * quota > disk ? 0 : 70)) '

@@ -108,7 +108,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
     }
 
-    /// <summary>How much longer the log may become. Any thread.</summary>
+    /// <summary>How much a new log still grows. Any thread.</summary>
     public long LogGrowthBytes => _wal.Reclaimer.GrowthBytes;
 
     /// <summary>The replicas.</summary>

@@ -18,7 +18,7 @@ internal static class CacheRoom
     private const double Usable = 0.9;
 
     /// <summary>Caches get this part of what other records leave. The rest is for evicted records, until a merge.</summary>
-    private const double ForCaches = 0.7;
+    private const double ForCaches = 2.0 / 3;
 
     /// <summary>How many checkpoints should fit into that rest. Writes wait for merges before there are as many.</summary>
     private const int Checkpoints = 32;

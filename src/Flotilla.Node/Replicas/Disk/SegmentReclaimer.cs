@@ -14,15 +14,16 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <param name="fail">Ends the node, and the writes.</param>
 internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob> submit, Action<Exception> fail)
 {
-    private long _leftBytes;
+    private volatile bool _isTooLong;
+    private long _longest;
     private long _lookAt;
     private volatile bool _isReadingAgain;
 
     /// <summary>The log is longer than <see cref="LogUpkeep.TargetBytes"/>. Any thread.</summary>
-    public bool IsTooLong => Volatile.Read(ref _leftBytes) < 0;
+    public bool IsTooLong => _isTooLong;
 
-    /// <summary>How much shorter it is than that. Any thread.</summary>
-    public long GrowthBytes => Math.Max(0, Volatile.Read(ref _leftBytes));
+    /// <summary>How much a new log still grows until its segments are reused. Any thread.</summary>
+    public long GrowthBytes { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Reports that a group can't free its entries yet. Any thread.</summary>
     public void Refuse(GroupId group)
@@ -53,7 +54,9 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         }
 
         _lookAt = written + LogUpkeep.MinSpacingBytes;
-        Volatile.Write(ref _leftBytes, upkeep.TargetBytes(groups) - length);
+        _isTooLong = length > upkeep.TargetBytes(groups);
+        _longest = Math.Max(_longest, length);
+        GrowthBytes = Math.Max(0, (upkeep.TargetBytes(groups) / 2) - _longest);
         if (_isReadingAgain
             || !(isUrgent || upkeep.IsDue(length, written, groups))
             || upkeep.Next(

@@ -48,7 +48,7 @@ internal sealed class UserPage
     /// <summary>Reads a page. One that can't be read is empty.</summary>
     public static UserPage Of(ReadOnlyMemory<byte> content) => new(Read(content), content.Length);
 
-    /// <summary>Only the <see cref="Document"/> of such a page.</summary>
+    /// <summary>Reads only the <see cref="Document"/> of a page. One that can't be read is empty.</summary>
     public static AccessDocument Read(ReadOnlyMemory<byte> content)
     {
         try

@@ -25,7 +25,7 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     private long _bytesBeforeWait;
     private double _withheldBytes;
 
-    /// <summary>They are due at this size too, since the disk has no room for larger ones.</summary>
+    /// <summary>The size of changes at which checkpoints are due because the disk has no room for larger files.</summary>
     public long DiskBytes { get; set; } = long.MaxValue;
 
     /// <summary>Whether checkpoints should begin.</summary>

@@ -22,11 +22,11 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     private const int MaxKeyBytes = 256 << 10;
     private const int PagesPerFlush = 4;
 
-    /// <summary>After so many rounds without a victim, all records are locked, frozen or marks. Then a cache rests.</summary>
+    /// <summary>The rounds without a victim after which a cache rests: all its records are locked, frozen or marks.</summary>
     private const int RoundsUntilRest = 3;
     private const double RestMs = 100;
 
-    /// <summary>After so many rests in a row, writers no longer wait for the cache.</summary>
+    /// <summary>The rests in a row after which a full cache refuses its writers.</summary>
     private const int RestsUntilRefusals = 10;
 
     private readonly Dictionary<int, Cache> _caches = [];
@@ -173,7 +173,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
 
         public Instant RestsUntil { get; set; }
 
-        /// <summary>How often it has rested since its last victim.</summary>
+        /// <summary>How often the cache has rested since its last victim.</summary>
         public int Rests { get; set; }
     }
 

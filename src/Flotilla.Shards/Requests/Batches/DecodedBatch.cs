@@ -17,7 +17,7 @@ public sealed record DecodedBatch(
     /// <summary>Commands with up to so many keys fetch their records as they run, in a batch that <see cref="FetchesAsItRuns"/>.</summary>
     private const int FewKeys = 4;
 
-    /// <summary>So many commands at the start of a batch get their records beforehand, so that these reads overlap.</summary>
+    /// <summary>How many commands at the start of a batch get their records beforehand, so that these reads overlap.</summary>
     private const int FirstCommands = 64;
 
     /// <summary>Whether the batch needs the limits of a <see cref="LargeBatch"/>.</summary>

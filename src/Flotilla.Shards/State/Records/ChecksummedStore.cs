@@ -211,7 +211,8 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         TellMoves(key, [], version: null, 0);
         Listener?.Note(key);
         var change = DigestOfRemoval(key);
-        var (before, existed) = (BeginChange(key, [], default), DropDeferred(key) | store.Remove(key));
+        var before = BeginChange(key, [], default);
+        var existed = DropDeferred(key) | store.Remove(key);
         EndChange(before);
         _changes += existed ? change : 0;
         return existed;

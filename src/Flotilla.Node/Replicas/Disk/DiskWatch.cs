@@ -64,7 +64,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>How many bytes may be written before the disk is low.</summary>
     public long Room => Math.Max(0, FreeBytes - LowBytes);
 
-    /// <summary>The disk is nearly low: its <see cref="Room"/> is below both a tenth of the records' space and the size of a merge.</summary>
+    /// <summary>The disk is nearly low: its room is below both a tenth of the records' space and the size of a merge.</summary>
     public bool IsShort => Room < Math.Min(RecordSpace / 10, IRecordDisk.MergeBytes);
 
     /// <summary>How large the records may be before the disk is low; 0 if the log can't grow.</summary>

@@ -209,13 +209,74 @@ public sealed class EventLogTests
         await Task.WhenAll(readers).WaitAsync(TimeSpan.FromSeconds(30), TestContext.Current.CancellationToken);
     }
 
+    [Theory]
+    [InlineData(2000)]
+    [InlineData(70_000)]
+    public void Large_values_of_other_keys_do_not_end_a_watch_that_has_paused(int valueBytes)
+    {
+        var log = new LogOf();
+        log.Machine.KeepEvents(256 << 10);
+        for (var i = 1; i <= 500; i++)
+        {
+            log.Apply(1000, Command.Put(B("large"), new byte[valueBytes]), Command.Increment(B("small"), 1));
+        }
+
+        var (events, applied) = (log.Machine.Events!, log.Machine.LastApplied);
+        Assert.True(events.Floor > EventPosition.After(new LogIndex(300)));
+        var read = new List<ShardEvent>();
+        for (var at = EventPosition.Zero; at < events.End(applied);)
+        {
+            Assert.True(events.Read(at, applied, new EventFilter(B("small"), IsKey: true), 1000, 1 << 20, read, out at));
+        }
+
+        Assert.Equal(Enumerable.Range(1, 500), read.Select(static one => int.Parse(one.Value.Span, provider: null)));
+        Assert.False(events.Read(EventPosition.Zero, applied, All, 1000, 1 << 20, [], out _));
+
+        for (var i = 0; i < 10_000; i++)
+        {
+            log.Apply(1000, Command.Put(B("large"), new byte[200]));
+        }
+
+        var unseen = new EventFilter(B("other"), IsKey: true);
+        Assert.False(events.Read(EventPosition.Zero, log.Machine.LastApplied, unseen, 1000, 1 << 20, [], out _));
+    }
+
+    [Fact]
+    public async Task A_reader_on_another_thread_misses_no_small_event_while_large_ones_push_them_out()
+    {
+        const ulong Entries = 20_000;
+        var log = new EventLog(2 << 20, default(LogIndex));
+        var applied = 0UL;
+        var writer = Task.Run(
+            () =>
+            {
+                var large = new byte[4000];
+                for (var entry = 1UL; entry <= Entries; entry++)
+                {
+                    log.Begin(new LogIndex(entry));
+                    log.Add(ShardEventKind.Put, "l"u8, large, default);
+                    log.Add(ShardEventKind.Put, "s"u8, BitConverter.GetBytes(entry), default);
+                    Volatile.Write(ref applied, entry);
+                }
+            },
+            TestContext.Current.CancellationToken);
+        var read = new List<ShardEvent>();
+        for (var at = EventPosition.Zero; at < log.End(new LogIndex(Entries));)
+        {
+            Assert.True(log.Read(at, new LogIndex(Volatile.Read(ref applied)), new(B("s"), IsKey: true), 100, 1 << 20, read, out at));
+        }
+
+        await writer;
+        Assert.Equal(Enumerable.Range(1, (int)Entries), read.Select(static one => BitConverter.ToInt32(one.Value.Span)));
+    }
+
     [Fact]
     public void Events_that_nobody_reads_leave_no_garbage()
     {
         var log = new EventLog(256 << 10, LogIndex.Zero);
-        AddNumbered(log, first: 1, last: 1000);
+        AddNumbered(log, first: 1, last: 20_000); // The older events have reached their limit too.
         var before = GC.GetAllocatedBytesForCurrentThread();
-        AddNumbered(log, first: 1001, last: 11_000);
+        AddNumbered(log, first: 20_001, last: 30_000);
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 64 << 10);
     }
 

@@ -15,6 +15,9 @@ namespace Flotilla.Shards.State.Watching;
 /// starts from a snapshot has none. But events that two replicas keep are equal, and at equal positions.</para>
 /// <para><b>Why events can't be read from the log.</b> An entry says what was requested. Only the state at that time shows the
 /// effect: whether a condition held, a session had already executed the write, a record existed, or which records expired.</para>
+/// <para><b>Older events.</b> Large values fill the log within seconds, and would end the watches of all other keys whose readers pause
+/// for that long. So removed events go on to a second log of half the size, without their large values. A reader finds a gap there only if
+/// it wants such a value. That log has a segment's events before the floor passes them, and is not saved.</para>
 /// <para><b>Threads.</b> The replica writes, and any number of threads read at the same time without a lock. Bytes
 /// that a reader has seen never change. A reader must not go beyond the last entry that the writer is known to have applied. A removed
 /// segment stays in memory as long as a reader holds one of its events, so readers should drop events once they are delivered.</para>
@@ -33,9 +36,17 @@ public sealed class EventLog
     /// <summary>Only in segments: a put whose value is stored outside.</summary>
     private const ShardEventKind LongPut = (ShardEventKind)0x81;
 
+    /// <summary>Only among the older events: a put whose value is not kept.</summary>
+    private const ShardEventKind LostPut = (ShardEventKind)0x82;
+
+    /// <summary>The longest value among the older events.</summary>
+    private const int SmallValueBytes = 128;
+
     private readonly ulong _offset;
-    private volatile Segment _head;
-    private Segment _tail;
+    private volatile EventLog? _older;
+    private long _removedSinceLargeValue;
+    private volatile EventSegment _head;
+    private EventSegment _tail;
     private long _bytes;
     private int _nextSegmentBytes = FirstSegmentBytes;
     private LogIndex _entry;
@@ -52,19 +63,26 @@ public sealed class EventLog
         MaxBytes = maxBytes;
         _entry = Counted(from);
         _last = End(from);
-        _head = _tail = new Segment([], _last);
+        _head = _tail = new EventSegment([], _last);
+    }
+
+    private EventLog(long maxBytes, EventPosition from)
+    {
+        MaxBytes = maxBytes;
+        _last = from;
+        _head = _tail = new EventSegment([], from);
     }
 
     /// <summary>The most bytes to keep.</summary>
     public long MaxBytes { get; internal set; }
 
-    /// <summary>Events before this position are no longer kept. Any thread.</summary>
+    /// <summary>Events before this position are not kept, or only for some keys. Any thread.</summary>
     public EventPosition Floor => _head.Before;
 
     /// <summary>The position after all events of the entries up to this one. Any thread.</summary>
     public EventPosition End(LogIndex applied) => EventPosition.After(Counted(applied));
 
-    /// <summary>Bytes in memory, including free room in the last segment. Only for the writer's thread.</summary>
+    /// <summary>Bytes in memory without the older events, including free room in the last segment. Only for the writer's thread.</summary>
     public long Bytes => _bytes;
 
     /// <summary>All events, for the next process. Their memory never changes. The last part is empty, and says where they end.</summary>
@@ -84,7 +102,7 @@ public sealed class EventLog
     /// <summary>Adds the next part of <see cref="Save"/> to a log that nobody uses yet.</summary>
     internal void Restore(SavedEvents saved)
     {
-        var segment = new Segment(saved.Segment.ToArray(), saved.Before) { Length = saved.Segment.Length };
+        var segment = new EventSegment(saved.Segment.ToArray(), saved.Before) { Length = saved.Segment.Length };
         segment.LongValue = saved.LongValue.ToArray();
         _head = _bytes == 0 ? segment : _head;
         _tail = _tail.Next = segment;
@@ -106,6 +124,7 @@ public sealed class EventLog
         var at = WriteHead(segment, kind);
         at = VersionEncoding.Write(segment.Bytes, at, version);
         at = Encoded.WriteBytes(segment.Bytes, at, key);
+        segment.HasLargeValue |= value.Length > SmallValueBytes;
         segment.Length = Encoded.WriteBytes(segment.Bytes, at, value);
     }
 
@@ -118,6 +137,7 @@ public sealed class EventLog
         var at = WriteHead(segment, LongPut);
         at = VersionEncoding.Write(segment.Bytes, at, version);
         segment.LongValue = value;
+        segment.HasLargeValue = true;
         segment.Length = Encoded.WriteBytes(segment.Bytes, at, key);
         _bytes += value.Length;
         DropOldest();
@@ -145,8 +165,69 @@ public sealed class EventLog
         List<ShardEvent> to, out EventPosition reached)
     {
         ArgumentNullException.ThrowIfNull(to);
-        reached = from;
         var end = End(applied);
+        if (ReadUpTo(from, end, in filter, maxBytes, maxScanned, to, out reached))
+        {
+            return true;
+        }
+
+        // The floor is read first, so the older events are complete up to it.
+        var floor = Floor;
+        return _older is { } older && older.ReadUpTo(from, floor < end ? floor : end, in filter, maxBytes, maxScanned, to, out reached);
+    }
+
+    /// <summary>
+    /// Whether the Freeze of a move from here comes after a position, so that a reader there has not seen it yet. Null
+    /// if the events are no longer kept. Only for a move whose Freeze is applied. Any thread.
+    /// </summary>
+    public bool? IsFreezeAhead(EventPosition from, LogIndex move)
+    {
+        var floor = Floor;
+        if (from >= floor)
+        {
+            return FindsFreeze(from, move);
+        }
+
+        return _older?.FindsFreeze(from, move) switch
+        {
+            null => null,
+            true => true,
+            false => FindsFreeze(floor, move),
+        };
+    }
+
+    private bool? FindsFreeze(EventPosition from, LogIndex move)
+    {
+        if (Find(from) is not { } segment)
+        {
+            return null;
+        }
+
+        for (; segment is not null; segment = segment.Next)
+        {
+            if (!segment.TryLend())
+            {
+                return null;
+            }
+
+            var reader = new Cursor(segment);
+            while (reader.TryRead(out var read))
+            {
+                if (read.Kind == ShardEventKind.Frozen && read.Move == move && read.After > from)
+                {
+                    return true;
+                }
+            }
+        }
+
+        return false;
+    }
+
+    private bool ReadUpTo(
+        EventPosition from, EventPosition end, in EventFilter filter, int maxBytes, int maxScanned,
+        List<ShardEvent> to, out EventPosition reached)
+    {
+        reached = from;
         if (Find(from) is not { } segment)
         {
             return false;
@@ -176,6 +257,11 @@ public sealed class EventLog
 
                 var counts = read.Kind is ShardEventKind.Came or ShardEventKind.Ended
                     || (read.Kind != ShardEventKind.Frozen && filter.Takes(read.Key.Span));
+                if (counts && read.Kind == LostPut)
+                {
+                    return bytes > 0;
+                }
+
                 if ((counts && bytes > 0 && bytes + read.Cost > maxBytes) || scanned > maxScanned)
                 {
                     return true;
@@ -195,43 +281,12 @@ public sealed class EventLog
         return true;
     }
 
-    /// <summary>
-    /// Whether the Freeze of a move from here comes after a position, so that a reader there has not seen it yet. Null
-    /// if the events are no longer kept. Only for a move whose Freeze is applied. Any thread.
-    /// </summary>
-    public bool? IsFreezeAhead(EventPosition from, LogIndex move)
-    {
-        if (Find(from) is not { } segment)
-        {
-            return null;
-        }
-
-        for (; segment is not null; segment = segment.Next)
-        {
-            if (!segment.TryLend())
-            {
-                return null;
-            }
-
-            var reader = new Cursor(segment);
-            while (reader.TryRead(out var read))
-            {
-                if (read.Kind == ShardEventKind.Frozen && read.Move == move && read.After > from)
-                {
-                    return true;
-                }
-            }
-        }
-
-        return false;
-    }
-
     private LogIndex Counted(LogIndex entry) => new(entry.Value + _offset);
 
     private static EventPosition Later(EventPosition a, EventPosition b) => a >= b ? a : b;
 
     /// <summary>The segment with the events after a position; null if some were dropped.</summary>
-    private Segment? Find(EventPosition from)
+    private EventSegment? Find(EventPosition from)
     {
         var segment = _head;
         if (from < segment.Before)
@@ -259,7 +314,7 @@ public sealed class EventLog
 
     private int HeadSize() => 1 + Encoded.VarintSize(_entry.Value) + Encoded.VarintSize(_ordinal);
 
-    private int WriteHead(Segment segment, ShardEventKind kind)
+    private int WriteHead(EventSegment segment, ShardEventKind kind)
     {
         var at = segment.Length;
         segment.Bytes[at] = (byte)kind;
@@ -269,7 +324,7 @@ public sealed class EventLog
         return at;
     }
 
-    private Segment Room(int size)
+    private EventSegment Room(int size)
     {
         if (_tail.Bytes.Length - _tail.Length >= size)
         {
@@ -286,12 +341,12 @@ public sealed class EventLog
         return Begin(room);
     }
 
-    private Segment Begin(int room)
+    private EventSegment Begin(int room)
     {
         _bytes += room;
         var dropped = DropOldest();
         var array = dropped?.Bytes.Length == room && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(room);
-        var segment = new Segment(array, _last);
+        var segment = new EventSegment(array, _last);
         _tail.Next = segment;
         _tail = segment;
         DropOldest();
@@ -299,12 +354,13 @@ public sealed class EventLog
     }
 
     /// <summary>Removes segments until the log is within its limit. Returns the last of them.</summary>
-    private Segment? DropOldest()
+    private EventSegment? DropOldest()
     {
-        Segment? dropped = null;
+        EventSegment? dropped = null;
         while (_bytes > MaxBytes && _head != _tail)
         {
             dropped = _head;
+            KeepAsOlder(dropped);
             _bytes -= _head.Bytes.Length + _head.LongValue.Length;
             _head = _head.Next!;
         }
@@ -312,47 +368,44 @@ public sealed class EventLog
         return dropped;
     }
 
-    private enum ArrayUse
+    // Small values alone gain little from a second log, and would pay for a copy of each event.
+    private void KeepAsOlder(EventSegment segment)
     {
-        Unread,
-        Lent,
-        TakenBack,
+        _removedSinceLargeValue = segment.HasLargeValue ? 0 : _removedSinceLargeValue + segment.Length;
+        if (_removedSinceLargeValue > MaxBytes / 2 || (_older is null && !segment.HasLargeValue))
+        {
+            _older = null;
+            return;
+        }
+
+        var older = _older ??= new EventLog(MaxBytes / 2, segment.Before);
+        older.MaxBytes = MaxBytes / 2;
+        var reader = new Cursor(segment);
+        while (reader.TryRead(out var read))
+        {
+            older.AddOlder(in read);
+        }
     }
 
-    private sealed class Segment(byte[] bytes, EventPosition before)
+    private void AddOlder(in ShardEvent read)
     {
-        private ArrayUse _use;
-
-        // Written last and read first, so that all bytes below it are complete.
-        public volatile int Length;
-
-        public volatile Segment? Next;
-
-        public byte[] Bytes => bytes;
-
-        public object Token { get; } = new();
-
-        /// <summary>
-        /// The value of the segment's only event if it is a long one. Written before the length that publishes the event.
-        /// </summary>
-        public ReadOnlyMemory<byte> LongValue;
-
-        /// <summary>The position after the last event of the previous segment.</summary>
-        public EventPosition Before => before;
-
-        /// <summary>Keeps the bytes as they are for ever. False if another segment has the array already.</summary>
-        public bool TryLend() => Claim(ArrayUse.Lent) != ArrayUse.TakenBack;
-
-        /// <summary>Frees the array for another segment. False if a reader may have seen it.</summary>
-        public bool TryTakeBack() => Claim(ArrayUse.TakenBack) == ArrayUse.Unread;
-
-        // The first claim decides. Returns the use before this one.
-#pragma warning disable RS0030 // Readers are on other threads, and no decision of the replica depends on the result.
-        private ArrayUse Claim(ArrayUse use) => Interlocked.CompareExchange(ref _use, use, ArrayUse.Unread);
-#pragma warning restore RS0030
+        _entry = read.After.Through.Next;
+        _ordinal = read.Before.Next;
+        if (read.Kind is ShardEventKind.Frozen or ShardEventKind.Came or ShardEventKind.Ended)
+        {
+            AddNotice(read.Kind, read.Source, read.Move, read.SourceGroup);
+        }
+        else if (read.Value.Length > SmallValueBytes)
+        {
+            Add(LostPut, read.Key.Span, [], read.Version);
+        }
+        else
+        {
+            Add(read.Kind, read.Key.Span, read.Value.Span, read.Version);
+        }
     }
 
-    private struct Cursor(Segment segment)
+    private struct Cursor(EventSegment segment)
     {
         private readonly ReadOnlyMemory<byte> _bytes = segment.Bytes.AsMemory(0, segment.Length);
         private int _at;

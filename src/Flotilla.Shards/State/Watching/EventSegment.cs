@@ -1,0 +1,45 @@
+namespace Flotilla.Shards.State.Watching;
+
+/// <summary>Consecutive events of an <see cref="EventLog"/>, as bytes. One thread appends, and any may read.</summary>
+internal sealed class EventSegment(byte[] bytes, EventPosition before)
+{
+    private ArrayUse _use;
+
+    // Written last and read first, so that all bytes below it are complete.
+    public volatile int Length;
+
+    public volatile EventSegment? Next;
+
+    public byte[] Bytes => bytes;
+
+    public object Token { get; } = new();
+
+    /// <summary>Only for the writer's thread.</summary>
+    public bool HasLargeValue { get; set; }
+
+    /// <summary>
+    /// The value of the segment's only event if it is a long one. Written before the length that publishes the event.
+    /// </summary>
+    public ReadOnlyMemory<byte> LongValue;
+
+    /// <summary>The position after the last event of the previous segment.</summary>
+    public EventPosition Before => before;
+
+    /// <summary>Keeps the bytes as they are for ever. False if another segment has the array already.</summary>
+    public bool TryLend() => Claim(ArrayUse.Lent) != ArrayUse.TakenBack;
+
+    /// <summary>Frees the array for another segment. False if a reader may have seen it.</summary>
+    public bool TryTakeBack() => Claim(ArrayUse.TakenBack) == ArrayUse.Unread;
+
+    // The first claim decides. Returns the use before this one.
+#pragma warning disable RS0030 // Readers are on other threads, and no decision of the replica depends on the result.
+    private ArrayUse Claim(ArrayUse use) => Interlocked.CompareExchange(ref _use, use, ArrayUse.Unread);
+#pragma warning restore RS0030
+
+    private enum ArrayUse
+    {
+        Unread,
+        Lent,
+        TakenBack,
+    }
+}

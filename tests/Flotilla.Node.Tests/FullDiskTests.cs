@@ -68,6 +68,29 @@ public sealed class FullDiskTests
     }
 
     [SimulatedFact]
+    public async Task Low_disks_renew_the_lease_of_a_lock_and_refuse_other_swaps()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        using var http = SimulatedCluster.HttpTo(cluster[0].Http);
+        var version = (await cluster[0].HttpPutAsync("lease")).Headers.ETag;
+        Assert.Equal(HttpStatusCode.OK, await SwapAsync("""{"value":"holder","ttlSeconds":15}"""));
+        await FillAsync(Low, cluster.Nodes());
+
+        Assert.Equal(HttpStatusCode.OK, await SwapAsync("""{"value":"holder","ttlSeconds":15}"""));
+        Assert.Equal(HttpStatusCode.TooManyRequests, await SwapAsync("""{"value":"a longer one","ttlSeconds":15}"""));
+        Assert.Equal(HttpStatusCode.TooManyRequests, await SwapAsync("""{"value":"holder"}"""));
+
+        async Task<HttpStatusCode> SwapAsync(string body)
+        {
+            using var request = new HttpRequestMessage(HttpMethod.Put, "/kv/lease") { Content = new StringContent(body) };
+            request.Headers.IfMatch.Add(version!);
+            using var answer = await http.SendAsync(request);
+            version = answer.Headers.ETag ?? version;
+            return answer.StatusCode;
+        }
+    }
+
+    [SimulatedFact]
     public async Task A_node_whose_disk_is_low_does_not_lead_where_another_one_can()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);

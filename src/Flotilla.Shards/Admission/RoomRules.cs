@@ -17,8 +17,8 @@ namespace Flotilla.Shards.Admission;
 /// shard refuses more as soon as one voter is full.</para> <list type="number">
 /// <item>Only the replica that decides on a write refuses it: the leader before it proposes, or the coordinator before it stores. Every
 /// replica takes what is in the log or comes from a coordinator, whatever its memory. So replicas never differ in what they apply.</item>
-/// <item>Only commands that may add records are refused. Deletes, increments of existing counters, expiry, elections,
-/// membership changes and snapshots continue. So a full cluster can be emptied.</item>
+/// <item>Only commands that may add records are refused. Deletes, increments of existing counters, renewals of leases, expiry,
+/// elections, membership changes and snapshots continue. So a full cluster can be emptied.</item>
 /// <item>Retries are accepted, because their clients must learn the outcome. There are only as many as writes were
 /// under way when the memory ran full. But clients may call any write a retry. So while a voter is far above its
 /// budget, retries wait too, and their outcome stays unknown unless it is stored.</item>
@@ -30,6 +30,8 @@ namespace Flotilla.Shards.Admission;
 /// </summary>
 public sealed class RoomRules : ReplicaPart
 {
+    private const int LongestLeaseBytes = 1024;
+
     private readonly RegisterHost _registers;
 
     internal RoomRules(ReplicaContext context, RegisterHost registers)
@@ -106,11 +108,24 @@ public sealed class RoomRules : ReplicaPart
     private bool MayGrow(in Command command, bool coldCountersExist)
     {
         // The node asks before the replica has checked the command, which then refuses a malformed one.
-        return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists)
+        return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists) && !RenewsLease(in command, coldCountersExist)
             && !Machine.TryRecall(in command, outlived: false, out _);
 
         bool Exists(ReadOnlyMemory<byte> key) =>
             Machine.Store.Fetch(key.Span) ? Machine.Store.TryGet(key.Span, out _) : coldCountersExist;
+    }
+
+    // The .NET locks renew a lease by a compare-and-swap with the same short value, and a time to live.
+    private bool RenewsLease(in Command command, bool ifNotInMemory)
+    {
+        if (command is not { Kind: CommandKind.CompareAndSwap, TtlMs: > 0, Value.Length: <= LongestLeaseBytes })
+        {
+            return false;
+        }
+
+        return Machine.Store.Fetch(command.Key.Span)
+            ? Machine.Store.TryGet(command.Key.Span, out var lease) && command.Value.Length <= lease.Value.Length
+            : ifNotInMemory;
     }
 
     private IEnumerable<NodeId> VotersAmong(IReadOnlyList<NodeId> nodes) => nodes.Count == 0 ? [] : nodes.Where(IsVoter);

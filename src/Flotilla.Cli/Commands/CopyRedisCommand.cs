@@ -202,7 +202,7 @@ internal sealed class CopyRedisCommand : CliCommand
             {
                 var started = invocation.Shell.Time.GetTimestamp();
                 _copier = new Copier(source, reader, client, retries);
-                await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied);
+                await _copier.RunAsync(name, path, invocation.Get(Force) || _hasCopied, isFinal: invocation.Get(DeleteExtra));
                 _hasCopied = true;
                 var seconds = invocation.Shell.Time.GetElapsedTime(started).TotalSeconds;
                 await invocation.Shell.Err.WriteLineAsync($"copied {_copier.Copied:N0} keys in {seconds:0.0} s");

@@ -29,10 +29,11 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     /// <param name="name">Names the source and the pattern.</param>
     /// <param name="path">The progress file.</param>
     /// <param name="force">Also if Flotilla has records that the copy may replace.</param>
-    public async Task RunAsync(string name, string path, bool force)
+    /// <param name="isFinal">Whether to begin anew after a trial copy, whose keys may have changed since.</param>
+    public async Task RunAsync(string name, string path, bool force, bool isFinal)
     {
         var copy = $"{name} into {(await retries.ReadAsync(() => client.StatusAsync(retries.Stop))).ClusterId}";
-        var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPosition());
+        var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPosition()) { IsFinal = isFinal };
         var earlier = CopyProgress.Read(path);
         if (earlier?.Copy != copy && !force)
         {
@@ -42,7 +43,11 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
             }
         }
 
-        if (earlier?.Copy == copy && earlier.Layout == source.Layout)
+        if (isFinal && earlier is { IsFinal: false })
+        {
+            retries.Say("begins anew: the interrupted copy had no --delete-extra");
+        }
+        else if (earlier?.Copy == copy && earlier.Layout == source.Layout)
         {
             progress = earlier;
             retries.Say($"continues after {earlier.Position.Keys:N0} keys (remove {path} to begin anew)");

@@ -60,7 +60,7 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
         if (seconds > 0)
         {
             // A moving average over some seconds: readable, but quick enough to show a failover.
-            var current = (records - _lastRecords) / seconds;
+            var current = Math.Max(0, records - _lastRecords) / seconds; // A backup may begin again.
             _rate = _lastRecords == 0 ? current : _rate + ((current - _rate) * Math.Min(1, seconds / 2));
             (_lastAt, _lastRecords) = (now, records);
         }

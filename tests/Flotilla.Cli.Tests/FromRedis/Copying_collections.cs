@@ -73,6 +73,15 @@ public sealed class Copying_collections : CopyTest
         Assert.Equal("2", (await SucceedAsync("get {redis:1}a")).Out.Trim());
         Assert.Equal(3000, (await SucceedAsync("elements {redis:1}list")).Out.Count(static c => c == '\n'));
 
+        Says("restored 2 of 2 records", await SucceedAsync($"restore {folder} --database 1 --as-database old"));
+        Assert.Equal(3000, (await SucceedAsync("elements {redis:old}list")).Out.Count(static c => c == '\n'));
+        Says("restored 1 of 1 records", await SucceedAsync($"restore {folder} --prefix oth --as-prefix {{redis:old}}anoth"));
+        Assert.Equal(3000, (await SucceedAsync("elements {redis:old}another")).Out.Count(static c => c == '\n'));
+        Says("holds records", await Terminal.RunAsync(["restore", folder, "--database", "1", "--as-database", "old"], Env));
+
+        var tooLong = await Terminal.RunAsync(["restore", folder, "--database", "1", "--as-prefix", new string('x', 5000)], Env);
+        Says("2 of 2 records can't be restored", tooLong);
+
         Says("holds records, newer for one", await Terminal.RunAsync(["restore", folder, "--database", "0"], Env));
         await SucceedAsync("del newer");
         Says("restored 1 of 1 records", await SucceedAsync($"restore {folder} --database 0"));

@@ -22,6 +22,9 @@ public sealed class Interruptions : CopyTest
         Assert.InRange(ReportOf(rest).Copied, 1, 1000);
         Assert.Equal(1500, ReportOf(rest).Compared);
 
+        File.Copy(PathOf("kept"), ProgressFile);
+        Assert.Equal(1500, ReportOf(await CopyAsync(0, relay.Url, [.. flags, "--force", "--delete-extra"])).Copied);
+
         await using var restarted = await RealRedis.StartAsync();
         await restarted.FillAsync(15_000);
         relay.To = restarted;

@@ -1,0 +1,29 @@
+using System.Diagnostics.CodeAnalysis;
+
+namespace Flotilla.LongRun;
+
+/// <summary>What must be true of the cluster.</summary>
+internal static class Claim
+{
+    public static void That([DoesNotReturnIf(false)] bool holds, string otherwise)
+    {
+        if (!holds)
+        {
+            throw new InvalidOperationException(otherwise);
+        }
+    }
+
+    /// <summary>Looks once a second until a condition holds.</summary>
+    /// <param name="patience">When to fail.</param>
+    /// <param name="obstacle">Returns what is still in the way, or null.</param>
+    public static async Task WithinAsync(TimeSpan patience, Func<Task<string?>> obstacle)
+    {
+        var began = TimeProvider.System.GetTimestamp();
+        using var seconds = new PeriodicTimer(TimeSpan.FromSeconds(1));
+        while (await obstacle() is { } found)
+        {
+            That(TimeProvider.System.GetElapsedTime(began) < patience, $"after {patience.TotalSeconds} s: {found}");
+            await seconds.WaitForNextTickAsync();
+        }
+    }
+}

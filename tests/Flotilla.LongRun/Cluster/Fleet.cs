@@ -1,0 +1,119 @@
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.LongRun.Report;
+
+namespace Flotilla.LongRun.Cluster;
+
+/// <summary>Five nodes with TLS and rights, and a sixth one that joins later.</summary>
+/// <param name="program">The packaged program.</param>
+/// <param name="work">The folder for disks, certificates and backups.</param>
+/// <param name="results">The folder for the logs.</param>
+/// <param name="journal">Hears of a node that ends by itself.</param>
+internal sealed class Fleet(string program, string work, string results, Journal journal)
+{
+    private const int FirstNodes = 5;
+
+    public IReadOnlyList<Node> Nodes { get; } = [.. Enumerable.Range(1, FirstNodes + 1)
+        .Select(number => new Node(number, new Disk(Path.Join(work, $"n{number}")), Path.Join(results, $"n{number}.log"), journal))];
+
+    public IEnumerable<Node> Members => Nodes.Where(static node => node.IsMember);
+
+    public string Authority => Path.Join(Certificates, "ca.crt");
+
+    public string Backups => Path.Join(work, "backups") + "/";
+
+    private string Certificates => Path.Join(work, "certs");
+
+    private string Endpoints => string.Join(',', Nodes.Select(static node => node.Http));
+
+    public async Task StartAsync()
+    {
+        Directory.CreateDirectory(Backups);
+        await Command.RunAsync(program, "cert", "ca", "--certs", Certificates);
+        await Command.RunAsync(program, "cert", "user", "admin", "--certs", Certificates);
+        var first = string.Join(',', Nodes.Take(FirstNodes).Select(static node => $"{node.Id}={node.Rpc}"));
+        await Task.WhenAll(Nodes.Take(FirstNodes).Select(node => BeginAsync(node, "--initial-cluster", first)));
+        await HealedAsync();
+
+        await AddUserAsync("shop", "write=shop/", "write={redis:1}");
+        await AddUserAsync("backup", "backup");
+        await AddUserAsync("operator", "operate");
+        await AsAdminAsync("quota", "set", Loads.Cache.Prefix, $"{Loads.Cache.QuotaBytes}", "--evict");
+        journal.Say("the cluster runs");
+    }
+
+    /// <summary>Starts the last node, which takes its share by itself.</summary>
+    public Task JoinAsync() => BeginAsync(Nodes[^1], "--join", Members.First().Rpc, "--join-token-file", TokenOf("operator"));
+
+    public string TokenOf(string user) => Path.Join(work, $"{user}.token");
+
+    /// <summary>A client that outlasts every fault, so that each of its writes ends with a certain outcome.</summary>
+    public FlotillaDatabase Connect(string user) =>
+        FlotillaDatabase.Connect($"{Endpoints},ca={Authority},tokenFile={TokenOf(user)},timeout=60s");
+
+    /// <summary>A client that asks only this node, and gives up soon.</summary>
+    public FlotillaDatabase AdminOf(Node node) =>
+        FlotillaDatabase.Connect($"{node.Http},ca={Authority},certificate={Certificates}/admin.crt,timeout=3s");
+
+    public Task<string> AsAdminAsync(params string[] words) => FlotillaAsync([.. words, "--cert", $"{Certificates}/admin.crt"]);
+
+    public Task<string> AsUserAsync(string user, params string[] words) => FlotillaAsync([.. words, "--token-file", TokenOf(user)]);
+
+    /// <summary>Waits until no node knows of a problem, and nothing is being copied.</summary>
+    public Task HealedAsync() => Claim.WithinAsync(TimeSpan.FromMinutes(15), async () =>
+    {
+        foreach (var node in Members)
+        {
+            if (ObstacleAt(node, await StatusOfAsync(node)) is { } obstacle)
+            {
+                return $"{node.Id}: {obstacle}";
+            }
+        }
+
+        return null;
+    });
+
+    public async Task<StatusDocument?> StatusOfAsync(Node node)
+    {
+        using var admin = AdminOf(node);
+        return (await admin.Client.StatusAsync()).Document;
+    }
+
+    /// <summary>The members, from the one that leads the fewest shards to the one that leads the most.</summary>
+    public async Task<Node[]> ByLeadershipsAsync()
+    {
+        var shards = (await StatusOfAsync(Members.First()))?.Shards ?? [];
+        return [.. Members.OrderBy(node => shards.Count(shard => shard.Leader == node.Id))];
+    }
+
+    private string? ObstacleAt(Node node, StatusDocument? status) => status switch
+    {
+        null or { Shards.Count: 0 } => "no answer",
+        { Problems: [var problem, ..] } => problem.Text,
+        { Placement.Next: [var step, ..] } => step,
+        _ when !status.Shards.Any(shard => shard.Voters.Contains(node.Id, StringComparer.Ordinal)) => "it has no replica",
+        _ => status.Shards.SelectMany(static shard => shard.Voters.Concat(shard.Learners))
+            .Except(Members.Select(static member => member.Id), StringComparer.Ordinal)
+            .Select(static dead => $"{dead} still has a replica").FirstOrDefault(),
+    };
+
+    private async Task BeginAsync(Node node, params string[] flags)
+    {
+        await Command.RunAsync(program, "cert", "node", node.Id, "127.0.0.1", "--certs", Certificates);
+        await node.BeginAsync(
+        [
+            program, "node", "--node-id", node.Id, "--http", node.Http, "--rpc", node.Rpc, "--resp", node.Resp,
+            "--data-dir", Path.Join(node.Disk.Folder, "data"), "--certs", Path.Join(Certificates, node.Id),
+            "--memory", $"{Plan.NodeMemoryMiB}MiB", "--zone", "main", "--replace-after", "45s", .. flags,
+        ]);
+    }
+
+    private async Task AddUserAsync(string name, params string[] rights)
+    {
+        await AsAdminAsync(["user", "set", name, .. rights]);
+        await AsAdminAsync("user", "token", name, "--out", TokenOf(name));
+    }
+
+    private Task<string> FlotillaAsync(string[] words) =>
+        Command.RunAsync(program, [.. words, "--endpoint", Endpoints, "--ca", Authority, "--timeout", "60s"]);
+}

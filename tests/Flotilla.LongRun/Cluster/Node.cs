@@ -1,0 +1,79 @@
+using System.Diagnostics;
+using Flotilla.LongRun.Report;
+
+namespace Flotilla.LongRun.Cluster;
+
+/// <summary>The process of one node, through all of its starts.</summary>
+internal sealed class Node(int number, Disk disk, string log, Journal journal)
+{
+    private string[] _command = [];
+    private volatile Process? _process;
+
+    public string Id { get; } = $"n{number}";
+
+    public string Http { get; } = $"127.0.0.1:{8000 + number}";
+
+    public string Rpc { get; } = $"127.0.0.1:{9000 + number}";
+
+    public string Resp { get; } = $"127.0.0.1:{7000 + number}";
+
+    public Disk Disk => disk;
+
+    public string Log => log;
+
+    /// <summary>Whether the node has a disk, and should run unless a fault has just stopped it.</summary>
+    public bool IsMember { get; set; }
+
+    /// <summary>The memory of its process in RAM; null while it has none.</summary>
+    public long? ResidentBytes
+    {
+        get
+        {
+            try
+            {
+                var process = _process;
+                process?.Refresh();
+                return process?.WorkingSet64;
+            }
+            catch (InvalidOperationException)
+            {
+                return null; // It was killed just now.
+            }
+        }
+    }
+
+    public async Task BeginAsync(string[] command)
+    {
+        await disk.CreateAsync();
+        _command = command;
+        IsMember = true;
+        Start();
+    }
+
+    public void Start()
+    {
+        var process = Process.Start("sh", ["-c", "exec \"$@\" >> \"$0\" 2>&1", log, .. _command]);
+        _process = process;
+        _ = journal.WatchAsync(MustNotEndAsync(process));
+    }
+
+    public async Task KillAsync()
+    {
+        var process = _process!;
+        _process = null;
+        process.Kill();
+        await process.WaitForExitAsync();
+    }
+
+    public Task FreezeAsync() => SignalAsync("STOP");
+
+    public Task ThawAsync() => SignalAsync("CONT");
+
+    private Task<string> SignalAsync(string signal) => Command.RunAsync("sh", "-c", $"kill -{signal} {_process!.Id}");
+
+    private async Task MustNotEndAsync(Process process)
+    {
+        await process.WaitForExitAsync();
+        Claim.That(_process != process, $"{Id} has ended by itself with exit code {process.ExitCode}: see {log}");
+    }
+}

@@ -1,9 +1,30 @@
 # Alerts of a Flotilla cluster for Prometheus 2.x and later. Load them with
 #   rule_files: [prometheus-alerts.yaml]
 # They expect one scrape job for each cluster, with "flotilla" in its name. docs/reference/metrics.md lists the metrics.
+# The Debian package has these pages in /usr/share/doc/flotilla.
 groups:
   - name: flotilla
     rules:
+      # Routers have no shards, so they do not hide an outage.
+      - alert: FlotillaClusterDown
+        expr: group by (job) (up{job=~".*flotilla.*"}) unless group by (job) (flotilla_shard_has_leader)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} serves, or Prometheus can't reach any"
+          description: "Run flotilla status. Start the nodes, or read in the list of targets why the scrapes fail (docs/operate/on-call.md)."
+
+      # A cluster that you have given up raises this for a day.
+      - alert: FlotillaTargetsMissing
+        expr: >-
+          (group by (job) (max_over_time(up{job=~".*flotilla.*"}[1d])) unless group by (job) (up{job=~".*flotilla.*"}))
+          or on () absent(up{job=~".*flotilla.*"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has no targets for Flotilla {{ $labels.job }}"
+          description: "Service discovery finds no node. Check that the machines or pods exist, and the scrape job (docs/operate/monitor.md)."
+
       - alert: FlotillaNodeDown
         expr: up{job=~".*flotilla.*"} == 0
         for: 1m
@@ -36,14 +57,31 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Shard {{ $labels.shard }} stops if one more node fails"
-          description: "Start the node that is down, or replace it: flotilla remove-node, then flotilla add-node."
+          description: "Run flotilla status, and start the node that is down. Replace it only if it is lost for good."
+
+      - alert: FlotillaReplicasDiffer
+        expr: max by (job, shard) (flotilla_shard_replicas_differ) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Shard {{ $labels.shard }} takes no writes, because its replicas hold different data"
+          description: "Restart nothing yet. Run flotilla status, export both sides, and choose one (docs/operate/troubleshoot.md)."
+
+      # Longer than --replace-after, so that the cluster can first replace a dead node by itself.
+      - alert: FlotillaSeriousProblem
+        expr: max by (job) (flotilla_problems{level="bad"}) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has a lasting failure, such as a dead node or a stuck transaction"
+          description: "Run flotilla status: it names each problem, and the command that mends it."
 
       - alert: FlotillaProblem
         expr: max by (job, level) (flotilla_problems) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has a problem, such as a shard that lacks a copy"
+          summary: "{{ $labels.job }} has a problem, such as overload or a shard that lacks a copy"
           description: "Run flotilla status: it names each problem, and the command that mends it."
 
       - alert: FlotillaNodeStalled

@@ -3,7 +3,7 @@
 #
 #   scripts/release.sh [--no-nuget] [amd64] [arm64]        without a processor: for this machine's
 #
-# The program includes the runtime, because a warm server is slower with NativeAOT (docs/reference/performance.md).
+# The program includes the runtime, because a warm server is slower with NativeAOT (docs/internals/measurements.md).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_TieredPGO=0 NameCommit=true

@@ -1,4 +1,5 @@
 // The frame around the views: health, connection, and where to go.
+
 import type { FunctionComponent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ActionDialog } from "./actions";
@@ -15,6 +16,7 @@ import { RingView } from "./views/ring";
 import { ShardsView } from "./views/shards";
 import { TimelineView } from "./views/timeline";
 import { TrafficView } from "./views/traffic";
+import { UsersView } from "./views/users";
 
 /** `rest` is what follows the view's name in the address: #/shards/3 shows shard 3. */
 type View = FunctionComponent<{ rest: string }>;
@@ -28,6 +30,7 @@ const views: Record<string, [string, View]> = {
     cap: ["CAP tuning", CapView],
     timeline: ["Failover timeline", TimelineView],
     data: ["Data browser", DataView],
+    users: ["Users", UsersView],
     chaos: ["Chaos lab", ChaosView],
 };
 
@@ -52,8 +55,6 @@ export function App() {
     const [title, View] = views[name]!;
     useEffect(() => {
         document.title = `${title} · Flotilla`;
-        // On a narrow screen the links are a strip that scrolls.
-        document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
     }, [title]);
     useEffect(() => scrollTo(0, 0), [name]);
     const skip = (event: Event) => {
@@ -68,7 +69,7 @@ export function App() {
             <Header isOverview={name === "overview"} />
             <nav aria-label="Views">
                 {Object.entries(views)
-                    .filter(([key]) => key !== "chaos" || hello?.lab)
+                    .filter(([key]) => (key !== "chaos" || hello?.lab) && (key !== "users" || hello?.user))
                     .map(([key, [label]]) => (
                         <a key={key} href={`#/${key}`} aria-current={key === name ? "page" : undefined}>
                             {label}

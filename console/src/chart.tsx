@@ -4,12 +4,12 @@ import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
 import { lineColour, lines } from "./colours";
 import type { Numbers } from "./contract";
-import { bytes } from "./format";
+import { abbreviated, bytes, compact } from "./format";
 
 export interface Line {
     name: string;
-    /** Null is a gap; undefined is left out, and the line goes straight on. */
-    value: (moment: Numbers) => number | null | undefined;
+    /** Null is a gap. */
+    value: (moment: Numbers) => number | null;
 }
 
 export function Chart(props: {
@@ -73,11 +73,18 @@ const samples = ["solid", "dashed", "dotted", "double"];
 const powers = Array.from({ length: 50 }, (_, i) => 2 ** i);
 const decimals = Array.from({ length: 45 }, (_, i) => [1, 2, 5][i % 3]! * 10 ** Math.floor(i / 3));
 
+/** The values between two gaps, which no line would show. */
+const alone = (plot: uPlot, series: number): number[] =>
+    Array.from(plot.data[series]!).flatMap((value, i, all) =>
+        value != null && all[i - 1] == null && all[i + 1] == null ? [i] : [],
+    );
+
 type Props = Parameters<typeof Chart>[0];
 
 function options(latest: { current: Props }, width: number): uPlot.Options {
     const style = getComputedStyle(document.documentElement);
     const [muted, rule] = [style.getPropertyValue("--muted"), style.getPropertyValue("--line")];
+    const onAxis = latest.current.format === compact ? abbreviated : latest.current.format;
     const font = "11px system-ui, sans-serif";
     const axis = { stroke: muted, font, grid: { stroke: rule, width: 1 }, ticks: { show: false } };
     return {
@@ -92,7 +99,7 @@ function options(latest: { current: Props }, width: number): uPlot.Options {
                 ...axis,
                 size: 62,
                 incrs: latest.current.format === bytes ? powers : decimals,
-                values: (_, values) => values.map(v => (v ? latest.current.format(v) : "0")),
+                values: (_, values) => values.map(v => (v ? onAxis(v) : "0")),
             },
         ],
         series: [
@@ -102,7 +109,7 @@ function options(latest: { current: Props }, width: number): uPlot.Options {
                 stroke: lineColour(i),
                 width: 1.5,
                 dash: lines[i % lines.length]!.dash,
-                points: { show: false },
+                points: { show: false, size: 4, fill: lineColour(i), filter: alone },
                 value: (plot: uPlot, v: number | null) => latest.current.format(v ?? plot.data[i + 1]?.at(-1)),
             })),
         ],

@@ -1,9 +1,11 @@
-// Colours of shards: hues a golden angle apart in three shades, so that neighbours in number never look alike.
+// Colours of shards: eight hues, of which the first are easiest to tell apart. Further shards get them in other shades.
+
+const hues = [258, 48, 150, 335, 205, 300, 20, 95];
 
 /** Custom properties that the classes `of-shard` and `of-shard-line` turn into a colour, light or dark. */
 export const ofShard = (shard: number): Record<string, string> => ({
-    "--hue": ((shard * 137.508 + 60) % 360).toFixed(1),
-    "--shade": String(shard % 3),
+    "--hue": String(hues[(shard + 7) % 8]),
+    "--shade": String(2 - (Math.floor((shard - 1) / 8) % 3)),
 });
 
 /** Lines in a chart: colour and dashes, so that colour is not alone. */

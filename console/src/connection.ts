@@ -5,7 +5,15 @@ import { follow } from "./events";
 import { current, forget, learn } from "./store";
 
 const sections: (keyof Told)[] = ["hello", "cluster", "ring", "replicas", "numbers", "past", "timeline"];
-const silence = 3000;
+
+/** When the page has lately given up on a node that was silent, but had not refused or closed the connection. */
+let timeouts: number[] = [];
+
+/** How long a node may be silent, in milliseconds. If one after the other is, they may be overloaded, and get more time. */
+function silence(): number {
+    timeouts = timeouts.filter(time => performance.now() - time < 120_000);
+    return 3000 * 2 ** Math.min(3, Math.max(0, timeouts.length - 1));
+}
 
 /** What the first node has said about its cluster. */
 interface Known {
@@ -22,6 +30,8 @@ interface Stream {
     state: "opening" | "live" | "ended";
     /** When it last said something. */
     heard: number;
+    /** When to go on to the next node, once the connection has broken. */
+    leavesAt?: number;
     close(): void;
 }
 
@@ -109,9 +119,16 @@ export function connect(): void {
     open();
     document.addEventListener("visibilitychange", () => (stream.heard = performance.now()));
     setInterval(() => {
-        if (performance.now() - stream.heard > silence && !current("question") && !document.hidden) {
-            goOn();
+        const now = performance.now();
+        if (now < (stream.leavesAt ?? stream.heard + silence()) || current("question") || document.hidden) {
+            return;
         }
+
+        if (stream.leavesAt === undefined) {
+            timeouts.push(now);
+        }
+
+        goOn();
     }, 250);
 }
 
@@ -122,7 +139,7 @@ function open(): void {
         // The next address at once; but no faster than once a second when none answers.
         end();
         const pause = at === addresses().length - 1 ? 1000 : 0;
-        stream.heard = Math.min(stream.heard, performance.now() - silence + pause);
+        stream.leavesAt ??= performance.now() + pause;
     };
     stream.close = follow(url("/console/events"), ask, {
         onEvent(name, data) {

@@ -41,7 +41,13 @@ export interface Cluster {
     /** One sentence, computed from each shard's voters, in-sync set and mode. */
     health: { level: Level; sentence: string };
     /** What is amiss and what to do about it, the worst first. `command` is a command line that mends it, if there is one. */
-    warnings: { level: Level; text: string; command: string | null }[];
+    warnings: {
+        level: Level;
+        text: string;
+        command: string | null;
+        /** A command line that only looks, and comes first because `command` can't be undone. */
+        check: string | null;
+    }[];
     nodes: Node[];
     shards: Shard[];
     /** Slots on their way. */
@@ -50,6 +56,8 @@ export interface Cluster {
     placement: Placement | null;
     /** `GET /quotas` lists some. */
     hasQuotas: boolean;
+    /** Null if the node can't tell. Its time, in milliseconds since 1970, and its size are null if none is recorded. */
+    lastBackup: { time: number | null; bytes: number | null } | null;
 }
 
 /** Where the replicas are going. The obstacles are among the warnings too. */
@@ -73,6 +81,8 @@ export interface Node {
     rpc?: string | null;
     alive: boolean;
     release: string | null;
+    /** Milliseconds since 1970; null without TLS, and until the node has reported. */
+    certificateExpires: number | null;
     /** Shards that it leads, and has a replica of. */
     leads: number;
     replicas: number;
@@ -185,6 +195,9 @@ export interface Sample {
     writeP99: number;
     /** Longest sync of the log in this second, microseconds. */
     sync: number;
+    /** Percent of its processors that the node uses, and of the machine's that all programs use; in `total` the highest. */
+    load: number;
+    machineLoad: number;
     /** Calls under way at its doors, and bytes that wait for other nodes. */
     underWay: number;
     queuedBytes: number;

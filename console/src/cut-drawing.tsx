@@ -6,22 +6,22 @@ const outcomes: Record<Mode, { two: [boolean, string]; one: [boolean, string]; t
     raft: {
         two: [true, "goes on"],
         one: [false, "refuses"],
-        then: "n1 and n2 are a majority and elect a leader if they need one. n3 alone refuses: nobody ever reads an old value.",
+        then: "A and B are a majority and elect a leader if they need one. C alone refuses: nobody ever reads an old value.",
     },
     sync: {
         two: [false, "refuses for 10 s"],
         one: [false, "refuses"],
-        then: "Writes need every copy, so they are refused until n3 is taken out of the set after about 10 s. Reads go on.",
+        then: "Writes need every copy, so they are refused until C is taken out of the set after about 10 s. Reads go on.",
     },
     chain: {
         two: [false, "refuses for 10 s"],
         one: [false, "refuses"],
-        then: "The chain is broken, so writes are refused until it closes around n3 after about 10 s. Reads go on.",
+        then: "The chain is broken, so writes are refused until it closes around C after about 10 s. Reads go on.",
     },
     quorum: {
         two: [true, "goes on"],
         one: [false, "refuses"],
-        then: "Any two of three can serve without a leader, so there is no election to wait for. n3 alone refuses.",
+        then: "Any two of three can serve without a leader, so there is no election to wait for. C alone refuses.",
     },
     async: {
         two: [true, "goes on"],
@@ -43,20 +43,21 @@ export function CutDrawing(props: { mode: Mode }) {
     );
     return (
         <div class="cut">
+            <p class="quiet">This is a drawing. Its button does nothing to your cluster.</p>
             <svg
                 viewBox="0 0 420 200"
                 role="img"
                 aria-label={
                     isCut
-                        ? `n1 and n2: ${two[1]}. n3, cut off: ${one[1]}.`
+                        ? `A and B: ${two[1]}. C, cut off: ${one[1]}.`
                         : "Three nodes that reach each other, and serve"
                 }>
                 <path class="cable" d="M90 40L90 120M90 40L330 80M90 120L330 80" />
                 {isCut && <path class="gap" d="M215 10L205 150" />}
                 {[
-                    [90, 40, "n1"],
-                    [90, 120, "n2"],
-                    [330, 80, "n3"],
+                    [90, 40, "A"],
+                    [90, 120, "B"],
+                    [330, 80, "C"],
                 ].map(([x, y, name]) => (
                     <g key={name} class="node">
                         <circle cx={x} cy={y} r="24" />
@@ -69,11 +70,9 @@ export function CutDrawing(props: { mode: Mode }) {
                 {side(330, isCut ? one : [true, "serves"])}
             </svg>
             <button type="button" aria-pressed={isCut} onClick={() => setCut(!isCut)}>
-                {isCut ? "Mend the cable" : "Cut the cable to n3"}
+                {isCut ? "Mend the cable" : "Cut the cable in the drawing"}
             </button>
-            <p role="status">
-                {isCut ? then : "A drawing, not your cluster: cut the cable and see what this mode does."}
-            </p>
+            <p role="status">{isCut && then}</p>
         </div>
     );
 }

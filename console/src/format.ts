@@ -4,6 +4,8 @@ const short = new Intl.NumberFormat("en", { notation: "compact", maximumSignific
 
 export const count = (n: number | null | undefined): string =>
     n == null ? "–" : n !== 0 && Math.abs(n) < 10 && n % 1 !== 0 ? n.toFixed(1) : whole.format(n);
+/** For an axis, whose numbers must all have one form. */
+export const abbreviated = (n: number): string => short.format(n);
 export const compact = (n: number | null | undefined): string =>
     n == null ? "–" : Math.abs(n) < 10_000 ? count(n) : short.format(n);
 
@@ -19,7 +21,7 @@ export function bytes(n: number | null | undefined): string {
         unit++;
     }
 
-    return `${n < 10 && unit ? n.toFixed(1) : Math.round(n)} ${units[unit]}`;
+    return `${n < 10 && unit ? n.toFixed(1) : Math.round(n)}\u00a0${units[unit]}`;
 }
 
 /** Microseconds. */
@@ -33,6 +35,17 @@ export function latency(us: number | null | undefined): string {
 }
 
 export const pause = (ms: number): string => (ms < 10_000 ? `${whole.format(ms)} ms` : `${whole.format(ms / 1000)} s`);
+export const percent = (n: number | null | undefined): string => (n == null ? "–" : `${Math.round(n)}\u00a0%`);
+
+export const hour = 3_600_000;
+export const day = 24 * hour;
+
+/** Milliseconds, roughly. */
+export function span(ms: number): string {
+    const [length, unit] = ms >= 2 * day ? [day, "days"] : ms >= 2 * hour ? [hour, "hours"] : [60_000, "min"];
+    return `${whole.format(ms / length)} ${unit}`;
+}
+
 export const clock = (time: number): string => new Date(time).toLocaleTimeString("en-GB");
 export const share = (part: number, all: number): string => (all ? `${((100 * part) / all).toFixed(1)} %` : "–");
 export const plural = (n: number, one: string, many = `${one}s`): string => `${count(n)} ${n === 1 ? one : many}`;

@@ -3,6 +3,7 @@ import { App } from "./app";
 import { connect } from "./connection";
 import "./style.css";
 import "./views.css";
+import "./cards.css";
 
 connect();
 render(<App />, document.body);

@@ -2,14 +2,17 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Level } from "./contract";
+import { current } from "./store";
 
-/** Explains a view to who meets the idea for the first time. Folded away once, it stays so in every view. */
+/** Explains a view to a newcomer. It begins open only in `flotilla dev`. Once it is folded or opened, it stays so in every view. */
 export function Explain(props: { children: ComponentChildren }) {
-    const [isOpen, setOpen] = useState(() => recall("explain") !== "no");
+    const [isOpen, setOpen] = useState(() => (recall("explain") ?? (current("hello")?.lab ? "yes" : "no")) === "yes");
     const toggled = (event: Event) => {
         const open = (event.currentTarget as HTMLDetailsElement).open;
-        setOpen(open);
-        keep("explain", open ? "yes" : "no");
+        if (open !== isOpen) {
+            setOpen(open);
+            keep("explain", open ? "yes" : "no");
+        }
     };
     return (
         <details class="explain" open={isOpen} onToggle={toggled}>

@@ -1,8 +1,10 @@
 // How full is each quota, and what has it refused or evicted?
+
 import { useEffect, useState } from "preact/hooks";
 import { send } from "./calls";
 import { bytes, count } from "./format";
 import { Meter } from "./parts";
+import { Table } from "./table";
 
 interface Quota {
     prefix: string;
@@ -54,27 +56,22 @@ export function Quotas() {
         <section aria-label="Quotas">
             <h2>Quotas</h2>
             {problem && <p class="quiet">{problem}</p>}
-            <div class="scroll" tabIndex={0} role="region" aria-label="Table of quotas">
-                <table>
-                    <thead>
-                        <tr>
-                            <th>Quota</th>
-                            <th>When full</th>
-                            <th class="number">Limit</th>
-                            <th class="number">Used</th>
-                            <th class="number">Keys</th>
-                            <th>Fullest shard</th>
-                            <th class="number">Refused</th>
-                            <th class="number">Evicted</th>
-                        </tr>
-                    </thead>
-                    <tbody>
-                        {quotas.map(quota => (
-                            <Row key={quota.prefix} quota={quota} />
-                        ))}
-                    </tbody>
-                </table>
-            </div>
+            <Table
+                label="Table of quotas"
+                columns={{
+                    Quota: "text",
+                    "When full": "text",
+                    Limit: "number",
+                    Used: "number",
+                    Keys: "number",
+                    "Fullest shard": "text",
+                    Refused: "number",
+                    Evicted: "number",
+                }}>
+                {quotas.map(quota => (
+                    <Row key={quota.prefix} quota={quota} />
+                ))}
+            </Table>
         </section>
     );
 }
@@ -84,7 +81,9 @@ function Row({ quota }: { quota: Quota }) {
     const percent = quota.fullestPercent ?? 0;
     return (
         <tr>
-            <th scope="row">{nameOf(quota.prefix)}</th>
+            <th scope="row" class="wraps">
+                {nameOf(quota.prefix)}
+            </th>
             <td>{quota.evict ? "evicts" : "refuses"}</td>
             <td class="number">
                 {bytes(quota.maxBytes)}

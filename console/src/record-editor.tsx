@@ -53,7 +53,9 @@ export function RecordEditor(props: {
 
     /** The time to live for a save; 0 for none. Without a wish the expiry stays: null if it has passed. */
     const lifeOf = (record: Item | null) => (persists ? 0 : ttl ? Number(ttl) : secondsUntil(record?.expiresAtMs));
-    const save = (over: string | null, life: number): Call => ({
+    /** The node keeps an expiry exactly, except in the modes that compare no versions. There the time that is left is sent. */
+    const keepsExpiry = (record: Item | null | undefined) => !!record?.expiresAtMs && !persists && !ttl && !isBare;
+    const save = (over: string | null, life: number | "keep"): Call => ({
         method: "PUT",
         path: pathOf(target),
         body: bodyOf(bytes as Uint8Array, life),
@@ -98,7 +100,7 @@ export function RecordEditor(props: {
             }
         }
 
-        // A put replaces the expiry, so the one that is there now is read and sent again.
+        // The record may have got an expiry since it was shown.
         const there = (base || over) && !persists && !ttl ? await readRecord(target, isBare) : null;
         const life = lifeOf(there?.body ?? base);
         if (there?.ok === false || life === null) {
@@ -110,8 +112,9 @@ export function RecordEditor(props: {
             return;
         }
 
+        const keeps = keepsExpiry(there?.body);
         const expiresAtMs = life ? Math.round(nodeTime() + life * 1000) : undefined;
-        const answer = await send<{ version: string }>(save(over, life));
+        const answer = await send<{ version: string }>(save(over, keeps ? "keep" : life));
         if (answer.ok) {
             const value = JSON.parse(bodyOf(bytes, 0)) as Partial<Item>;
             const saved: Item = {
@@ -182,7 +185,7 @@ export function RecordEditor(props: {
     }
 
     const isOutdated = base && props.latest && props.latest.version !== base.version;
-    const shownLife = base?.expiresAtMs === null ? null : lifeOf(base);
+    const shownLife = base?.expiresAtMs === null ? null : keepsExpiry(base) ? "keep" : lifeOf(base);
     const valid = typeof bytes !== "string" && (base ? !base.type : newKey);
     return (
         <section class="panel editor" aria-label={base ? `Record ${name}` : "New record"}>
@@ -300,9 +303,9 @@ export function RecordEditor(props: {
 /** Whether a command line can name the record: no word of one holds a zero, or bytes that are no text. */
 const hasWord = (record: { key?: string }): boolean => record.key !== undefined && !record.key.includes("\0");
 
-function flags(base: Item | null, life: number, isBare: boolean): string {
+function flags(base: Item | null, life: number | "keep", isBare: boolean): string {
     const condition = isBare ? "" : base ? ` --if-version ${base.version}` : " --if-absent";
-    return condition + (life > 0 ? ` --ttl ${Math.ceil(life)}s` : "");
+    return condition + (life === "keep" ? " --keep-expiry" : life > 0 ? ` --ttl ${Math.ceil(life)}s` : "");
 }
 
 /** Says why a record that is no string can't be saved here. */

@@ -86,7 +86,7 @@ export function RingDrawing(props: {
           ? cluster.shards.filter(s => s.voters.includes(node.id)).map(s => ({ shard: s, nodes: [node.id] }))
           : isJoined
             ? []
-            : cluster.shards.map(s => ({ shard: s, nodes: s.leader ? [s.leader] : [] }));
+            : cluster.shards.map(s => ({ shard: s, nodes: s.voters }));
     const ties = links.filter(link => ranges.get(link.shard.shard)?.length);
     const isBorn = [...(preview?.moves ?? []), ...cluster.moves].some(move => !ranges.get(move.to)?.length);
     const arcsOfShown = shown === null ? undefined : ranges.get(shown);

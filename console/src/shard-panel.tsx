@@ -1,4 +1,5 @@
 // One shard: the logs of its replicas side by side, and what an operator can do with it.
+
 import { useState } from "preact/hooks";
 import { Act, type Deed } from "./actions";
 import { flotilla } from "./calls";
@@ -6,6 +7,7 @@ import type { Node, Replica, Shard } from "./contract";
 import { byName, bytes, compact, count, margin, plural } from "./format";
 import { Mark } from "./parts";
 import { lagOf } from "./store";
+import { Table } from "./table";
 
 export function ShardPanel(props: { shard: Shard; nodes: Node[]; replicas: Replica[] }) {
     const { shard, nodes, replicas } = props;
@@ -23,63 +25,58 @@ export function ShardPanel(props: { shard: Shard; nodes: Node[]; replicas: Repli
                     Close
                 </a>
             </div>
-            <div class="scroll" tabIndex={0} role="region" aria-label={`Replicas of shard ${shard.shard}`}>
-                <table class="logs">
-                    <thead>
-                        <tr>
-                            <th>Replica</th>
-                            <th>Role</th>
-                            <th class="number">Term</th>
-                            <th>Log</th>
-                            <th class="number">Commit</th>
-                            <th class="number">Applied</th>
-                            <th class="number">Lag</th>
-                            <th class="number">Snapshot</th>
-                            <th class="number">Keys</th>
-                            <th class="number">Bytes</th>
-                            <th class="number">Reads/s</th>
-                            <th class="number">Writes/s</th>
-                        </tr>
-                    </thead>
-                    <tbody>
-                        {members.map(id => {
-                            const replica = replicas.find(r => r.node === id);
-                            const isUp = nodes.find(node => node.id === id)?.alive;
-                            if (!replica || !isUp) {
-                                return (
-                                    <tr key={id} class="down">
-                                        <th scope="row">{id}</th>
-                                        <td colSpan={11}>does not answer</td>
-                                    </tr>
-                                );
-                            }
+            <Table
+                label={`Replicas of shard ${shard.shard}`}
+                columns={{
+                    Replica: "text",
+                    Role: "text",
+                    Term: "number",
+                    Log: "text",
+                    Commit: "number",
+                    Applied: "number",
+                    Lag: "number",
+                    Snapshot: "number",
+                    Keys: "number",
+                    Bytes: "number",
+                    "Reads/s": "number",
+                    "Writes/s": "number",
+                }}>
+                {members.map(id => {
+                    const replica = replicas.find(r => r.node === id);
+                    const isUp = nodes.find(node => node.id === id)?.alive;
+                    if (!replica || !isUp) {
+                        return (
+                            <tr key={id} class="down">
+                                <th scope="row">{id}</th>
+                                <td colSpan={11}>does not answer</td>
+                            </tr>
+                        );
+                    }
 
-                            return (
-                                <tr key={id}>
-                                    <th scope="row">{id}</th>
-                                    <td>
-                                        <span key={replica.role} class={`replica ${replica.role}`}>
-                                            {replica.role}
-                                        </span>
-                                    </td>
-                                    <td class="number">{count(replica.term)}</td>
-                                    <td>
-                                        <Log replica={replica} />
-                                    </td>
-                                    <td class="number">{count(replica.commit)}</td>
-                                    <td class="number">{count(replica.applied)}</td>
-                                    <td class="number">{count(lagOf(replica))}</td>
-                                    <td class="number">{count(replica.snapshot)}</td>
-                                    <td class="number">{compact(replica.keys)}</td>
-                                    <td class="number">{bytes(replica.bytes)}</td>
-                                    <td class="number">{compact(replica.reads)}</td>
-                                    <td class="number">{compact(replica.writes)}</td>
-                                </tr>
-                            );
-                        })}
-                    </tbody>
-                </table>
-            </div>
+                    return (
+                        <tr key={id}>
+                            <th scope="row">{id}</th>
+                            <td>
+                                <span key={replica.role} class={`replica ${replica.role}`}>
+                                    {replica.role}
+                                </span>
+                            </td>
+                            <td class="number">{count(replica.term)}</td>
+                            <td class="wraps">
+                                <Log replica={replica} />
+                            </td>
+                            <td class="number">{count(replica.commit)}</td>
+                            <td class="number">{count(replica.applied)}</td>
+                            <td class="number">{count(lagOf(replica))}</td>
+                            <td class="number">{count(replica.snapshot)}</td>
+                            <td class="number">{compact(replica.keys)}</td>
+                            <td class="number">{bytes(replica.bytes)}</td>
+                            <td class="number">{compact(replica.reads)}</td>
+                            <td class="number">{compact(replica.writes)}</td>
+                        </tr>
+                    );
+                })}
+            </Table>
             <p class="quiet legend">
                 The newest log entries: <Key state="written" /> written, <Key state="committed" /> committed (a majority
                 has it on disk), <Key state="applied" /> applied (reads see it).
@@ -142,7 +139,7 @@ function Operations(props: { shard: Shard; nodes: Node[]; members: string[] }) {
                 nodes={others}
                 deed={node => ({
                     name: `Let ${node} lead shard ${id}`,
-                    effect: `The leader brings ${node} up to date and hands over to it. Calls wait for some milliseconds; none fails.`,
+                    effect: `The leader brings ${node} up to date and hands over to it. Requests wait for some milliseconds; none fails.`,
                     call: post("/raft/transfer", node),
                     command: flotilla("transfer-leader", String(id), node),
                 })}

@@ -1,6 +1,8 @@
 // What the page knows: the last document of each section of the stream, and the last hour.
+
 import { useEffect, useState } from "preact/hooks";
 import type { Lab, Numbers, Past, Replica, Sample, Told } from "./contract";
+import { hour } from "./format";
 
 /** How the page is connected, in words. */
 export interface Link {
@@ -17,7 +19,6 @@ interface Known extends Told {
     refusal: string;
 }
 
-const hour = 3_600_000;
 const known: Partial<Known> = { link: { state: "connecting", words: "Connecting" } };
 const readers = new Map<keyof Known, Set<() => void>>();
 

@@ -1,6 +1,8 @@
 // The transactions of several shards, in the view of the shards.
+
 import type { Replica } from "./contract";
 import { compact, pause } from "./format";
+import { Table } from "./table";
 
 /** A row for each shard that has seen any. `replicas` has those of each shard. */
 export function Transactions(props: { replicas: Replica[][] }) {
@@ -12,21 +14,18 @@ export function Transactions(props: { replicas: Replica[][] }) {
     return (
         <section aria-label="Transactions">
             <h2>Transactions of several shards</h2>
-            <div class="scroll" tabIndex={0} role="region" aria-label="Table of transactions">
-                <table>
-                    <thead>
-                        <tr>
-                            <th>Shard</th>
-                            <th class="number">Committed</th>
-                            <th class="number">Conflicts</th>
-                            <th class="number">Open</th>
-                            <th class="number">Oldest</th>
-                            <th>Waits for</th>
-                        </tr>
-                    </thead>
-                    <tbody>{shards.map(row)}</tbody>
-                </table>
-            </div>
+            <Table
+                label="Table of transactions"
+                columns={{
+                    Shard: "text",
+                    Committed: "number",
+                    Conflicts: "number",
+                    Open: "number",
+                    Oldest: "number",
+                    "Waits for": "text",
+                }}>
+                {shards.map(row)}
+            </Table>
         </section>
     );
 }

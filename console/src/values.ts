@@ -96,9 +96,11 @@ export function parse(text: string, form: Form): Uint8Array | string {
 }
 
 /** The body of a PUT. */
-export function bodyOf(data: Uint8Array, ttlSeconds: number): string {
+export function bodyOf(data: Uint8Array, life: number | "keep"): string {
     const value = isText(data) ? { value: decoder.decode(data) } : { valueBase64: toBase64(data) };
-    return JSON.stringify(ttlSeconds > 0 ? { ...value, ttlSeconds } : value);
+    return JSON.stringify(
+        life === "keep" ? { ...value, keepExpiry: true } : life > 0 ? { ...value, ttlSeconds: life } : value,
+    );
 }
 
 /** JSON with line breaks. Numbers and strings stay as they are written: parsing would round long numbers. */

@@ -103,7 +103,7 @@ test("Each view shows what the cluster does now", async () => {
         .getByText(/^n[123]$/)
         .waitFor();
     await show("shards");
-    await page.locator(".matrix .leader").nth(2).waitFor();
+    await page.locator(".shards .leader").nth(2).waitFor();
     await show("metrics");
     await page.locator(".chart canvas").nth(5).waitFor();
     await page
@@ -171,7 +171,7 @@ test("A record's expiry is shown and stays on saving, also if the browser's cloc
     await other.getByRole("button", { name: "Save" }).click();
     await other.getByText("Saved as version").waitFor();
     assert.equal((await call("GET", "/kv/session")).value, "new");
-    assert.ok(Math.abs((await expiry()) - before) < 60_000);
+    assert.equal(await expiry(), before);
     await other.getByRole("button", { name: "Read again" }).click();
     await row("session", other).getByText("in 10 hours").waitFor();
     await other.getByLabel("Remove the expiry").check();
@@ -297,15 +297,33 @@ test("In the chaos lab no increment is lost or counted twice while a node is kil
     await page.getByText("Healthy").first().waitFor();
 });
 
-test("Nobody is shut out: no violation of WCAG 2.2 AA in any view, light, dark and narrow", async () => {
-    for (const options of [{ colorScheme: "light" }, { colorScheme: "dark", viewport: { width: 390, height: 844 } }]) {
+test("The overview shows the CPU load and the last backup", async () => {
+    await show("overview");
+    const tile = name => page.locator(".tile", { has: page.getByRole("heading", { name }) });
+    await tile("CPU load")
+        .getByText(/[1-9]\d*\s% on the busiest machine/)
+        .waitFor();
+    await tile("Last backup").getByText("None", { exact: true }).waitFor();
+    await fetch(`${address("n2")}/backup?bytes=2048`, { method: "PUT" });
+    await tile("Last backup")
+        .getByText(/^\d+ min ago$/)
+        .waitFor();
+});
+
+test("No view breaks WCAG 2.2 AA or is cut off, light on a laptop and dark on a phone", async () => {
+    const laptop = { colorScheme: "light", viewport: { width: 1366, height: 768 } };
+    for (const options of [laptop, { colorScheme: "dark", viewport: { width: 390, height: 844 } }]) {
         const other = await open("n1", { ...options, bypassCSP: true });
-        for (const view of views) {
+        for (const view of [...views, "shards/1"]) {
             await show(view, other);
             await other.waitForTimeout(300);
             assert.deepEqual(await violations(other), [], `${view}, ${JSON.stringify(options)}`);
             const width = await other.evaluate(() => document.documentElement.scrollWidth);
             assert.ok(width <= other.viewportSize().width, `${view} is ${width} wide`);
+            const cut = await other
+                .locator(".scroll, nav")
+                .evaluateAll(boxes => boxes.filter(box => box.scrollWidth > box.clientWidth).map(box => box.ariaLabel));
+            assert.deepEqual(cut, [], `${view}, ${JSON.stringify(options)}`);
         }
 
         await other.close();
@@ -366,14 +384,18 @@ test("A name that somebody lets point to a node leads to nothing", async () => {
     await page.close();
 });
 
-test("A killed node turns up in overview, matrix and timeline", async () => {
+test("A killed node turns up in overview, shards and timeline, and its first command only looks", async () => {
     await show("timeline");
     cluster.kill("n3");
     await page.locator("tbody").getByText(/n3/).first().waitFor();
     await show("shards");
-    await page.locator(".matrix .gone").first().waitFor();
+    await page.locator(".shards .gone").first().waitFor();
     await show("overview");
     await row("n3").getByText("does not answer").waitFor();
+    const alarm = page.getByRole("list", { name: "Warnings" }).locator("li", { hasText: "n3 does not answer" });
+    assert.deepEqual(await alarm.locator("code:visible").allTextContents(), [`curl '${address("n3")}/readyz?verbose'`]);
+    await alarm.getByText("Last resort").click();
+    await alarm.getByText("remove-node n3").waitFor();
 });
 
 test("When the node that served the page dies, the page goes on with another", async () => {

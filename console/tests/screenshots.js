@@ -4,7 +4,7 @@ import { address, call, root, startBrowser, startCluster } from "./cluster.js";
 
 const folder = process.argv[2];
 const formats = ["dark", "light"].flatMap(colorScheme => [
-    { name: colorScheme, colorScheme, viewport: { width: 1440, height: 900 } },
+    { name: colorScheme, colorScheme, viewport: { width: 1366, height: 900 } },
     { name: `${colorScheme}-phone`, colorScheme, viewport: { width: 390, height: 844 }, deviceScaleFactor: 2 },
 ]);
 const sleep = seconds => new Promise(resolve => setTimeout(resolve, 1000 * seconds));
@@ -32,14 +32,12 @@ try {
             }
         });
 
+    await run("backup", `${cluster.folder}/first.flotilla`).ended;
     await sleep(40);
     await take("overview");
     await show("metrics");
     await sleep(2);
     await take("metrics");
-    await show("traffic");
-    await sleep(2);
-    await take("traffic");
 
     await show("data");
     await everywhere(page => page.getByRole("button", { name: order(3) }).click());
@@ -51,13 +49,16 @@ try {
     await sleep(15);
     await take("cap");
     await call("PUT", "/config/mode", { mode: "raft", shards: "all" });
+    await show("traffic");
+    await sleep(4);
+    await take("traffic");
 
     await show("ring");
     await sleep(2);
     // Slots move within seconds: each width gets a move of its own.
     const isMoving = page => page.locator(".ring-drawing .move").first();
     for (const [shard, width] of [
-        [4, 1440],
+        [4, 1366],
         [5, 390],
     ]) {
         await fetch(`${address("n1")}/addshard`, { method: "POST", body: `shardID=${shard}` });
@@ -77,6 +78,9 @@ try {
     await show("shards/2");
     await sleep(2);
     await take("shards");
+    await show("overview");
+    await sleep(2);
+    await take("alarm");
     await show("timeline");
     await sleep(2);
     await take("timeline");
@@ -89,25 +93,32 @@ try {
 
 async function open(format) {
     const page = await (await browser.newContext({ ...format, reducedMotion: "reduce" })).newPage();
+    await page.addInitScript(() => localStorage.setItem("flotilla.explain", "no"));
     await page.goto(address("n1"));
     await page.getByText("Live from").waitFor();
     return page;
 }
 
-function fill() {
-    const load = spawn(`${root}flotilla`, ["load", "-", "--endpoint", address("n1")], {
+function run(...words) {
+    const command = spawn(`${root}flotilla`, [...words, "--endpoint", address("n1")], {
         stdio: ["pipe", "ignore", "inherit"],
     });
-    load.stdin.end(Array.from({ length: orders }, (_, i) => `${order(i)}\t${valueOf(i)}\n`).join(""));
-    return new Promise((resolve, reject) =>
-        load.on("exit", code => (code ? reject(new Error(`flotilla load ended with ${code}`)) : resolve())),
+    const ended = new Promise((resolve, reject) =>
+        command.on("exit", code => (code ? reject(new Error(`flotilla ${words[0]} ended with ${code}`)) : resolve())),
     );
+    return { input: command.stdin, ended };
+}
+
+function fill() {
+    const load = run("load", "-");
+    load.input.end(Array.from({ length: orders }, (_, i) => `${order(i)}\t${valueOf(i)}\n`).join(""));
+    return load.ended;
 }
 
 /** A client that reads and writes until all pictures are taken. */
 async function work(seed) {
     for (let i = seed; !isOver; i += 7) {
-        const key = encodeURIComponent(order((i * 104_729) % orders));
+        const key = encodeURIComponent(order(i % 5 ? (i * 104_729) % orders : 42 + (i % 15 ? 0 : 1)));
         const node = `n${1 + (i % 3)}`;
         const [method, body] = i % 4 ? ["GET"] : ["PUT", { value: valueOf(i) }];
         await call(method, `/kv/${key}`, body, node).catch(() => {}); // One of the nodes is killed on the way.

@@ -96,6 +96,18 @@ test("With a token the page shows who is signed in, and keeps the token nowhere"
     assert.ok(asked.every(url => !url.includes(tokens.ann)));
 });
 
+test("The overview shows when the first certificate expires, and only an administrator sees the users", async () => {
+    await show("overview");
+    await page.getByText(/that of n\d is valid until/).waitFor();
+    await show("users");
+    await page.getByText(/right admin/).waitFor();
+    await call("PUT", "/users/ann", { rights: ["write", "operate", "admin"] });
+    await show("overview");
+    await page.getByText("Certificates").waitFor();
+    await show("users");
+    await page.getByRole("row", { name: /bob .*write user\// }).waitFor();
+});
+
 test("Changes are followed live, and the lab answers", async () => {
     await show("data");
     await page.getByLabel("Follow changes live").check();

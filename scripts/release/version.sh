@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 release=$(sed -nE 's|.*<Version>(.*)</Version>.*|\1|p' Directory.Build.props)
-sources=(src scripts 'Directory.*' global.json deploy ':!deploy/flotilla.env' ':!deploy/kubernetes*')
+sources=(src scripts 'Directory.*' global.json docs README.md deploy ':!deploy/flotilla.env' ':!deploy/kubernetes*')
 
 if [ ! -e .git ] || [ "$(git rev-parse --is-shallow-repository 2> /dev/null)" != false ]; then
     echo "This is a prerelease, because the history is missing. In a clone: git fetch --unshallow" >&2

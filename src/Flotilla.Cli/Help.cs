@@ -57,6 +57,14 @@ internal static class Help
             ],
             width));
         text.Write($"\n{Prose.Wrap(Notes, width)}");
+
+        // Messages name pages of the manual. The Debian package and the archive carry them.
+        var manual = Path.GetFullPath("../../share/doc/flotilla/docs/README.md", AppContext.BaseDirectory);
+        if (File.Exists(manual))
+        {
+            text.Write($"\n\nThe manual begins at {manual}");
+        }
+
         return text.ToString();
     }
 

@@ -64,6 +64,9 @@ public abstract class Machine : TimeProvider
     /// <summary>The processor time of the process so far.</summary>
     public abstract (TimeSpan User, TimeSpan System) ProcessorTime { get; }
 
+    /// <summary>The ticks for which the machine's processors were busy with any process, and all their ticks; 0 if unknown.</summary>
+    public abstract (long Busy, long All) ProcessorTicks { get; }
+
     /// <summary>How long the calling thread has had a processor, and how long the garbage collector has stopped all threads.</summary>
     public abstract (TimeSpan Running, TimeSpan Collecting) ThreadTime { get; }
 

@@ -329,6 +329,9 @@ public sealed record ReplicaView(
     /// <summary>The members that hold different data, if this replica knows of any; else null.</summary>
     public Divergence? Divergence { get; init; }
 
+    /// <summary>The replica knows that members differ, and is still a member itself.</summary>
+    public bool ReportsDivergence => Divergence is not null && !MembershipIsTaken && Standing != Standing.Removed;
+
     /// <summary>The data directory was rolled back, so the replica takes no part.</summary>
     public bool IsRolledBack { get; init; }
 

@@ -109,6 +109,9 @@ public sealed record NodeOptions
     /// <summary>The node does not begin a cluster but enters one: it asks <see cref="Join"/>, or waits until an operator adds it.</summary>
     public bool Enters => Join is not null || InitialCluster.Count == 0;
 
+    /// <summary>Called when a new node listens, and waits to join a cluster.</summary>
+    public Action? OnWaitingToJoin { get; init; }
+
     /// <summary>Use the data directory even if it was rolled back to an older state.</summary>
     public bool AcceptRollback { get; init; }
 

@@ -101,6 +101,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
                 () => _gateway.InFlight,
                 () => _transport.QueuedBytes,
                 static () => default));
+        Obstacles.Add(() => _meters.Problems);
         _reports = new Reports(_self, isRouter: true, _meters, () => _transport.Links);
         _clocks = new ClockWatch(_self, _transport, _log);
         _discovery = new Discovery(this);

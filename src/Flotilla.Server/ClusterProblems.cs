@@ -53,7 +53,8 @@ internal static class ClusterProblems
                 StatusProblem.Bad,
                 $"{node} does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas."
                     + (isAsync ? " In mode async that waits for it, unless flotilla mode raft --force gave up what only it took." : ""),
-                ShellLine.Flotilla("remove-node", node));
+                ShellLine.Flotilla("remove-node", node))
+            { Check = ProbeOf(status, node) };
         }
 
         // Perhaps it is this process that is cut off. Without a majority no node can be removed, and none should.
@@ -65,6 +66,12 @@ internal static class ClusterProblems
                     + "between them. Only if a majority is lost for good, use flotilla recover.");
         }
     }
+
+    /// <summary>Shows whether a node's process runs, and why it does not serve. Probes need neither TLS nor a user.</summary>
+    private static string? ProbeOf(StatusDocument status, string node) =>
+        HostPort.TryParse(status.Nodes.FirstOrDefault(one => one.Id == node)?.Http, out var address, out _)
+            ? ShellLine.Of("curl", $"http://{address}/readyz?verbose")
+            : null;
 
     /// <summary>Pairs that are cut off from each other while the asked process hears both.</summary>
     private static IEnumerable<StatusProblem> Cuts(StatusDocument status, IEnumerable<(string Node, string Silent)> unheard)
@@ -82,11 +89,12 @@ internal static class ClusterProblems
     {
         var silent = Silent(status);
         return status.Shards.SelectMany(shard => ProblemsOf(shard).Select(problem => (shard.Id, Problem: problem)))
-            .Concat(waiting.Select(static replica => (Id: replica.Shard, Problem: new StatusProblem(
+            .Concat(waiting.Select(replica => (Id: replica.Shard, Problem: new StatusProblem(
                 StatusProblem.Warning,
                 $"leaving async waits for {Names(replica.Epoch!.Missing!)}, which may hold writes that no other node has. "
                     + "Start what is missing, or give these writes up.",
-                ShellLine.Flotilla($"mode raft --force --shard {replica.Shard}")))))
+                ShellLine.Flotilla($"mode raft --force --shard {replica.Shard}"))
+            { Check = ProbeOf(status, replica.Epoch!.Missing![0]) })))
             .GroupBy(static said => said.Problem, static said => said.Id)
             .Select(static said => said.Key with { Text = $"{Named(said)}: {said.Key.Text}" });
 

@@ -394,6 +394,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         using var asked = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
         var next = NotServing() ?? "";
         log.WaitsToBeAdded(Http, Rpc, next);
+        _options.OnWaitingToJoin?.Invoke();
         var requester = JoinRequester.Of(_options);
         var asking = requester is not null ? AskAsync(requester, invitee, log, asked.Token) : Task.CompletedTask;
         var caller = default(NodeId);

@@ -1,7 +1,9 @@
+using System.Net.Sockets;
 using System.Runtime.InteropServices;
 using Flotilla.Machines.Real;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
+using Microsoft.Extensions.Hosting.Systemd;
 
 namespace Flotilla.Server;
 
@@ -23,6 +25,9 @@ public sealed class NodeRunner : INodeRunner
         using var fileTooLarge = OperatingSystem.IsLinux()
             ? PosixSignalRegistration.Create((PosixSignal)FileTooLargeSignal, static context => context.Cancel = true)
             : null;
+
+        // A node may wait for hours until it is added, and whoever has started it must go on to add it.
+        options = options with { OnWaitingToJoin = TellSystemd };
         while (!await RunOnceAsync(options, loggers, stop))
         {
             // The node restarts with an empty data directory. The operator's consent was about the old one.
@@ -37,8 +42,22 @@ public sealed class NodeRunner : INodeRunner
         using var lost = new LostWork(loggers.CreateLogger("Flotilla.Router"));
         HeapLimit.Apply(memory: null, loggers.CreateLogger("Flotilla.Router"));
         await using var host = await RouterHost.StartAsync(options, loggers, CancellationToken.None);
+        TellSystemd();
         await Machine.Current.Delay(Timeout.Infinite, stop).Quietly();
         await host.StopAsync();
+    }
+
+    /// <summary>Ends the start of a unit with <c>Type=notify</c>. Without such a unit it does nothing.</summary>
+    private static void TellSystemd()
+    {
+        try
+        {
+            new SystemdNotifier().Notify(ServiceState.Ready);
+        }
+        catch (SocketException)
+        {
+            // NOTIFY_SOCKET was inherited from a service that has ended, or lies outside of this container.
+        }
     }
 
     /// <summary>False if the node must be restarted at once.</summary>
@@ -58,6 +77,7 @@ public sealed class NodeRunner : INodeRunner
         {
             // The first collections are the slowest, so they should not meet the first clients.
             GC.Collect();
+            TellSystemd();
             var stopped = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
             using (stop.UnsafeRegister(static state => ((TaskCompletionSource)state!).TrySetResult(), stopped))
             {

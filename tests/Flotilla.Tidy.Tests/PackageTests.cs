@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 using System.Text.RegularExpressions;
+using System.Xml.Linq;
 
 namespace Flotilla.Tidy.Tests;
 
@@ -21,6 +22,18 @@ public sealed partial class PackageTests
         // libprotoc 35.1 goes with Google.Protobuf 3.35.1.
         var wanted = Version.Parse("3." + said.Trim().Split(' ')[^1]);
         Assert.True(Version.Parse(VersionOf("Google.Protobuf")) >= wanted, $"Grpc.Tools needs Google.Protobuf {wanted} or later");
+    }
+
+    [Theory]
+    [InlineData("deploy/kubernetes.yaml")]
+    [InlineData("deploy/kubernetes-backup.yaml")]
+    [InlineData("docs/operate/deploy.md")]
+    public void The_image_is_named_with_the_version_of_this_release(string path)
+    {
+        var version = XDocument.Parse(Repository.Find("Directory.Build.props")!.Text).Descendants("Version").Single().Value;
+        var rests = Repository.Find(path)!.Text.Split("registry.example.com/flotilla")[1..];
+        Assert.NotEmpty(rests);
+        Assert.All(rests, rest => Assert.StartsWith($":{version}", rest, StringComparison.Ordinal));
     }
 
     private static string VersionOf(string package) =>

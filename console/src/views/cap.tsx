@@ -1,4 +1,5 @@
 // What each replication mode promises and risks, and a switch between them with its effect measured.
+
 import { useEffect, useState } from "preact/hooks";
 import { Act } from "../actions";
 import { send } from "../calls";
@@ -8,6 +9,7 @@ import { CutDrawing } from "../cut-drawing";
 import { clock, latency, plural } from "../format";
 import { Explain, Mark } from "../parts";
 import { history, useKnown } from "../store";
+import { Table } from "../table";
 
 export function CapView() {
     const shards = useKnown("cluster")?.shards ?? [];
@@ -40,26 +42,36 @@ export function CapView() {
     return (
         <>
             <Explain>
-                When the network splits, a cluster must choose. CP: stay consistent, and refuse calls that it cannot
+                When the network splits, a cluster must choose. CP: stay consistent, and refuse requests that it cannot
                 answer correctly. AP: stay available, and accept that the sides may disagree for a while. Flotilla lets
                 you choose, and change your mind while clients read and write.
             </Explain>
-            <div class="modes" role="radiogroup" aria-label="Replication mode">
-                {choices.map(c => (
-                    <label key={c.mode} class={`card ${c === choice ? "chosen" : ""}`}>
-                        <input type="radio" name="mode" checked={c === choice} onChange={() => setChosen(c.mode)} />
-                        <span class="card-head">
-                            <b>{c.mode}</b> <span class={`tag ${c.cap}`}>{c.cap}</span>
-                            {c.isCurrent && <span class="tag">in use</span>}
-                        </span>
-                        <span>
-                            <b class="quiet">Promises</b> {c.promise}
-                        </span>
-                        <span>
-                            <b class="quiet">Risks</b> {c.risk}
-                        </span>
-                    </label>
-                ))}
+            <div role="radiogroup" aria-label="Replication mode">
+                <Table
+                    label="Table of modes"
+                    class="modes"
+                    columns={{ Mode: "text", CAP: "text", Promises: "text", Risks: "text" }}>
+                    {choices.map(c => (
+                        <tr key={c.mode} class={c === choice ? "marked" : ""}>
+                            <th scope="row">
+                                <label class="check">
+                                    <input
+                                        type="radio"
+                                        name="mode"
+                                        checked={c === choice}
+                                        onChange={() => setChosen(c.mode)}
+                                    />
+                                    {c.mode} {c.isCurrent && <span class="tag">in use</span>}
+                                </label>
+                            </th>
+                            <td>
+                                <span class={`tag ${c.cap}`}>{c.cap}</span>
+                            </td>
+                            <td class="wraps">{c.promise}</td>
+                            <td class="wraps">{c.risk}</td>
+                        </tr>
+                    ))}
+                </Table>
             </div>
             <div class="columns">
                 <section>
@@ -131,7 +143,7 @@ function Measured() {
         ["Write latency, p50", m => latency(median(m, s => s.writeP50))],
         ["Write latency, p99", m => latency(median(m, s => s.writeP99))],
         ["Read latency, p50", m => latency(median(m, s => s.readP50))],
-        ["Calls answered", answered],
+        ["Requests answered", answered],
     ];
     return (
         <section>
@@ -166,8 +178,8 @@ function Measured() {
                     format={latency}
                     marks={last ? [last.time] : []}
                     lines={[
-                        { name: "p50", value: m => m.total.writeP50 || undefined },
-                        { name: "p99", value: m => m.total.writeP99 || undefined },
+                        { name: "p50", value: m => m.total.writeP50 || null },
+                        { name: "p99", value: m => m.total.writeP99 || null },
                     ]}
                 />
             </div>

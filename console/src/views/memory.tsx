@@ -1,7 +1,9 @@
 // Where does the memory of each node go?
+
 import type { MemoryAccounts, Sample } from "../contract";
 import { byName, bytes } from "../format";
 import { useKnown } from "../store";
+import { Table } from "../table";
 
 /** The data that can make a node full. The cache and the unwritten changes have limits of their own. */
 export const dataBesideCache = (sample: Sample): number =>
@@ -29,32 +31,20 @@ export function Accounts() {
         <section aria-label="Memory accounts">
             <h2>Memory accounts</h2>
             <p class="quiet">What each part of a node may take. The cache gets what the others leave.</p>
-            <div class="scroll" tabIndex={0} role="region" aria-label="Table of memory accounts">
-                <table>
-                    <thead>
-                        <tr>
-                            <th>Node</th>
-                            {columns.map(([name]) => (
-                                <th key={name} class="number">
-                                    {name}
-                                </th>
-                            ))}
-                        </tr>
-                    </thead>
-                    <tbody>
-                        {nodes.map(({ id, sample, accounts }) => (
-                            <tr key={id}>
-                                <th scope="row">{id}</th>
-                                {columns.map(([name, text]) => (
-                                    <td key={name} class="number">
-                                        {text(accounts, sample)}
-                                    </td>
-                                ))}
-                            </tr>
+            <Table
+                label="Table of memory accounts"
+                columns={{ Node: "text", ...Object.fromEntries(columns.map(([name]) => [name, "number"])) }}>
+                {nodes.map(({ id, sample, accounts }) => (
+                    <tr key={id}>
+                        <th scope="row">{id}</th>
+                        {columns.map(([name, text]) => (
+                            <td key={name} class="number">
+                                {text(accounts, sample)}
+                            </td>
                         ))}
-                    </tbody>
-                </table>
-            </div>
+                    </tr>
+                ))}
+            </Table>
         </section>
     );
 }

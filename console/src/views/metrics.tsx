@@ -1,110 +1,138 @@
 // What the cluster does and did, second by second.
+
 import { useState } from "preact/hooks";
 import { Chart, type Line } from "../chart";
 import type { Numbers, Replica, Sample } from "../contract";
-import { byName, bytes, compact, count, latency, plural } from "../format";
+import { byName, bytes, compact, count, latency, percent } from "../format";
 import { Choice, Explain } from "../parts";
 import { history, useKnown } from "../store";
+import { BarCell, Table } from "../table";
 import { Accounts } from "./memory";
 
-/** Its value is undefined in a second without such calls: the line then goes straight on to the next one. Null is a gap. */
-type Curve = [string, (s: Sample) => number | null | undefined];
+/** Null is a gap, such as a second without writes. */
+type Curve = [string, (s: Sample) => number | null];
 
-const charts: {
+interface Measure {
     title: string;
     about: string;
     format: (n: number | null | undefined) => string;
     of: Curve[];
-}[] = [
-    {
-        title: "Calls a second",
-        about: "Answered by the nodes' replicas.",
-        format: compact,
-        of: [
-            ["reads", s => s.reads],
-            ["writes", s => s.writes],
-        ],
-    },
-    {
-        title: "Write latency",
-        about: "From a call's arrival to its answer.",
-        format: latency,
-        of: [
-            ["p50", s => s.writeP50 || undefined],
-            ["p99", s => s.writeP99 || undefined],
-        ],
-    },
-    {
-        title: "Read latency",
-        about: "From a call's arrival to its answer.",
-        format: latency,
-        of: [
-            ["p50", s => s.readP50 || undefined],
-            ["p99", s => s.readP99 || undefined],
-        ],
-    },
-    {
-        title: "Keys",
-        about: "Records held; a node counts its replicas' too.",
-        format: compact,
-        of: [["keys", s => s.keys]],
-    },
-    {
-        title: "Log sync",
-        about: "Longest in each second. It bounds the latency of writes.",
-        format: latency,
-        of: [["sync", s => s.sync]],
-    },
-    {
-        title: "Calls under way",
-        about: "If it grows and stays, the cluster is behind.",
-        format: compact,
-        of: [["calls", s => s.underWay]],
-    },
-    {
-        title: "Waiting for other nodes",
-        about: "Bytes in the queues between nodes.",
-        format: bytes,
-        of: [["bytes", s => s.queuedBytes]],
-    },
-    {
-        title: "Errors a second",
-        about: "Calls that the cluster failed to serve.",
-        format: count,
-        of: [["errors", s => s.errors]],
-    },
-    {
-        title: "Memory",
-        about: "What the processes have in RAM, and what their data takes of it.",
-        format: bytes,
-        of: [
-            ["RAM", s => s.memoryResident],
-            ["data", s => s.memoryUsed],
-            ["cache", s => s.memoryCache],
-        ],
-    },
-    {
-        title: "Cache hits a second",
-        about: "Reads that found their records in memory, and those that waited for the disk.",
-        format: count,
-        of: [
-            ["hits", s => s.cacheHits],
-            ["misses", s => s.cacheMisses],
-        ],
-    },
-    {
-        title: "Records on disk",
-        about: "The size of their files, without the log.",
-        format: bytes,
-        of: [["files", s => s.recordsOnDisk]],
-    },
-    {
-        title: "Checkpoint lag",
-        about: "Changes that are only in the log and in memory. If they stay high, writes wait for the disk.",
-        format: bytes,
-        of: [["unwritten", s => s.unwritten]],
-    },
-];
+}
+
+const groups: Record<string, Measure[]> = {
+    "What clients see": [
+        {
+            title: "Requests a second",
+            about: "Answered by the nodes' replicas.",
+            format: compact,
+            of: [
+                ["reads", s => s.reads],
+                ["writes", s => s.writes],
+            ],
+        },
+        {
+            title: "Errors a second",
+            about: "Requests that the cluster failed to serve.",
+            format: count,
+            of: [["errors", s => s.errors]],
+        },
+        {
+            title: "Write latency",
+            about: "From a request's arrival to its answer.",
+            format: latency,
+            of: [
+                ["p50", s => s.writeP50 || null],
+                ["p99", s => s.writeP99 || null],
+            ],
+        },
+        {
+            title: "Read latency",
+            about: "From a request's arrival to its answer.",
+            format: latency,
+            of: [
+                ["p50", s => s.readP50 || null],
+                ["p99", s => s.readP99 || null],
+            ],
+        },
+    ],
+    "What can make it slow": [
+        {
+            title: "CPU load",
+            about: "Of the busiest node, and of its machine with all programs.",
+            format: percent,
+            of: [
+                ["machine", s => s.machineLoad],
+                ["node", s => s.load],
+            ],
+        },
+        {
+            title: "Log sync",
+            about: "Longest in each second. It bounds the latency of writes.",
+            format: latency,
+            of: [["sync", s => s.sync]],
+        },
+        {
+            title: "Cache hits a second",
+            about: "A miss waits for the disk.",
+            format: compact,
+            of: [
+                ["hits", s => s.cacheHits],
+                ["misses", s => s.cacheMisses],
+            ],
+        },
+        {
+            title: "Requests under way",
+            about: "If it grows and stays, the cluster is behind.",
+            format: compact,
+            of: [["requests", s => s.underWay]],
+        },
+        {
+            title: "Waiting for other nodes",
+            about: "Bytes in the queues between nodes.",
+            format: bytes,
+            of: [["bytes", s => s.queuedBytes]],
+        },
+        {
+            title: "Checkpoint lag",
+            about: "If it stays high, writes wait for the disk.",
+            format: bytes,
+            of: [["unwritten", s => s.unwritten]],
+        },
+    ],
+    "What can fill up": [
+        {
+            title: "Memory",
+            about: "What the processes have in RAM, and what their data takes of it.",
+            format: bytes,
+            of: [
+                ["RAM", s => s.memoryResident],
+                ["data", s => s.memoryUsed],
+                ["cache", s => s.memoryCache],
+            ],
+        },
+        {
+            title: "Disk",
+            about: "The data directories, and the files of the records in them.",
+            format: bytes,
+            of: [
+                ["records", s => s.recordsOnDisk],
+                ["all", s => s.diskUsed],
+            ],
+        },
+        {
+            title: "Free disk space",
+            about: "Of the fullest disk.",
+            format: bytes,
+            of: [["free", s => s.diskFree || null]],
+        },
+        {
+            title: "Keys",
+            about: "Records held; a node counts its replicas' too.",
+            format: compact,
+            of: [["keys", s => s.keys]],
+        },
+    ],
+};
 
 const ranges = [
     ["2", "2 min"],
@@ -144,9 +172,9 @@ export function MetricsView() {
     return (
         <>
             <Explain>
-                Each node counts its own calls every second and keeps an hour of them. p50 is the time within which half
-                of all calls are answered, p99 the time for 99 of 100. Point at a chart to read all of them at the same
-                moment.
+                Each node counts its own requests every second and keeps an hour of them. p50 is the time within which
+                half of all requests are answered, p99 the time for 99 of 100. Point at a chart to read all of them at
+                the same moment.
             </Explain>
             <div class="tools">
                 <Choice
@@ -181,27 +209,25 @@ export function MetricsView() {
                     The {most} busiest of {nodes.length} nodes. Compare two to see any other.
                 </p>
             )}
-            <div class="charts">
-                {charts.map(chart => (
-                    <Chart
-                        key={chart.title}
-                        title={chart.title}
-                        about={chart.about}
-                        format={chart.format}
-                        moments={moments}
-                        lines={linesOf(chart.of)}
-                    />
-                ))}
-            </div>
+            {Object.entries(groups).map(([heading, measures]) => (
+                <section key={heading}>
+                    <h2>{heading}</h2>
+                    <div class="charts">
+                        {measures.map(({ of, ...chart }) => (
+                            <Chart key={chart.title} {...chart} moments={moments} lines={linesOf(of)} />
+                        ))}
+                    </div>
+                </section>
+            ))}
             <div class="columns">
                 <Load
-                    title="By node"
+                    of="Node"
                     rows={nodes.map(node => {
                         const now = numbers?.nodes[node];
-                        return { name: node, keys: now?.keys ?? null, calls: now ? now.reads + now.writes : null };
+                        return { name: node, keys: now?.keys ?? null, requests: now ? now.reads + now.writes : null };
                     })}
                 />
-                <Load title="By shard" rows={perShard(replicas)} />
+                <Load of="Shard" rows={perShard(replicas)} />
             </div>
             <Accounts />
         </>
@@ -216,7 +242,7 @@ const busy = (numbers: Numbers | undefined, node: string): number => {
 interface LoadRow {
     name: string;
     keys: number | null;
-    calls: number | null;
+    requests: number | null;
 }
 
 function perShard(replicas: Replica[]): LoadRow[] {
@@ -225,47 +251,31 @@ function perShard(replicas: Replica[]): LoadRow[] {
         .map(([shard, all]) => ({
             name: `shard ${shard}`,
             keys: Math.max(...all.map(replica => replica.keys)),
-            calls: all.reduce((sum, replica) => sum + replica.reads + replica.writes, 0),
+            requests: all.reduce((sum, replica) => sum + replica.reads + replica.writes, 0),
         }));
 }
 
-/** Keys and calls as bars, so that an uneven spread stands out. */
-function Load(props: { title: string; rows: LoadRow[] }) {
+/** Keys and requests as bars, so that an uneven spread stands out. */
+function Load(props: { of: string; rows: LoadRow[] }) {
     const mostKeys = Math.max(1, ...props.rows.map(row => row.keys ?? 0));
-    const mostCalls = Math.max(1, ...props.rows.map(row => row.calls ?? 0));
-    const bar = (value: number | null, of: number) => (
-        <td class="number bar">
-            <span style={{ width: `${(100 * (value ?? 0)) / of}%` }} />
-            {compact(value)}
-        </td>
-    );
+    const mostRequests = Math.max(1, ...props.rows.map(row => row.requests ?? 0));
     return (
         <section>
-            <h2>{props.title}</h2>
-            <div
-                class="scroll tall"
-                tabIndex={0}
-                role="region"
-                aria-label={`Keys and calls, ${props.title.toLowerCase()}`}>
-                <table>
-                    <thead>
-                        <tr>
-                            <th>{plural(props.rows.length, "row")}</th>
-                            <th class="number">Keys</th>
-                            <th class="number">Calls/s</th>
-                        </tr>
-                    </thead>
-                    <tbody>
-                        {props.rows.map(row => (
-                            <tr key={row.name}>
-                                <th scope="row">{row.name}</th>
-                                {bar(row.keys, mostKeys)}
-                                {bar(row.calls, mostCalls)}
-                            </tr>
-                        ))}
-                    </tbody>
-                </table>
-            </div>
+            <h2>By {props.of.toLowerCase()}</h2>
+            <Table
+                label={`Keys and requests by ${props.of.toLowerCase()}`}
+                class="tall"
+                columns={{ [props.of]: "text", Keys: "number", "Requests/s": "number" }}>
+                {props.rows.map(row => (
+                    <tr key={row.name}>
+                        <th scope="row" class="wraps">
+                            {row.name}
+                        </th>
+                        <BarCell part={(row.keys ?? 0) / mostKeys}>{compact(row.keys)}</BarCell>
+                        <BarCell part={(row.requests ?? 0) / mostRequests}>{compact(row.requests)}</BarCell>
+                    </tr>
+                ))}
+            </Table>
         </section>
     );
 }

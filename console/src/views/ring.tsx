@@ -1,4 +1,5 @@
 // Which shard a key belongs to, and what moves when shards come and go.
+
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { Act, type Deed } from "../actions";
 import { send } from "../calls";
@@ -9,6 +10,7 @@ import { size, slots } from "../geometry";
 import { Command, Explain } from "../parts";
 import { mostApart, RingDrawing } from "../ring-drawing";
 import { useKnown } from "../store";
+import { Table } from "../table";
 
 export function RingView(props: { rest: string }) {
     const cluster = useKnown("cluster");
@@ -71,46 +73,42 @@ export function RingView(props: { rest: string }) {
 
 function SlotTable(props: { cluster: Cluster; ring: Ring; onMark: (shard: number | null) => void }) {
     return (
-        <div class="scroll tall" tabIndex={0} role="region" aria-label="Table of shards and their slots">
-            <table>
-                <thead>
-                    <tr>
-                        <th>Shard</th>
-                        <th>State</th>
-                        <th class="number">Slots</th>
-                        <th class="number">Share</th>
-                        <th class="number">Virtual nodes</th>
-                        <th>Leader</th>
-                        <th>Replicas</th>
+        <Table
+            label="Table of shards and their slots"
+            class="tall"
+            columns={{
+                Shard: "text",
+                State: "text",
+                Slots: "number",
+                Share: "number",
+                "Virtual nodes": "number",
+                Leader: "text",
+                Replicas: "text",
+            }}>
+            {props.cluster.shards.map(shard => {
+                const arcs = props.ring.shards.find(s => s.shard === shard.shard);
+                const owned = arcs ? size(arcs.ranges) : shard.slots;
+                return (
+                    <tr
+                        key={shard.shard}
+                        onMouseEnter={() => props.onMark(shard.shard)}
+                        onMouseLeave={() => props.onMark(null)}>
+                        <th scope="row">
+                            <a href={`#/ring/${shard.shard}`}>
+                                <span class="swatch of-shard" style={ofShard(shard.shard)} />
+                                {shard.shard}
+                            </a>
+                        </th>
+                        <td>{shard.state}</td>
+                        <td class="number">{count(owned)}</td>
+                        <td class="number">{share(owned, slots)}</td>
+                        <td class="number">{count(arcs?.virtualNodes.length || null)}</td>
+                        <td>{shard.leader ?? (shard.isOpen ? "needs none" : "none")}</td>
+                        <td>{shard.voters.join(", ")}</td>
                     </tr>
-                </thead>
-                <tbody>
-                    {props.cluster.shards.map(shard => {
-                        const arcs = props.ring.shards.find(s => s.shard === shard.shard);
-                        const owned = arcs ? size(arcs.ranges) : shard.slots;
-                        return (
-                            <tr
-                                key={shard.shard}
-                                onMouseEnter={() => props.onMark(shard.shard)}
-                                onMouseLeave={() => props.onMark(null)}>
-                                <th scope="row">
-                                    <a href={`#/ring/${shard.shard}`}>
-                                        <span class="swatch of-shard" style={ofShard(shard.shard)} />
-                                        {shard.shard}
-                                    </a>
-                                </th>
-                                <td>{shard.state}</td>
-                                <td class="number">{count(owned)}</td>
-                                <td class="number">{share(owned, slots)}</td>
-                                <td class="number">{count(arcs?.virtualNodes.length || null)}</td>
-                                <td>{shard.leader ?? (shard.isOpen ? "needs none" : "none")}</td>
-                                <td>{shard.voters.join(", ")}</td>
-                            </tr>
-                        );
-                    })}
-                </tbody>
-            </table>
-        </div>
+                );
+            })}
+        </Table>
     );
 }
 
@@ -235,28 +233,19 @@ function Changes(props: { preview: Preview | null; onPreview: (preview: Preview 
                 {preview && deed && (
                     <div class="preview">
                         <p>{preview.sentence}</p>
-                        <div class="scroll short" tabIndex={0} role="region" aria-label="Moves of the preview">
-                            <table>
-                                <thead>
-                                    <tr>
-                                        <th>From</th>
-                                        <th>To</th>
-                                        <th class="number">Slots</th>
-                                        <th class="number">Data</th>
-                                    </tr>
-                                </thead>
-                                <tbody>
-                                    {preview.moves.map(move => (
-                                        <tr key={`${move.from}-${move.to}`}>
-                                            <td>shard {move.from}</td>
-                                            <td>shard {move.to}</td>
-                                            <td class="number">{count(move.slots)}</td>
-                                            <td class="number">{bytes(move.bytes)}</td>
-                                        </tr>
-                                    ))}
-                                </tbody>
-                            </table>
-                        </div>
+                        <Table
+                            label="Moves of the preview"
+                            class="short"
+                            columns={{ From: "text", To: "text", Slots: "number", Data: "number" }}>
+                            {preview.moves.map(move => (
+                                <tr key={`${move.from}-${move.to}`}>
+                                    <td>shard {move.from}</td>
+                                    <td>shard {move.to}</td>
+                                    <td class="number">{count(move.slots)}</td>
+                                    <td class="number">{bytes(move.bytes)}</td>
+                                </tr>
+                            ))}
+                        </Table>
                         <div class="buttons">
                             <Act deed={deed} disabled={!preview.fits} />
                             <button type="button" onClick={() => onPreview(null)}>

@@ -1,9 +1,11 @@
 // What happened in the last hour, and how long writes had to wait for it.
+import type { RefObject } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Incident } from "../contract";
 import { clock, pause, plural } from "../format";
 import { Choice, Explain, Mark } from "../parts";
 import { useKnown } from "../store";
+import { Table } from "../table";
 
 const kinds: Record<Incident["kind"], string> = {
     leader: "Leaders",
@@ -39,7 +41,7 @@ export function TimelineView() {
         <>
             <Explain>
                 When a node dies, the shards that it led stop taking writes until the others have elected a new leader.
-                The height of a line is that time. Clients wait meanwhile; as a rule no call fails. In the modes sync
+                The height of a line is that time. Clients wait meanwhile; as a rule no request fails. In the modes sync
                 and chain, a replica that does not answer stops writes too, and they are refused.
             </Explain>
             <div class="tools">
@@ -60,28 +62,19 @@ export function TimelineView() {
                 <p class="empty">Nothing happened. Elections, node failures and mode switches appear here.</p>
             )}
             {newest.length > 0 && (
-                <div class="scroll" tabIndex={0} role="region" aria-label="Events, newest first">
-                    <table>
-                        <thead>
-                            <tr>
-                                <th>Time</th>
-                                <th>What happened</th>
-                                <th class="number">Without writes</th>
-                            </tr>
-                        </thead>
-                        <tbody>
-                            {newest.map(incident => (
-                                <tr key={incident.id} class="arrives">
-                                    <td class="time">{clock(incident.time)}</td>
-                                    <td class="told">
-                                        <Mark level={incident.level} /> {incident.text}
-                                    </td>
-                                    <td class="number">{incident.pause == null ? "–" : pause(incident.pause)}</td>
-                                </tr>
-                            ))}
-                        </tbody>
-                    </table>
-                </div>
+                <Table
+                    label="Events, newest first"
+                    columns={{ Time: "text", "What happened": "text", "Without writes": "number" }}>
+                    {newest.map(incident => (
+                        <tr key={incident.id} class="arrives">
+                            <td class="time">{clock(incident.time)}</td>
+                            <td class="told">
+                                <Mark level={incident.level} /> {incident.text}
+                            </td>
+                            <td class="number">{incident.pause == null ? "–" : pause(incident.pause)}</td>
+                        </tr>
+                    ))}
+                </Table>
             )}
         </>
     );
@@ -90,7 +83,9 @@ export function TimelineView() {
 /** Time runs to the right; a line's height is the time without writes, by its logarithm. */
 function Lanes(props: { incidents: Incident[]; from: number; to: number; longest: number }) {
     const { incidents, from, to } = props;
-    const [left, top, ground, width] = [70, 14, 130, 1000];
+    const box = useRef<HTMLDivElement>(null);
+    const width = useWidth(box);
+    const [left, top, ground] = [70, 14, 130];
     const most = Math.max(1000, props.longest);
     const height = (ms: number) => (ground - top) * (Math.log10(1 + ms) / Math.log10(1 + most));
     const x = (time: number) => left + ((width - left - 40) * (time - from)) / Math.max(1, to - from);
@@ -98,9 +93,6 @@ function Lanes(props: { incidents: Incident[]; from: number; to: number; longest
     const used = lanes.filter(name => incidents.some(incident => kinds[incident.kind] === name));
     const row = (incident: Incident) => ground + 24 + 20 * used.indexOf(kinds[incident.kind]);
     const bottom = ground + 24 + 20 * used.length;
-    const box = useRef<HTMLDivElement>(null);
-    // On a narrow screen the newest end is what matters.
-    useEffect(() => box.current!.scrollTo(box.current!.scrollWidth, 0), []);
     return (
         <div
             ref={box}
@@ -139,7 +131,7 @@ function Lanes(props: { incidents: Incident[]; from: number; to: number; longest
                         <Sign level={incident.level} x={x(incident.time)} y={row(incident)} />
                     </g>
                 ))}
-                {[0, 0.25, 0.5, 0.75, 1].map(part => (
+                {(width < 600 ? [0, 0.5, 1] : [0, 0.25, 0.5, 0.75, 1]).map(part => (
                     <text key={part} x={x(from + part * (to - from))} y={bottom + 12} class="middle">
                         {clock(from + part * (to - from))}
                     </text>
@@ -147,6 +139,16 @@ function Lanes(props: { incidents: Incident[]; from: number; to: number; longest
             </svg>
         </div>
     );
+}
+
+function useWidth(box: RefObject<HTMLElement | null>): number {
+    const [width, setWidth] = useState(1000);
+    useEffect(() => {
+        const size = new ResizeObserver(() => box.current && setWidth(box.current.clientWidth));
+        size.observe(box.current!);
+        return () => size.disconnect();
+    }, []);
+    return width;
 }
 
 function Sign(props: { level: Incident["level"]; x: number; y: number }) {

@@ -1,13 +1,16 @@
 // What keeps the cluster busy and what fills it: hot keys, clients, slow requests and sizes, all under one prefix.
+
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { type Answer, send } from "../calls";
 import { bytes, clock, compact, count, latency, plural, share } from "../format";
 import { Choice, Explain } from "../parts";
+import { BarCell, Table } from "../table";
 import { nameOf } from "../values";
 
 type Key = { key?: string; keyBase64?: string };
 type Counts = { requests: number; writes: number };
+type Prefix = { prefix?: string; prefixBase64?: string; keys: number; bytes: number };
 type Client = { protocol: string; address: string; user?: string; name?: string; forwardedFor?: string };
 
 interface Slow extends Key {
@@ -34,16 +37,17 @@ interface Traffic {
 interface Sizes {
     keys: number;
     bytes: number;
-    prefixes: { prefix?: string; prefixBase64?: string; keys: number; bytes: number }[];
+    prefixes: Prefix[];
     largest: (Key & { type: string; bytes: number })[];
     warnings: string[];
 }
 
-/** A title, what a row shows there, and the class of its cells. */
-type Column<T> = [string, (row: T) => ComponentChildren, string?];
+/** A title, what a row shows there, and its kind: text that wraps, a number, or a number with a bar from 0 to 1. */
+type Column<T> = [string, (row: T) => ComponentChildren, ("text" | "number" | ((row: T) => number))?];
 type Choose = (prefix: string) => void;
 
 const refreshMs = 2000;
+const firstRows = 10;
 const get = <T,>(route: string, prefix: string) =>
     send<T>({ method: "GET", path: `${route}?prefix=${encodeURIComponent(prefix)}&limit=100` });
 
@@ -103,7 +107,7 @@ function Requests({ traffic, choose }: { traffic: Traffic; choose: Choose }) {
     const counts: Column<Counts>[] = [
         ["Requests", row => (traffic.isEstimate ? "~" : "") + compact(row.requests), "number"],
         ["Writes", row => `${Math.round((100 * row.writes) / row.requests)} %`, "number"],
-        ["Share", row => bar(row.requests, traffic.requests), "number bar"],
+        shareColumn(row => row.requests, traffic.requests),
     ];
     const key: Column<Key> = ["Key", row => keyCell(row, choose), "text"];
     const client: Column<{ client: Client }> = ["Client", row => clientCell(row.client), "text"];
@@ -123,7 +127,8 @@ function Requests({ traffic, choose }: { traffic: Traffic; choose: Choose }) {
         <>
             {traffic.missing.length > 0 && (
                 <p class="notice warning">
-                    No answer from {traffic.missing.join(", ")}: requests sent there are missing.
+                    No answer from {traffic.missing.join(", ")}: requests sent there are missing. If that is due to
+                    overload, flotilla hot-keys --timeout 1m waits longer.
                 </p>
             )}
             <div class="rankings">
@@ -157,7 +162,7 @@ function SizeTables({ prefix, choose }: { prefix: string; choose: Choose }) {
     const sizes = answer?.ok ? answer.body : null;
     const amounts: Column<{ bytes: number }>[] = [
         ["Size", row => bytes(row.bytes), "number"],
-        ["Share", row => bar(row.bytes, sizes!.bytes), "number bar"],
+        shareColumn(row => row.bytes, sizes?.bytes ?? 0),
     ];
     return (
         <>
@@ -178,10 +183,14 @@ function SizeTables({ prefix, choose }: { prefix: string; choose: Choose }) {
                         title="Largest prefixes"
                         none="These keys have no further parts."
                         rows={sizes.prefixes}
+                        restOf={rows => otherRecords(sizes, rows)}
                         columns={[
                             [
                                 "Prefix",
-                                row => keyCell({ key: row.prefix, keyBase64: row.prefixBase64 }, measure),
+                                row =>
+                                    (row.prefix ?? row.prefixBase64)
+                                        ? keyCell({ key: row.prefix, keyBase64: row.prefixBase64 }, measure)
+                                        : "All other records",
                                 "text",
                             ],
                             ["Keys", row => count(row.keys), "number"],
@@ -205,8 +214,14 @@ function Ranking<T>(props: {
     none: string;
     rows: T[];
     columns: Column<NoInfer<T>>[];
+    /** A last row for what is not shown. */
+    restOf?: (shown: NoInfer<T>[]) => NoInfer<T> | null;
     children?: ComponentChildren;
 }) {
+    const [showsAll, setShowsAll] = useState(false);
+    const shown = showsAll ? props.rows : props.rows.slice(0, firstRows);
+    const rest = props.restOf?.(shown);
+    const titles = props.columns.map(([title, , kind]) => [title, kind === "text" || !kind ? "text" : "number"]);
     return (
         <section class="ranking">
             <div class="tools">
@@ -216,41 +231,46 @@ function Ranking<T>(props: {
             {props.rows.length === 0 ? (
                 <p class="empty">{props.none}</p>
             ) : (
-                <div class="scroll" tabIndex={0} role="region" aria-label={props.title}>
-                    <table>
-                        <thead>
-                            <tr>
-                                {props.columns.map(([title, , style]) => (
-                                    <th key={title} class={style?.startsWith("number") ? "number" : undefined}>
-                                        {title}
-                                    </th>
-                                ))}
-                            </tr>
-                        </thead>
-                        <tbody>
-                            {props.rows.map((row, index) => (
-                                <tr key={index}>
-                                    {props.columns.map(([title, cell, style]) => (
-                                        <td key={title} class={style}>
-                                            {cell(row)}
-                                        </td>
-                                    ))}
-                                </tr>
-                            ))}
-                        </tbody>
-                    </table>
+                <Table label={props.title} columns={Object.fromEntries(titles)}>
+                    {(rest ? [...shown, rest] : shown).map((row, index) => (
+                        <tr key={index}>
+                            {props.columns.map(([title, cell, kind]) =>
+                                typeof kind === "function" ? (
+                                    <BarCell key={title} part={kind(row)}>
+                                        {cell(row)}
+                                    </BarCell>
+                                ) : (
+                                    <td key={title} class={kind === "text" ? "wraps" : kind}>
+                                        {cell(row)}
+                                    </td>
+                                ),
+                            )}
+                        </tr>
+                    ))}
+                </Table>
+            )}
+            {props.rows.length > firstRows && (
+                <div class="buttons">
+                    <button type="button" onClick={() => setShowsAll(!showsAll)}>
+                        {showsAll ? `Show only ${firstRows}` : `Show all ${props.rows.length}`}
+                    </button>
                 </div>
             )}
         </section>
     );
 }
 
-const bar = (part: number, all: number) => (
-    <>
-        {share(part, all)}
-        <span style={{ width: `${(100 * part) / all}%` }} />
-    </>
-);
+const shareColumn = <T,>(part: (row: T) => number, all: number): Column<T> => [
+    "Share",
+    row => share(part(row), all),
+    row => part(row) / all,
+];
+
+/** The records that are in none of the prefixes shown. */
+function otherRecords(sizes: Sizes, shown: Prefix[]): Prefix | null {
+    const rest = (of: "keys" | "bytes") => shown.reduce((left, row) => left - row[of], sizes[of]);
+    return rest("keys") > 0 ? { keys: rest("keys"), bytes: rest("bytes") } : null;
+}
 
 /** Nodes end a long key with a hash, which is no part of its prefix. */
 const keyCell = (row: Key, choose: Choose) =>
@@ -264,7 +284,9 @@ const keyCell = (row: Key, choose: Choose) =>
 
 const clientCell = (client: Client) => (
     <>
-        <bdi>{client.name}</bdi>{" "}
+        <bdi title={client.name}>
+            {client.name?.startsWith("Mozilla/") ? "A browser, such as this console" : client.name}
+        </bdi>{" "}
         <small>
             {client.user && `${client.user} · `}
             {client.protocol} · {client.address}

@@ -9,7 +9,7 @@ internal sealed class BackedUpCollection(byte[] key, long expiresAtMs, StoredCol
 {
     private readonly StoredStream _stream = new(stored);
 
-    /// <summary>The key of its record.</summary>
+    /// <summary>The key that it gets in the cluster.</summary>
     public byte[] Key => key;
 
     /// <summary>When it expires, in milliseconds since the Unix epoch; 0 for never.</summary>

@@ -22,6 +22,9 @@ internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvide
     private long _expired;
     private long _failed;
 
+    /// <summary>Gives the collections their keys in the cluster.</summary>
+    public Selection Selection { get; init; }
+
     /// <summary>Says that some collections could not be built; null if all could.</summary>
     public LoadFailure? Failure => _failed == 0 ? null : new($"collections that are not restored: {_failed:N0}", ExitCode.Failed);
 
@@ -47,7 +50,7 @@ internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvide
     {
         using var spool = _spool;
         _spool = null;
-        var collections = spool?.Collections() ?? [];
+        var collections = spool?.Collections(Selection) ?? [];
         if (workers > 1)
         {
             var options = new ParallelOptions { MaxDegreeOfParallelism = workers, CancellationToken = stop };

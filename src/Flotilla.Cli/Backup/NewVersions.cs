@@ -1,3 +1,5 @@
+using System.Globalization;
+using Flotilla.Cli.Backup.Format;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 
@@ -12,6 +14,20 @@ internal static class NewVersions
     private static readonly TimeSpan Wait = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>
+    /// Whether a restore must begin new versions, which ends all watches. Nobody holds versions of keys that get a new name. And a cluster
+    /// that gets a part of its own backup continues its own log, which repeats no version.
+    /// </summary>
+    public static async Task<bool> AreNeededAsync(FlotillaClient client, StoredBackup backup, Selection selection, CancellationToken stop)
+    {
+        if (selection.NewPrefix is not null)
+        {
+            return false;
+        }
+
+        return selection.IsAll || (await client.StatusAsync(stop)).Document is not { } cluster || !HasMade(cluster, backup);
+    }
 
     /// <summary>
     /// Asks until all shards have begun new versions, or one says that it can't. Returns a warning if versions may repeat, and the last
@@ -45,6 +61,19 @@ internal static class NewVersions
                 ? (null, result)
                 : (WarningOf(result.Error, result.Document?.Shards.FirstOrDefault(static shard => !shard.Done)), null);
         }
+    }
+
+    // A successor with the same flags has the same id. But it has another series, and began no backup in the second of this one.
+    private static bool HasMade(StatusDocument cluster, StoredBackup backup)
+    {
+        if (cluster.LastBackup is not { } last || cluster.ClusterId != backup.Head.ClusterId.ToString("x16", CultureInfo.InvariantCulture))
+        {
+            return false;
+        }
+
+        return BackupName.Parse(backup.Name) is { } name
+            ? name.Series == last.Series
+            : (last.Begun?.Backups ?? []).Any(begun => BackupName.BegunMsOf(begun.Id) / 1000 == backup.Head.BegunAtMs / 1000);
     }
 
     private static string WarningOf(CallError? error, ShardChangeDocument? shard)

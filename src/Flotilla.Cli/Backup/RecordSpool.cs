@@ -36,8 +36,8 @@ internal sealed class RecordSpool : IDisposable
         }
     }
 
-    /// <summary>Ends the writing, and returns the collections.</summary>
-    public IEnumerable<BackedUpCollection> Collections()
+    /// <summary>Ends the writing, and returns the collections, each with the key that it gets in the cluster.</summary>
+    public IEnumerable<BackedUpCollection> Collections(Selection selection)
     {
         // A stream flushes when it is asked for its handle.
         _recordsHandle = _records.SafeFileHandle;
@@ -46,7 +46,8 @@ internal sealed class RecordSpool : IDisposable
         {
             if (At(index) is var (place, key) && !HiddenRange.Contains(key))
             {
-                yield return new(key, place.ExpiresAtMs, new StoredCollection(Root.Read(ValueAt(place))!.Value, Find));
+                var stored = new StoredCollection(Root.Read(ValueAt(place))!.Value, Find);
+                yield return new(selection.NewKeyOf(key).ToArray(), place.ExpiresAtMs, stored);
             }
         }
     }

@@ -12,9 +12,11 @@ namespace Flotilla.Cli.Backup;
 
 /// <summary>Goes through a restore without writing, and finds each record that can't be read or that the cluster would refuse.</summary>
 /// <param name="target">The cluster.</param>
+/// <param name="selection">The records to restore, and their keys in the cluster.</param>
 /// <param name="time">The clock. Records that have expired are not restored, and so not refused.</param>
 /// <param name="refuse">Gets the key of each such record, and the reason.</param>
-internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Action<byte[], string> refuse) : IDisposable
+internal sealed class RestoreCheck(RestoreTarget target, Selection selection, TimeProvider time, Action<byte[], string> refuse)
+    : IDisposable
 {
     private readonly long _nowMs = time.UtcMs();
     private RecordSpool? _spool;
@@ -28,7 +30,8 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
     /// <summary>Checks by what the first reading has found. False if a record may be refused, so that each must be read.</summary>
     public bool TryWithoutReading(RecordExtremes extremes, SlotCover cover)
     {
-        var takesAll = !extremes.HasRedisTypes && target.MayWrite([]) && !BulkPuts.IsFar(extremes.ExpiresAtMs, _nowMs)
+        var takesAll = selection.NewPrefix is null && !extremes.HasRedisTypes && target.MayWrite([])
+            && !BulkPuts.IsFar(extremes.ExpiresAtMs, _nowMs)
             && extremes.KeyBytes <= target.MaxKeyBytes && extremes.ValueBytes <= target.MaxValueBytes;
         if (!takesAll)
         {
@@ -44,7 +47,7 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
     }
 
     /// <summary>A reader whose reading is this check. <paramref name="counting"/> is the cover of an earlier reading.</summary>
-    public BackupReader ReaderOf(StoredBackup backup, Selection selection, SlotCover counting, CancellationToken stop) =>
+    public BackupReader ReaderOf(StoredBackup backup, SlotCover counting, CancellationToken stop) =>
         new(backup, selection, time)
         {
             Counting = counting,
@@ -63,15 +66,18 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
         if (CollectionRestorer.Takes(key, value))
         {
             (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
+            return;
         }
-        else if (!HasExpired(expiresAtMs) && PutRefusal(key, value, expiresAtMs) is { } refusal)
+
+        var newKey = selection.NewKeyOf(key);
+        if (!HasExpired(expiresAtMs) && PutRefusal(newKey, value, expiresAtMs) is { } refusal)
         {
             Refused++;
-            refuse(key.ToArray(), refusal);
+            refuse(newKey.ToArray(), refusal);
         }
         else
         {
-            NeedRoom(key, value.Length, expiresAtMs);
+            NeedRoom(newKey, value.Length, expiresAtMs);
         }
     }
 
@@ -104,7 +110,7 @@ internal sealed class RestoreCheck(RestoreTarget target, TimeProvider time, Acti
     {
         using var spool = _spool;
         _spool = null;
-        foreach (var collection in (spool?.Collections() ?? []).Where(collection => !HasExpired(collection.ExpiresAtMs)))
+        foreach (var collection in (spool?.Collections(selection) ?? []).Where(collection => !HasExpired(collection.ExpiresAtMs)))
         {
             var refusal = target.KeyRefusal(collection.Key)
                 ?? target.CommandRefusal("a collection", collection.Key)

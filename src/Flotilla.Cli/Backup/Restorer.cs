@@ -5,6 +5,7 @@ using Flotilla.Cli.Load;
 using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
+using Flotilla.Data;
 using Flotilla.Server;
 using Flotilla.Shards.Requests.Results;
 
@@ -38,7 +39,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     /// <summary>What the cluster takes.</summary>
     public RestoreTarget Target { get; init; } = new();
 
-    /// <summary>The keys of the records to leave out, in base64.</summary>
+    /// <summary>The keys in the cluster of the records to leave out, in base64.</summary>
     public IReadOnlySet<string> Skipped { get; init; } = FrozenSet<string>.Empty;
 
     /// <summary>
@@ -77,7 +78,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
         var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt) { HasDistinctKeys = true };
         var cluster = new ClusterCollections(client.SendRedisAsync, _budget) { MaxKeyBytes = Target.MaxKeyBytes };
-        using var collections = new CollectionRestorer(cluster, client.Options.TimeProvider, warn);
+        using var collections = new CollectionRestorer(cluster, client.Options.TimeProvider, warn) { Selection = selection };
         _collections = collections;
         puts.Start();
         var block = new List<OutgoingRecord>();
@@ -91,14 +92,15 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
             OnKey = Skipped.Count == 0 && Target.MayWrite([]) ? keys.Add : SkipKey,
             OnRecord = (key, value, _, expiresAtMs) =>
             {
-                if (Skipped.Count > 0 && Skipped.Contains(Convert.ToBase64String(key)))
+                var newKey = HiddenRange.Contains(key) ? key : selection.NewKeyOf(key);
+                if (Skipped.Count > 0 && Skipped.Contains(Convert.ToBase64String(newKey)))
                 {
                     return;
                 }
 
                 if (!CollectionRestorer.Takes(key, value))
                 {
-                    block.Add(new OutgoingRecord(key.ToArray(), value.ToArray(), expiresAtMs));
+                    block.Add(new OutgoingRecord(newKey.ToArray(), value.ToArray(), expiresAtMs));
                 }
                 else if (!HasOnlyStrings)
                 {

@@ -132,8 +132,9 @@ internal sealed class BackupCommand : CliCommand
         if (reader.Extremes.HasRedisTypes)
         {
             using var check = new RestoreCheck(
-                new RestoreTarget(), shell.Time, (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));
-            using var again = check.ReaderOf(backup, default, reader.Cover, shell.Stop);
+                new RestoreTarget(), selection: default, shell.Time,
+                (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));
+            using var again = check.ReaderOf(backup, reader.Cover, shell.Stop);
             await again.CheckAsync(shell);
             if (check.Refused > 0)
             {
@@ -191,7 +192,7 @@ internal sealed class BackupCommand : CliCommand
         }
 
         await ReportAsync(invocation, summary, BackedUp(shell, started));
-        var id = BackupName.NewId(shell.Time.GetUtcNow());
+        var id = BackupName.NewId(DateTimeOffset.Parse(summary.BegunAt, CultureInfo.InvariantCulture));
         await LastBackup.ReportAsync(shell, client, new(id, Folder: null), summary.Bytes, series: null, replaces: null);
         return ExitCode.Done;
     }

@@ -54,6 +54,7 @@ internal static class CommandList
             new RestoreCommand(),
             new SnapshotCommand(),
             new RecoverCommand(),
+            new RenewVersionsCommand(),
         ]),
         ("Security",
         [

@@ -46,6 +46,20 @@ internal static class CommonFlags
     }
 
     /// <summary>
+    /// Options for a command that looks at a cluster, which may be overloaded. A longer timeout then allows slower answers, instead of
+    /// more attempts. Each endpoint still gets its turn.
+    /// </summary>
+    public static FlotillaClientOptions Patient(FlotillaClientOptions options)
+    {
+        var share = options.Timeout * 0.8 / Math.Max(1, options.Endpoints.Count);
+        return options with
+        {
+            ReadAttemptTimeout = share > options.ReadAttemptTimeout ? share : options.ReadAttemptTimeout,
+            ConnectTimeout = share / 2 > options.ConnectTimeout ? share / 2 : options.ConnectTimeout,
+        };
+    }
+
+    /// <summary>
     /// A command line of <see cref="ShellLine.Flotilla"/> with the flags that this command was given to reach the cluster. Only
     /// <c>flotilla cert</c> works without a cluster.
     /// </summary>

@@ -20,8 +20,8 @@ internal sealed class DoctorCommand : CliCommand
         "26h");
 
     private static readonly Flag<TimeSpan> Patience = new(
-        "--timeout", "TIME", "How long it tries to reach the cluster", Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)),
-        "4s");
+        "--timeout", "TIME", "How long it waits for the cluster, and for each node",
+        Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "4s");
 
     private static readonly Toggle AsJson = new("--json", "Short for --output json") { IsOnlyTyped = true };
 
@@ -102,7 +102,8 @@ internal sealed class DoctorCommand : CliCommand
             return [Diagnosis.Unchecked("status", "This needs a running node with these settings, or another one as --endpoint.")];
         }
 
-        var result = await ClusterProbe.MeasureAsync(ClientOptions(invocation, settings.Options), invocation.Shell.Stop);
+        var options = CommonFlags.Patient(ClientOptions(invocation, settings.Options));
+        var result = await ClusterProbe.MeasureAsync(options, invocation.Shell.Stop);
         return result.Document is not { } facts ? [ClusterChecks.Unreachable(result.Error)]
             : [.. ClusterChecks.Of(facts, invocation.Get(MaxBackupAge)).Select(finding =>
                 finding.Command is { } line ? finding with { Command = CommonFlags.Reaching(invocation, line) } : finding)];

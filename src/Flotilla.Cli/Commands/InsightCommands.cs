@@ -44,8 +44,9 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
-        // The node waits for those that do not answer.
-        var (shell, options) = (invocation.Shell, CommonFlags.ClientOptions(invocation));
+        // The node waits for the others during most of an attempt.
+        var shell = invocation.Shell;
+        var options = CommonFlags.Patient(CommonFlags.ClientOptions(invocation));
         using var client = new FlotillaClient(options with { ReadAttemptTimeout = options.Timeout * 0.7 });
         var (outcome, traffic, error) = await client.TrafficAsync(PrefixOf(invocation), invocation.Get(Limit), shell.Stop);
         if (traffic is null)
@@ -64,7 +65,9 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
 
         if (traffic.Missing.Count > 0)
         {
-            invocation.Warn($"no answer from {Printable.Field(string.Join(", ", traffic.Missing))}: requests sent there are missing");
+            invocation.Warn(
+                $"no answer from {Printable.Field(string.Join(", ", traffic.Missing))}: requests sent there are missing. "
+                    + "If that is due to overload, allow more time with --timeout");
         }
 
         return ExitCode.Done;

@@ -1,6 +1,5 @@
 using System.CommandLine;
 using System.Globalization;
-using System.Text;
 using Flotilla.Cli.Backup;
 using Flotilla.Cli.Backup.Format;
 using Flotilla.Cli.Backup.Stores;
@@ -12,7 +11,6 @@ using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
 using Flotilla.Primitives;
-using Flotilla.Redis;
 using Flotilla.Server;
 using Flotilla.Wire.Backups;
 
@@ -25,10 +23,6 @@ internal sealed class RestoreCommand : CliCommand
         "--force", "Restore into a cluster with records: replaces those with the same keys and keeps all others");
     private static readonly Toggle SkipRefused = new(
         "--skip-refused", "If the cluster can't take some records, restore all others; the exit code is then 8");
-    private static readonly Flag<string> Prefix =
-        new("--prefix", "TEXT", "Only the records whose keys have this prefix", Readers.SomeText) { IsOnlyTyped = true };
-    private static readonly Flag<RedisDatabase?> Database =
-        new("--database", "NAME", "Only this Redis database; --prefix then means its keys", Readers.Database) { IsOnlyTyped = true };
     private static readonly Toggle Users = new(
         "--users", "Also bring back users, their rights and tokens, and quotas, after a list; those of the same names are replaced");
     private static readonly Toggle OnlyUsers = new("--only-users", "Bring back users as --users does, and no records");
@@ -53,11 +47,14 @@ internal sealed class RestoreCommand : CliCommand
                 + "Expiry times and idempotency keys are restored; versions are new.",
             "flotilla restore monday.flotilla", "into an empty cluster, with progress on a terminal",
             "flotilla restore nightly/ --prefix orders/", "a part of the newest backup",
+            "flotilla restore nightly/ --prefix orders/ --as-prefix old/", "beside the live records",
             "flotilla restore monday.flotilla --users", "with the users of that day; shows them, and asks",
             "flotilla restore monday.flotilla --force", "into a cluster with records; also after Ctrl-C")
     {
         Add(_place);
-        Use(Force, SkipRefused, Prefix, Database, Users, OnlyUsers, Yes, Clients, GiveUpAfter);
+        Use(Force, SkipRefused);
+        Use(SelectionFlags.All);
+        Use(Users, OnlyUsers, Yes, Clients, GiveUpAfter);
         Use(S3Flags.ForReading);
         Use(CommonFlags.Client);
     }
@@ -81,7 +78,7 @@ internal sealed class RestoreCommand : CliCommand
         var users = hasUsers ? new BackedUpUsers(check.Users) : null;
         if (found.Records == 0 && !selection.IsAll)
         {
-            await shell.Err.WriteLineAsync($"flotilla restore: {found.File} has no record for{invocation.Typed([Database, Prefix])}");
+            await shell.Err.WriteLineAsync($"flotilla restore: {found.File} has no record for{SelectionFlags.TypedPart(invocation)}");
             return ExitCode.NotFound;
         }
 
@@ -89,7 +86,8 @@ internal sealed class RestoreCommand : CliCommand
         // computed again for each attempt. Keys for millions of records would only cost the cluster memory.
         using var client =
             new FlotillaClient(BulkPuts.Options(CommonFlags.ClientOptions(invocation), clients) with { ExactlyOnce = false });
-        if (!invocation.Get(Force) && !invocation.Get(OnlyUsers) && await RefuseRecordsAsync(invocation, client, selection) is { } taken)
+        if (!invocation.Get(Force) && !invocation.Get(OnlyUsers)
+            && await RefuseRecordsAsync(invocation, client, selection.Destination) is { } taken)
         {
             return taken;
         }
@@ -116,16 +114,11 @@ internal sealed class RestoreCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        await WarnOfQuotasAsync(invocation, client, target.Room.Bytes);
-        var (warning, failure) = await NewVersions.BeginAsync(client.Options, check.ModeEpoch, invocation.Get(GiveUpAfter), shell.Stop);
-        if (failure is { } problem)
+        await WarnOfQuotasAsync(invocation, client, selection.Destination, target.Room.Bytes);
+        if (await NewVersions.AreNeededAsync(client, backup, selection, shell.Stop)
+            && await BeginNewVersionsAsync(invocation, client, check.ModeEpoch) is { } unavailable)
         {
-            return CommonFlags.Explain(invocation, problem.Outcome, problem.Error);
-        }
-
-        if (warning is not null)
-        {
-            await shell.Err.WriteLineAsync($"flotilla restore: {warning}");
+            return unavailable;
         }
 
         var restorer = new Restorer(client, clients, invocation.Get(GiveUpAfter), said => shell.Err.WriteLine($"flotilla restore: {said}"))
@@ -146,6 +139,11 @@ internal sealed class RestoreCommand : CliCommand
             return usersExit == ExitCode.Done ? exit : usersExit;
         }
 
+        if (!selection.IsAll)
+        {
+            return exit; // The cluster that gets a part has its own users and quotas.
+        }
+
         if (UserChanges.QuotasIn(check.Users).All.Count > 0)
         {
             await shell.Err.WriteLineAsync("The quotas of the backup are not restored: --only-users brings them back.");
@@ -157,6 +155,18 @@ internal sealed class RestoreCommand : CliCommand
         }
 
         return exit;
+    }
+
+    /// <summary>Returns an exit code if the cluster is unavailable.</summary>
+    private static async Task<int?> BeginNewVersionsAsync(Invocation invocation, FlotillaClient client, uint above)
+    {
+        var (warning, failure) = await NewVersions.BeginAsync(client.Options, above, invocation.Get(GiveUpAfter), invocation.Shell.Stop);
+        if (warning is not null)
+        {
+            await invocation.Shell.Err.WriteLineAsync($"flotilla restore: {warning}");
+        }
+
+        return failure is { } problem ? CommonFlags.Explain(invocation, problem.Outcome, problem.Error) : null;
     }
 
     /// <summary>Waits for a cluster that is still starting.</summary>
@@ -182,7 +192,7 @@ internal sealed class RestoreCommand : CliCommand
         var cover = first.Cover;
         var skips = invocation.Get(SkipRefused);
         var skipped = new HashSet<string>(StringComparer.Ordinal);
-        using var check = new RestoreCheck(target, shell.Time, (key, reason) =>
+        using var check = new RestoreCheck(target, SelectionOf(invocation), shell.Time, (key, reason) =>
         {
             shell.Err.WriteLine($"flotilla restore: {Printable.Field(key)}: {reason}");
             if (skips)
@@ -192,7 +202,7 @@ internal sealed class RestoreCommand : CliCommand
         });
         if (!check.TryWithoutReading(first.Extremes, cover))
         {
-            using var reader = check.ReaderOf(backup, SelectionOf(invocation), cover, shell.Stop);
+            using var reader = check.ReaderOf(backup, cover, shell.Stop);
             await reader.CheckAsync(shell);
         }
 
@@ -225,10 +235,10 @@ internal sealed class RestoreCommand : CliCommand
         return null;
     }
 
-    private static async Task WarnOfQuotasAsync(Invocation invocation, FlotillaClient client, long bytes)
+    private static async Task WarnOfQuotasAsync(Invocation invocation, FlotillaClient client, Selection destination, long bytes)
     {
         var quotas = (await client.QuotasAsync(invocation.Shell.Stop)).Document?.Quotas ?? [];
-        foreach (var quota in quotas.Where(quota => quota.Bytes + bytes > quota.MaxBytes))
+        foreach (var quota in quotas.Where(quota => quota.Bytes + bytes > quota.MaxBytes && destination.Overlaps(quota.Prefix)))
         {
             var effect = quota.Evict ? "evicts restored records, and a collection that does not fit fails" : "holds up the restore";
             invocation.Warn(
@@ -262,12 +272,10 @@ internal sealed class RestoreCommand : CliCommand
 
     private static Selection SelectionOf(Invocation invocation)
     {
-        var hasDatabase = invocation.TryGet(Database, out var database);
-        var prefix = Encoding.UTF8.GetBytes(invocation.TryGet(Prefix, out var text) ? text : "");
-        var selection = new Selection(RedisDatabase.KeyOf(database?.Prefix ?? default, prefix), hasDatabase && database is null);
+        var selection = SelectionFlags.Read(invocation);
         return (selection.IsAll && !invocation.IsTyped(SkipRefused)) || !invocation.Get(OnlyUsers)
             ? selection
-            : throw new UsageException("--only-users restores no records: leave out --prefix, --database and --skip-refused");
+            : throw new UsageException("--only-users restores no records: leave out the flags that choose them, and --skip-refused");
     }
 
     /// <summary>Returns an exit code if the cluster has records where the restore would write.</summary>
@@ -286,7 +294,8 @@ internal sealed class RestoreCommand : CliCommand
             {
                 await invocation.Shell.Err.WriteLineAsync(
                     $"flotilla restore: this cluster holds records, {Printable.Field(key)} for one. Nothing was written. "
-                        + "Restore into a new cluster (--endpoint), or write over records with the same keys with --force.");
+                        + "Restore into a new cluster (--endpoint) or beside these records (--as-prefix), "
+                        + "or write over records with the same keys with --force.");
                 return ExitCode.Failed;
             }
 

@@ -24,8 +24,8 @@ internal sealed class StatusCommand : CliCommand
     {
         var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
-        using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
-        var result = await ClusterOverview.CollectAsync(client, shell.Stop);
+        using var client = new FlotillaClient(CommonFlags.Patient(CommonFlags.ClientOptions(invocation)));
+        var result = await ClusterOverview.CollectAsync(client, shell.Stop, waitsForSlowNodes: true);
         if (result.Document is not { } overview)
         {
             return CommonFlags.Explain(invocation, result.Outcome, result.Error);
@@ -101,8 +101,9 @@ internal sealed class StatusCommand : CliCommand
         {
             // On a terminal the command has a line of its own, to be copied.
             var command = problem.Command is { } line ? CommonFlags.Reaching(invocation, line) : null;
+            var commands = problem.Check is { } check ? $"\n  Look first:\n    {check}\n  Last resort:\n    {command}" : $"\n    {command}";
             shell.Err.WriteLine(!shell.ErrIsTerminal ? (problem with { Command = command }).ToString()
-                : Prose.Wrap(problem.Text, shell.Width, 2) + (command is null ? "" : $"\n    {command}"));
+                : Prose.Wrap(problem.Text, shell.Width, 2) + (command is null ? "" : commands));
         }
 
         return ExitCode.Done;

@@ -32,11 +32,12 @@ internal static class ClusterChecks
         }
 
         var problems = (status.Problems ?? [])
-            .Select(static problem => new Diagnosis(CheckOf(problem), problem.Level, problem.Text, problem.Command))
+            .Select(static problem => new Diagnosis(CheckOf(problem), problem.Level, problem.Text, problem.Check ?? problem.Command))
             .ToLookup(static finding => finding.Check, StringComparer.Ordinal);
         return
         [
             .. problems["status"].DefaultIfEmpty(Ok("status", "All shards have a leader and their copies.")),
+            .. problems["load"],
             .. problems["clocks"].DefaultIfEmpty(Clocks(status)),
             .. problems["releases"].DefaultIfEmpty(Releases(status)),
             .. status.Placement is { } placement ? [Placement(status, placement)] : Array.Empty<Diagnosis>(),
@@ -48,6 +49,7 @@ internal static class ClusterChecks
 
     private static string CheckOf(StatusProblem problem) => problem.Command == ClockComparison.Command ? "clocks"
         : problem.Command == ShellLine.Flotilla("upgrade") ? "releases"
+        : problem.Command == ShellLine.Flotilla("hot-keys") ? "load"
         : problem.Text.Contains("its certificate", StringComparison.Ordinal) ? "certificates"
         : "status";
 
@@ -104,8 +106,10 @@ internal static class ClusterChecks
         {
             if (node.Alive)
             {
-                yield return Warning(
-                    "addresses", $"{id} can't be asked at {node.Http} from here: {failure}. Check its process, its --http, and firewalls.");
+                var remedy = failure == NodeFacts.Silence
+                    ? "If it is overloaded, allow more time with --timeout. Otherwise check its --http, and firewalls."
+                    : "Check its process, its --http, and firewalls.";
+                yield return Warning("addresses", $"{id} can't be asked at {node.Http} from here: {failure}. {remedy}");
             }
 
             yield return Unchecked("machines", $"Without an answer from {id}, its disk, sync time, memory and certificate are unknown.");

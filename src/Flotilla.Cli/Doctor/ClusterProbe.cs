@@ -14,39 +14,40 @@ internal sealed record ClusterFacts(StatusDocument Status, IReadOnlyList<NodeFac
 /// <summary>The metrics of a node, or the reason why there are none.</summary>
 internal sealed record NodeFacts(NodeDocument Node, IReadOnlyDictionary<string, double> Metrics, string? Failure = null)
 {
+    /// <summary>The failure of a node that has not answered in time.</summary>
+    public const string Silence = "no answer in time";
+
     public double? this[string metric] => Metrics.TryGetValue($"flotilla_{metric}", out var value) ? value : null;
 }
 
 /// <summary>Asks a cluster, and only reads. <see cref="ClusterChecks"/> judges the result.</summary>
 internal static class ClusterProbe
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
-
     public static async Task<DocumentResult<ClusterFacts>> MeasureAsync(FlotillaClientOptions options, CancellationToken stop)
     {
         using var client = new FlotillaClient(options);
-        var result = await ClusterOverview.CollectAsync(client, stop);
+        var result = await ClusterOverview.CollectAsync(client, stop, waitsForSlowNodes: true);
         if (result.Document is not { Status: { } status } overview)
         {
             return new(result.Outcome, null, result.Error);
         }
 
-        using var http = DirectHttp.Client(Patience, Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
+        using var http = DirectHttp.Client(options.Timeout, Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
         var nodes = await Task.WhenAll(status.Nodes.Zip(overview.Nodes, AskAsync));
         return new(CallOutcome.Ok, new ClusterFacts(status with { Problems = overview.Problems }, nodes), null);
 
         async Task<NodeFacts> AskAsync(NodeDocument node, NodeOverview seen)
         {
-            using var limit = new TimeLimit(Patience, options.TimeProvider, stop);
+            using var limit = new TimeLimit(options.Timeout, options.TimeProvider, stop);
             try
             {
                 return (seen.Alive || seen.Answers) && HostPort.TryParse(node.Http, out var address, out _)
                     ? new(node, MetricsIn(await http.GetStringAsync(new Uri($"http://{address}/metrics"), limit.Token)))
-                    : new(node, MetricsIn(""), "no answer");
+                    : new(node, MetricsIn(""), NodeFacts.Silence);
             }
             catch (Exception e) when (e is HttpRequestException or OperationCanceledException && !stop.IsCancellationRequested)
             {
-                return new(node, MetricsIn(""), e is HttpRequestException ? e.Message.TrimEnd('.') : "no answer");
+                return new(node, MetricsIn(""), e is HttpRequestException ? e.Message.TrimEnd('.') : NodeFacts.Silence);
             }
         }
     }

@@ -52,8 +52,8 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
     private static IEnumerable<HostPort> PeersOf(NodeOptions node) => node.Join is { } contact ? [contact]
         : node.InitialCluster.Where(member => member.Node != node.NodeId).Select(static member => HostPort.Parse(member.Rpc));
 
-    private CertificateFacts? CertificatesOf(CertificateSet? set) => set is { Expires: { } end, Authorities: { } authorities }
-        ? new(end - time.GetUtcNow(), new DateTimeOffset(authorities.Max(static ca => ca.NotAfter)) - time.GetUtcNow(), set.OwnRefusal())
+    private CertificateFacts? CertificatesOf(CertificateSet? set) => set is { Expires: { } end, AuthorityExpires: { } authorityEnd }
+        ? new(end - time.GetUtcNow(), authorityEnd - time.GetUtcNow(), set.OwnRefusal())
         : null;
 
     // It does not listen. So a node that starts at this moment still gets its port: .NET sets SO_REUSEADDR for both.

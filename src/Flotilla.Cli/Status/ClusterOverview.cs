@@ -1,5 +1,4 @@
 using Flotilla.Client;
-using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Server;
 
@@ -28,16 +27,20 @@ internal sealed record ClusterOverview(
     /// <summary>What the asked process has answered. Not a part of the JSON.</summary>
     internal StatusDocument? Status { get; init; }
 
-    private static readonly TimeSpan NodePatience = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan EndpointFirst = TimeSpan.FromMilliseconds(300);
-
     /// <summary>
     /// Asks one endpoint for the cluster, then every node for its replicas, all at once. The endpoint forwards these requests; a
     /// node from which it brings nothing is also asked directly.
-    /// A node that does not answer within a second is shown as not answering.
     /// </summary>
-    public static async Task<DocumentResult<ClusterOverview>> CollectAsync(FlotillaClient client, CancellationToken cancel)
+    /// <param name="client">Reaches the cluster.</param>
+    /// <param name="cancel">Cancels the requests.</param>
+    /// <param name="waitsForSlowNodes">
+    /// A node that the cluster hears gets the rest of the client's timeout, and any other a tenth of it. Otherwise each gets a second.
+    /// </param>
+    public static async Task<DocumentResult<ClusterOverview>> CollectAsync(
+        FlotillaClient client, CancellationToken cancel, bool waitsForSlowNodes = false)
     {
+        var time = client.Options.TimeProvider;
+        var began = time.GetTimestamp();
         var status = await client.StatusAsync(cancel);
         if (status.Document is not { Nodes: not null, Shards: not null } cluster)
         {
@@ -47,7 +50,9 @@ internal sealed record ClusterOverview(
         }
 
         var quotas = cluster.Quotas is null ? null : client.QuotasAsync(cancel).AsTask();
-        var answers = await Task.WhenAll(cluster.Nodes.Select(node => AskAsync(client, node, cancel)));
+        var left = waitsForSlowNodes ? client.Options.Timeout - time.GetElapsedTime(began) : TimeSpan.Zero;
+        var answers = await Task.WhenAll(cluster.Nodes.Select(
+            node => NodeAnswer.AskAsync(client, node, node.Alive ? left : left / 10, cancel)));
         var replicas = answers.Where(a => a.Raft is not null)
             .SelectMany(a => a.Raft!.Shards.Select(replica => (a.Node.Id, Replica: replica))).ToLookup(r => r.Replica.Shard);
         var shards = cluster.Shards.Select(shard => ShardOverview.Of(shard, [.. replicas[shard.Id]])).ToList();
@@ -75,12 +80,13 @@ internal sealed record ClusterOverview(
                     cluster with
                     {
                         // A node that answers here is not down, whatever the asked node hears.
-                        Nodes = [.. answers.Select(static a => a.Node with { Alive = a.Node.Alive || a.Raft is not null })],
+                        Nodes = [.. answers.Select(static a => a.Node with { Alive = a.Node.Alive || a.Runs })],
                         Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
                     },
                     answers.SelectMany(static a => a.Raft?.Shards ?? []),
                     answers.SelectMany(static a => ToldBy(a.Raft?.Problems, a.Raft?.Warnings))
-                        .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ToldBy(null, cluster.Warnings)),
+                        .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ToldBy(null, cluster.Warnings))
+                        .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []),
                     answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(silent => (a.Node.Id, silent)))
                         .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, a.Node.Id)))),
             },
@@ -90,59 +96,6 @@ internal sealed record ClusterOverview(
     // Earlier releases tell no commands.
     private static IEnumerable<StatusProblem> ToldBy(IReadOnlyList<StatusProblem>? problems, IReadOnlyList<string>? warnings) =>
         problems ?? (warnings ?? []).Select(static text => new StatusProblem(StatusProblem.Warning, text));
-
-    private static async Task<(NodeDocument Node, RaftStatusDocument? Raft)> AskAsync(
-        FlotillaClient client, NodeDocument node, CancellationToken cancel)
-    {
-        var time = client.Options.TimeProvider;
-        using var enough = new TimeLimit(NodePatience, time, cancel);
-        List<Task<RaftStatusDocument?>> asked = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token))];
-        await ((Task)asked[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (!(asked[0].IsCompleted && await asked[0] is not null) && HostPort.TryParse(node.Http, out var address, out _))
-        {
-            asked.Add(AnswerAsync(node, () => AskAsync(address, client.Options, enough.Token)));
-        }
-
-        var answer = default(RaftStatusDocument);
-        await foreach (var one in Task.WhenEach(asked))
-        {
-            answer = await one;
-            if (answer is not null)
-            {
-                break;
-            }
-        }
-
-        await enough.CancelAsync();
-        cancel.ThrowIfCancellationRequested();
-        return (node, answer);
-    }
-
-    private static async ValueTask<DocumentResult<RaftStatusDocument>> AskAsync(
-        HostPort address, FlotillaClientOptions options, CancellationToken cancel)
-    {
-        using var client = new FlotillaClient(options with
-        {
-            Endpoints = [address],
-            Timeout = NodePatience,
-            ConnectTimeout = NodePatience,
-            ReadAttemptTimeout = NodePatience,
-        });
-        return await client.RaftStatusAsync(cancel);
-    }
-
-    /// <summary>What the node reports; null if it does not answer, or if another node answers at its address.</summary>
-    private static async Task<RaftStatusDocument?> AnswerAsync(NodeDocument node, Func<ValueTask<DocumentResult<RaftStatusDocument>>> ask)
-    {
-        try
-        {
-            return (await ask()).Document is { Shards: not null } document && document.Node == node.Id ? document : null;
-        }
-        catch (OperationCanceledException)
-        {
-            return null;
-        }
-    }
 
     // Ignore a removed replica: its data is still on the node, but it belongs to no shard.
     private static bool IsMember(ReplicaDocument replica) => replica.Role is not "removed";

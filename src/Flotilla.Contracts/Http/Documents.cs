@@ -175,8 +175,13 @@ public sealed record StatusProblem(string Level, string Text, string? Command = 
     /// <summary>The <see cref="Level"/> of all that may become one.</summary>
     public const string Warning = "warning";
 
-    /// <summary>Text and command in one line.</summary>
-    public override string ToString() => Command is null ? Text : $"{Text.TrimEnd('.')}: {Command}";
+    /// <summary>A command line that only looks, and comes first because <see cref="Command"/> can't be undone; else absent.</summary>
+    public string? Check { get; init; }
+
+    /// <summary>Text and commands in one line.</summary>
+    public override string ToString() => Command is null ? Text
+        : Check is null ? $"{Text.TrimEnd('.')}: {Command}"
+        : $"{Text} Look first: {Check}  Last resort: {Command}";
 }
 
 /// <summary>

@@ -23,6 +23,9 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     /// <summary>When the own certificate expires; null without one.</summary>
     public DateTimeOffset? Expires => Own?.TargetCertificate.NotAfter;
 
+    /// <summary>When the last of the CAs expires; null for those of this machine.</summary>
+    public DateTimeOffset? AuthorityExpires => Authorities?.Max(static ca => (DateTimeOffset?)new DateTimeOffset(ca.NotAfter));
+
     /// <summary>How to check the other side's certificate; null for the rules of this machine.</summary>
     public X509ChainPolicy? Policy()
     {

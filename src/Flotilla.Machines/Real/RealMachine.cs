@@ -45,6 +45,8 @@ internal sealed class RealMachine : Machine
     public override (TimeSpan User, TimeSpan System) ProcessorTime =>
         Environment.CpuUsage is var usage ? (usage.UserTime, usage.PrivilegedTime) : default;
 
+    public override (long Busy, long All) ProcessorTicks => ProcessorUse.Read("/");
+
     public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => (BootClock.OfThread(), GC.GetTotalPauseDuration());
 
     public override MemoryPlan Memory => HeapLimit.Plan;

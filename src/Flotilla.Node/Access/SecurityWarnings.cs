@@ -10,6 +10,7 @@ internal static class SecurityWarnings
 {
     private const string AlternativeNames = "2.5.29.17";
     private static readonly TimeSpan Ahead = TimeSpan.FromDays(14);
+    private static readonly TimeSpan AuthorityAhead = TimeSpan.FromDays(60);
 
     /// <summary>The present warnings of a process.</summary>
     /// <param name="who">The process: "node n1".</param>
@@ -26,10 +27,20 @@ internal static class SecurityWarnings
 
         if (credentials?.Expires is { } end && end - Machine.Current.GetUtcNow() is var left && left < Ahead)
         {
-            yield return Warning(
+            var warning = Warning(
                 $"its certificate {(left > TimeSpan.Zero ? "expires" : "expired")} on {end.UtcDateTime:yyyy-MM-dd HH:mm} UTC"
                     + $"{(left > TimeSpan.Zero ? "" : ", and others refuse it")}. Make a new one, and copy it to its machine",
                 Renewal(credentials.Recent.Own?.TargetCertificate));
+            yield return left > TimeSpan.Zero ? warning : warning with { Level = StatusProblem.Bad };
+        }
+
+        // All processes have the same CA. With the same words, the list of the cluster's problems has them once.
+        if (credentials?.Recent.AuthorityExpires is { } last && last - Machine.Current.GetUtcNow() < AuthorityAhead)
+        {
+            yield return new(
+                StatusProblem.Warning,
+                $"the CA is valid only until {last.UtcDateTime:yyyy-MM-dd HH:mm} UTC. Replace it, and all certificates "
+                    + "(docs/operate/security.md)");
         }
 
         if (credentials?.Problem is { } problem)

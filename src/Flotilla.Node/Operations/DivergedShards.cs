@@ -15,7 +15,7 @@ internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTa
     /// <summary>One problem for each such shard with a replica here. Nodes that know the same sides use the same words.</summary>
     public IEnumerable<StatusProblem> Problems =>
         from view in host.Replicas.Select(static replica => replica.View)
-        where view is { Divergence: not null, MembershipIsTaken: false, Standing: not Standing.Removed }
+        where view.ReportsDivergence
         select new StatusProblem(
             StatusProblem.Bad,
             $"Shard {view.Shard} takes no writes, since its replicas differ: the data on {string.Join(" and ", view.Divergence!.One)} "

@@ -40,7 +40,10 @@ internal sealed class NodeOperations : IAsyncDisposable
             () => views.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
             () => (directory.Bytes, replicas.Disk.FreeBytes))
         {
-            LongestSync = replicas.TakeLongestSync,
+            LongestSync = replicas.SyncTimes.TakeLongestUs,
+            Loops = replicas.Host.Loops,
+            Waited = () => replicas.Pace.Waited,
+            Credentials = options.Credentials,
             Incidents = replicas.Incidents,
         });
         Reports = new Reports(options.NodeId, isRouter: false, meters, () => transport.Links);
@@ -89,7 +92,7 @@ internal sealed class NodeOperations : IAsyncDisposable
                 .Select(static text => new StatusProblem(StatusProblem.Warning, text)),
             .. SecurityWarnings.Of($"node {options.NodeId}", options.Credentials, options.Gate, access),
             .. diverged.Problems,
-            .. disk.Problems, .. removed.Problems,
+            .. meters.Problems, .. disk.Problems, .. removed.Problems,
             .. TransactionsView.Problems(replicas.Host.Replicas.Select(static replica => replica.View)),
             .. QuotaWarnings.Of(replicas.Host.Replicas.Select(static replica => replica.View), cluster.Quotas()),
             .. OtherDirectories.Warnings(replicas.Host.Replicas, transport.Links),

@@ -210,9 +210,6 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>Syncs and ends the log. Call it after <see cref="StopLoopsAsync"/>; the log may be closed afterwards.</summary>
     public Task StopLogAsync() => _wal.StopAsync();
 
-    /// <summary>See <see cref="WalWriter.TakeLongestSync"/>.</summary>
-    public long TakeLongestSync() => _wal.TakeLongestSync();
-
     /// <summary>Ends like a crash: nothing more is written.</summary>
     public async Task AbortAsync()
     {

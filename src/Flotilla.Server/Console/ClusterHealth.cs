@@ -63,6 +63,8 @@ internal static class ClusterHealth
             0 when down.Length > 0 => (StatusProblem.Warning, $"Works without {down}, but one more loss would stop writes in {which}."),
             0 => (StatusProblem.Warning, $"Works, but the loss of one node may stop writes in {which}: too few replicas."),
             _ when down.Length > 0 => (StatusProblem.Warning, $"Works without {down}, and {margin} more."),
+            _ when problems.Any(static problem => problem.Level == StatusProblem.Bad) =>
+                (StatusProblem.Bad, "All nodes answer, but the cluster has a serious problem."),
             _ when problems.Count > 0 => (StatusProblem.Warning, $"Needs attention, but {margin}."),
             _ => (Good, $"Healthy: {margin}."),
         };

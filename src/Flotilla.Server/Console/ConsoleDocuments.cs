@@ -18,12 +18,17 @@ internal sealed record ClusterSection(
     public PlacementDocument? Placement { get; init; }
 
     public bool HasQuotas { get; init; }
+
+    public BackupPart? LastBackup { get; init; }
 }
+
+internal sealed record BackupPart(long? Time, long? Bytes);
 
 internal sealed record HealthPart(string Level, string Sentence);
 
 internal sealed record NodePart(
-    string Id, string? Http, string? Rpc, bool Alive, string? Release, int Leads, int Replicas, string? Zone = null);
+    string Id, string? Http, string? Rpc, bool Alive, string? Release, int Leads, int Replicas, string? Zone = null,
+    long? CertificateExpires = null);
 
 internal sealed record ShardPart(
     int Shard, string State, string Mode, bool IsOpen, string? Leader, ulong Term, IReadOnlyList<string> Voters,
@@ -48,7 +53,8 @@ internal sealed record SamplePart(
     double Reads, double Writes, double Errors, double Excess,
     long ReadP50, long ReadP99, long WriteP50, long WriteP99, long Sync, long UnderWay, long QueuedBytes,
     long? Keys, long? Bytes, long MemoryResident, long MemoryUsed, long MemoryBudget, long DiskUsed, long DiskFree,
-    long MemoryCache, long Unwritten, long RecordsOnDisk, long Room, double CacheHits, double CacheMisses, MemoryAccounts? Accounts);
+    long MemoryCache, long Unwritten, long RecordsOnDisk, long Room, double CacheHits, double CacheMisses, MemoryAccounts? Accounts,
+    int Load = 0, int MachineLoad = 0);
 
 /// <summary>A series for each field of <see cref="SamplePart"/>, by the field's name.</summary>
 internal sealed record PastSection(

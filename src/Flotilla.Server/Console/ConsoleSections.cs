@@ -18,6 +18,9 @@ internal static class ConsoleSections
     // Each process is asked once a second. One that has not answered for this long counts as gone.
     private const double FreshMs = 4000;
 
+    // An overloaded node answers late, and its warnings say why. They count while the node is heard.
+    private const double WarningsLastMs = 30_000;
+
     private const int MaxIncidents = 500;
     private const int TogetherMs = 10_000;
 
@@ -35,6 +38,8 @@ internal static class ConsoleSections
         ("writeP50", static sample => sample.WriteP50),
         ("writeP99", static sample => sample.WriteP99),
         ("sync", static sample => sample.Sync),
+        ("load", static sample => sample.Load),
+        ("machineLoad", static sample => sample.MachineLoad),
         ("underWay", static sample => sample.UnderWay),
         ("queuedBytes", static sample => sample.QueuedBytes),
         ("keys", static sample => sample.Keys),
@@ -56,7 +61,10 @@ internal static class ConsoleSections
     public static ClusterSection Cluster(ClusterView view, IReadOnlyList<ProcessReport> reports)
     {
         var alive = view.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
-        var others = reports.Where(process => process.AgeMs < FreshMs && process.Name != view.Node).ToArray();
+        var others = reports.Where(process =>
+            process.Name != view.Node && process.AgeMs < (alive.Contains(process.Name) ? WarningsLastMs : FreshMs)).ToArray();
+        var expiries = reports.Where(static process => process.Report.CertificateExpiresMs > 0)
+            .ToLookup(static process => process.Name, static process => (long?)process.Report.CertificateExpiresMs);
         var problems = ClusterDocuments.Problems(
             view,
             others.SelectMany(static process => process.Report.Problems),
@@ -68,7 +76,7 @@ internal static class ConsoleSections
                 node.Node.ToString(), node.Http, node.Rpc.Length == 0 ? null : node.Rpc, node.Alive, node.Release?.Name,
                 view.Shards.Count(shard => shard.Leader == node.Node),
                 view.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node)),
-                node.Zone))],
+                node.Zone, expiries[node.Node].FirstOrDefault()))],
             [.. view.Shards.Select(shard => new ShardPart(
                 shard.Shard.Value, shard.State, shard.Mode, shard.IsOpen, shard.Leader.Value, shard.Term.Value,
                 Ids(shard.Voters), Ids(shard.Learners), Ids(shard.InSync),
@@ -83,6 +91,7 @@ internal static class ConsoleSections
         {
             Placement = view.Placement(),
             HasQuotas = view.Quotas.All.Count > 0,
+            LastBackup = view.LastBackup is { } backup ? new BackupPart(backup.AtMs, backup.Bytes) : null,
         };
     }
 
@@ -245,7 +254,7 @@ internal static class ConsoleSections
         sample.LongestSync, sample.InFlight, sample.QueuedBytes, sample.Keys, sample.Bytes,
         sample.MemoryResident, sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree,
         sample.MemoryCache, sample.Unwritten, sample.RecordsOnDisk, sample.Room,
-        Rate(sample.CacheHits, sample), Rate(sample.CacheMisses, sample), sample.Accounts);
+        Rate(sample.CacheHits, sample), Rate(sample.CacheMisses, sample), sample.Accounts, sample.LoadPercent, sample.MachineLoadPercent);
 
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
 
@@ -265,6 +274,8 @@ internal static class ConsoleSections
             Errors = samples.Sum(static sample => sample.Errors),
             Excess = samples.Sum(static sample => sample.Excess),
             LongestSync = samples.Max(static sample => sample.LongestSync),
+            LoadPercent = samples.Max(static sample => sample.LoadPercent),
+            MachineLoadPercent = samples.Max(static sample => sample.MachineLoadPercent),
             InFlight = samples.Sum(static sample => sample.InFlight),
             QueuedBytes = samples.Sum(static sample => sample.QueuedBytes),
             MemoryResident = samples.Sum(static sample => sample.MemoryResident),

@@ -4,6 +4,7 @@ using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Node;
 using Flotilla.Server.Insight;
 
 namespace Flotilla.Server.Http;
@@ -23,8 +24,17 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
     private readonly ConcurrentDictionary<(Route Route, bool IsOperator), Intake> _intakes = [];
 
     /// <summary>Answers <c>GET /quotas</c>.</summary>
-    public async Task ListQuotasAsync(HttpExchange exchange) =>
-        await Reply(exchange, await _cluster.QuotasAsync(static _ => true), DocumentsJson.Default.QuotasDocument);
+    public async Task ListQuotasAsync(HttpExchange exchange)
+    {
+        if (CallParameters.TryParse(exchange, default, limits, out var call) is { } problem)
+        {
+            await exchange.Fail(Problems.BadRequest, problem);
+            return;
+        }
+
+        var quotas = await _cluster.QuotasAsync(static _ => true, WaitMsOf(call, ClusterInsight.QuotasMs));
+        await Reply(exchange, quotas, DocumentsJson.Default.QuotasDocument);
+    }
 
     /// <summary>Answers <c>GET /traffic</c> or <c>GET /sizes</c>.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target)
@@ -58,8 +68,9 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
             return exchange.Fail(Problems.Of(refusal.Code), refusal.Detail);
         }
 
+        var waitMs = WaitMsOf(call, ClusterInsight.UsualWaitMs);
         return exchange.Route == Route.Traffic
-            ? SendAsync(exchange, sight, () => _cluster.TrafficAsync(sight, limit), DocumentsJson.Default.TrafficDocument)
+            ? SendAsync(exchange, sight, () => _cluster.TrafficAsync(sight, limit, waitMs), DocumentsJson.Default.TrafficDocument)
             : SendAsync(exchange, sight, SizesAsync, DocumentsJson.Default.SizesDocument);
 
         async Task<SizesDocument> SizesAsync()
@@ -69,6 +80,10 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
             return await _cluster.SizesAsync(sight, limit, time.Token);
         }
     }
+
+    // The rest of the caller's time is for the way back.
+    private static int WaitMsOf(CallOptions call, int usualMs) =>
+        call.TimeoutMs > 0 ? Math.Max(1, Math.Min(call.TimeoutMs, UsualTimeoutMs) * 3 / 4) : usualMs;
 
     private static Task Reply<T>(HttpExchange exchange, T document, JsonTypeInfo<T> type)
     {

@@ -11,8 +11,13 @@ namespace Flotilla.Server.Insight;
 /// <summary>Gathers the traffic of all processes, and the sizes and quotas of all shards. Answers others who do so. Thread-safe.</summary>
 internal sealed class ClusterInsight
 {
-    private const int TrafficMs = 1500;
-    private const int QuotasMs = 750;
+    /// <summary>How long to wait for other processes if the caller names no time.</summary>
+    public const int UsualWaitMs = 5000;
+
+    /// <summary>How long to wait for the quotas of other processes. It is short, since Redis's INFO shows them too.</summary>
+    public const int QuotasMs = 750;
+
+    private const int RetryMs = 250;
     private const int PageMs = 15_000;
 
     private readonly Served _served;
@@ -26,14 +31,15 @@ internal sealed class ClusterInsight
 
     private ClusterView View => _served.Gateway.View;
 
-    /// <summary>The traffic of all nodes and routers.</summary>
-    public async Task<TrafficDocument> TrafficAsync(Sight sight, int limit)
+    /// <summary>The traffic of all nodes and routers that answer within a time. The slowest one is often the one that matters.</summary>
+    public async Task<TrafficDocument> TrafficAsync(Sight sight, int limit, int waitMs)
     {
         // Only nodes reach all routers.
         var (view, question) = (View, new TrafficQuestion(sight, limit, IsOfAll: false));
         foreach (var helper in view.Nodes.Where(node => view.IsRouter && node.Alive))
         {
-            if (await AskAsync(helper.Node, new(question with { IsOfAll = true }), 2 * TrafficMs) is { Traffic: { } all })
+            var ofAll = question with { IsOfAll = true, WaitMs = waitMs * 3 / 4 };
+            if (await AskAsync(helper.Node, new(ofAll), waitMs) is { Traffic: { } all })
             {
                 return all;
             }
@@ -41,7 +47,7 @@ internal sealed class ClusterInsight
 
         var processes = view.Nodes.Select(static node => node.Node).Union([view.Node, .. _served.Inquiries?.Connected ?? []]).Order();
         var parts = new List<TrafficDocument>();
-        foreach (var (process, asked) in processes.Select(process => (process, AskAsync(process, new(question), TrafficMs))).ToList())
+        foreach (var (process, asked) in processes.Select(process => (process, InsistAsync(process, new(question), waitMs))).ToList())
         {
             parts.Add((await asked).Traffic ?? new(0, false, [], [], [], [process.Value]));
         }
@@ -95,13 +101,13 @@ internal sealed class ClusterInsight
     }
 
     /// <summary>Some of the quotas, with the use that the leaders of their shards report.</summary>
-    public async Task<QuotasDocument> QuotasAsync(Func<Quota, bool> isWanted)
+    public async Task<QuotasDocument> QuotasAsync(Func<Quota, bool> isWanted, int waitMs = QuotasMs)
     {
         var view = View;
         var quotas = view.Quotas.All.Where(isWanted).ToList();
         var shards = view.Shards.Where(shard => quotas.Exists(quota => QuotaSums.HasShare(shard, quota))).ToList();
         var leaders = shards.Select(static shard => shard.Leader).Where(static leader => !leader.IsNone).Distinct();
-        var findings = await Task.WhenAll(leaders.Select(leader => AskAsync(leader, new(Quotas: true), QuotasMs)));
+        var findings = await Task.WhenAll(leaders.Select(leader => AskAsync(leader, new(Quotas: true), waitMs)));
         return QuotaSums.Of(quotas, shards, [.. findings.SelectMany(static finding => finding.Quotas ?? [])]);
     }
 
@@ -134,6 +140,24 @@ internal sealed class ClusterInsight
         return null;
     }
 
+    /// <summary>As <see cref="AskAsync"/>, but if the stream breaks because the process is so slow, asks again on the next one.</summary>
+    private async Task<Finding> InsistAsync(NodeId process, Inquiry inquiry, int timeoutMs)
+    {
+        var beganMs = Machine.Current.NowMs;
+        var endMs = beganMs + timeoutMs;
+        var finding = await AskAsync(process, inquiry, timeoutMs);
+
+        // A process that is down, or of a release that can't tell, fails at once.
+        var isSlow = Machine.Current.NowMs - beganMs > RetryMs;
+        while (isSlow && finding == new Finding() && endMs - Machine.Current.NowMs > RetryMs)
+        {
+            await Machine.Current.Delay(RetryMs);
+            finding = await AskAsync(process, inquiry, (int)Math.Max(1, endMs - Machine.Current.NowMs));
+        }
+
+        return finding;
+    }
+
     private async Task<Finding> AskAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
         if (process == View.Node)
@@ -149,7 +173,7 @@ internal sealed class ClusterInsight
 
     private async Task<Finding> AnswerAsync(Inquiry inquiry) => inquiry switch
     {
-        { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Sight, all.Limit)),
+        { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Sight, all.Limit, all.WaitMs ?? UsualWaitMs)),
         { Traffic: { } own } => new(_served.Traffic.Report(View.Node.Value, own.Sight, own.Limit)),
         { Sizes: { } page } when _served.BulkReads is { } reads =>
             new(Sizes: await reads.ReadAsync(new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageMs)),
@@ -159,7 +183,7 @@ internal sealed class ClusterInsight
 }
 
 /// <summary>Asks for the traffic of one process, or of all that it reaches.</summary>
-internal sealed record TrafficQuestion(Sight Sight, int Limit, bool IsOfAll);
+internal sealed record TrafficQuestion(Sight Sight, int Limit, bool IsOfAll, int? WaitMs = null);
 
 /// <summary>A question to another process. Later releases may add members.</summary>
 internal sealed record Inquiry(TrafficQuestion? Traffic = null, SizeQuestion? Sizes = null, bool? Quotas = null);

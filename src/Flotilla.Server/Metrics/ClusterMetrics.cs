@@ -31,6 +31,8 @@ internal sealed class ClusterMetrics : IDisposable
             "flotilla_node_stalled", () => gateway.View.StalledBecause is null ? 0 : 1, null,
             "1 while this node makes no progress, and so is not ready.");
         _meter.CreateObservableGauge(
+            "flotilla_shard_replicas_differ", Differing, null, "1 while the shard takes no writes because its replicas differ.");
+        _meter.CreateObservableGauge(
             "flotilla_problems", Problems, null,
             "Problems that this process knows of, by level: bad for an outage, and warning for what may become one.");
         _meter.CreateObservableGauge(
@@ -257,6 +259,9 @@ internal sealed class ClusterMetrics : IDisposable
             }
         }
     }
+
+    private IEnumerable<Measurement<int>> Differing() =>
+        _gateway.View.Local.Select(static replica => new Measurement<int>(replica.ReportsDivergence ? 1 : 0, Shard(replica)));
 
     private IEnumerable<Measurement<int>> Nodes() =>
         _gateway.View.Nodes.Select(node => new Measurement<int>(node.Alive ? 1 : 0, new KeyValuePair<string, object?>("node", node.Node)));

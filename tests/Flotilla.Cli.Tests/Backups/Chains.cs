@@ -305,11 +305,28 @@ public sealed class Chains : IAsyncLifetime
     [InlineData("--database 1 --prefix b", "{redis:1}b")]
     [InlineData("--database 0", "a ab b {redis:0}a")]
     [InlineData("--prefix c", "")]
+    [InlineData("--prefix a --as-prefix old/", "old/ old/b")]
+    [InlineData("--prefix a --as-prefix a", "a ab")]
+    [InlineData("--database 1 --as-database 2", "{redis:2}a {redis:2}b")]
+    [InlineData("--database 1 --as-prefix old:", "{redis:1}old:a {redis:1}old:b")]
+    [InlineData("--database 1 --prefix b --as-database 0 --as-prefix c", "c")]
+    [InlineData("--database 0 --as-database 2", "{redis:2}a {redis:2}ab {redis:2}b {redis:2}{redis:0}a")]
     public async Task A_part_of_a_backup_is_restored(string flags, string keys)
     {
         Array.ForEach(["ab", "b", "{redis:0}a", "{redis:1}a", "{redis:1}b", "{redis:10}a"], key => _records[key] = ("v", 0));
         await RunAsync(keys.Length > 0 ? 0 : 3, ["restore", await BackUpAsync(), .. flags.Split(' ')]);
         Assert.Equal(keys, string.Join(' ', _server.Applied.Order(StringComparer.Ordinal)));
+    }
+
+    [Theory]
+    [InlineData("--as-database 2", "needs --database")]
+    [InlineData("--database 1 --as-database 0", "needs --as-prefix")]
+    [InlineData("--as-prefix old/ --only-users", "restores no records")]
+    public async Task A_new_name_that_makes_no_sense_is_refused(string flags, string reason)
+    {
+        var refused = await Terminal.RunAsync(["restore", await BackUpAsync(), .. flags.Split(' ')], _server.Env);
+        Assert.Equal(ExitCode.Usage, refused.Exit);
+        Assert.Contains(reason, refused.Err, StringComparison.Ordinal);
     }
 
     private string Noise(int length) => _random.GetHexString(length);

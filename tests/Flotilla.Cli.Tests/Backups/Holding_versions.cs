@@ -63,6 +63,38 @@ public sealed class Holding_versions
         Assert.NotEmpty(await CursorAsync(restored));
     }
 
+    [Theory]
+    [InlineData("b")]
+    [InlineData("")]
+    public async Task A_part_of_its_own_backup_leaves_the_watches_of_a_cluster_alone_and_one_of_a_lost_cluster_does_not(string name)
+    {
+        var place = $"{Terminal.TempDir()}/{name}";
+        RealCluster lost;
+        await using (lost = await RealCluster.StartAsync(nodes: 1, shards: 2))
+        {
+            await PutAsync(lost, "orders/1", "pens");
+            await SucceedAsync(lost, "backup", place);
+            await PutAsync(lost, "orders/1", "ink");
+            var cursor = await CursorAsync(lost);
+            await SucceedAsync(lost, "restore", place, "--prefix", "orders/", "--as-prefix", "old/");
+            Assert.Equal("ink", await SucceedAsync(lost, "get", "orders/1"));
+            Assert.Equal("pens", await SucceedAsync(lost, "get", "old/1"));
+            await SucceedAsync(lost, "restore", place, "--prefix", "orders/", "--force");
+            Assert.Equal(HttpStatusCode.OK, await WatchAsync(lost, cursor));
+
+            await SucceedAsync(lost, "renew-versions");
+            Assert.Equal(HttpStatusCode.Gone, await WatchAsync(lost, cursor));
+        }
+
+        await using var successor = await RealCluster.StartAsync(nodes: 1, shards: 2, flagsOf: lost);
+        Assert.Equal(0, (await Terminal.RunAsync(["backup", $"{Terminal.TempDir()}/{name}"], successor.Env.With(new MinuteLater()))).Exit);
+        var held = await CursorAsync(successor);
+        await SucceedAsync(successor, "restore", place, "--prefix", "orders/", "--as-prefix", "old/");
+        Assert.Equal(HttpStatusCode.OK, await WatchAsync(successor, held));
+        await SucceedAsync(successor, "restore", place, "--prefix", "orders/");
+        Assert.Equal(HttpStatusCode.Gone, await WatchAsync(successor, held));
+    }
+
     [Fact]
     public async Task A_restore_into_a_cluster_of_an_earlier_release_warns_and_goes_on()
     {
@@ -72,6 +104,19 @@ public sealed class Holding_versions
         Assert.True(restore.Exit == 0, restore.Err);
         Assert.Contains("may be given again", restore.Err, StringComparison.Ordinal);
         Assert.Equal("1", server.Get("a"));
+    }
+
+    private static async Task<string> SucceedAsync(RealCluster cluster, params string[] words)
+    {
+        var result = await Terminal.RunAsync(words, cluster.Env);
+        Assert.True(result.Exit == 0, result.Err);
+        return result.Out.Trim();
+    }
+
+    private static async Task<HttpStatusCode> WatchAsync(RealCluster cluster, string cursor)
+    {
+        using var watch = await SendAsync(cluster, HttpMethod.Get, $"/watch?from={cursor}", null);
+        return watch.StatusCode;
     }
 
     private static async Task<(HttpStatusCode Status, string Version)> PutAsync(
@@ -110,5 +155,10 @@ public sealed class Holding_versions
         }
 
         throw new InvalidOperationException("The watch ended without a heartbeat.");
+    }
+
+    private sealed class MinuteLater : TimeProvider
+    {
+        public override DateTimeOffset GetUtcNow() => base.GetUtcNow().AddMinutes(1);
     }
 }

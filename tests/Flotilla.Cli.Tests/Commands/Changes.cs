@@ -23,6 +23,9 @@ public sealed class Changes
     [InlineData("POST /raft/transfer?nodeid=n2&shard=1&waitSeconds=1", "n2 leads shard 1", "transfer-leader", "1", "n2")]
     [InlineData("POST /raft/transfer?shard=1&waitSeconds=1", "shard 1 has another leader", "transfer-leader", "1")]
     [InlineData("POST /raft/snapshot?shard=all&waitSeconds=1", "all shards: snapshots taken", "snapshot")]
+    [InlineData(
+        "POST /raft/renew-versions?above=7&waitSeconds=4", "all shards give new versions, and all watches have ended", "renew-versions",
+        "--above", "7")]
     [InlineData("POST /raft/snapshot?shard=2&waitSeconds=1", "shard 2: snapshots taken", "snapshot", "2")]
     [InlineData(
         "POST /raft/finish-upgrade?shard=all&waitSeconds=1",

@@ -42,6 +42,7 @@ public sealed class Json_output
         ["restore"] = "restore BACKUP --force",
         ["snapshot"] = "snapshot",
         ["recover"] = "recover --all-shards --yes",
+        ["renew-versions"] = "renew-versions",
         ["user"] = "",
     };
 

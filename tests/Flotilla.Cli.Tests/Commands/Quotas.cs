@@ -37,6 +37,8 @@ public sealed class Quotas
         Assert.Equal(0, (await RunAsync("quota set other/ 1KiB")).Exit);
         var again = await RunAsync($"restore {backup} --force");
         Assert.Contains("larger than the room in the quota for \"other/\"", again.Err, StringComparison.Ordinal);
+        var beside = await RunAsync($"restore {backup} --prefix cache/ --as-prefix old/");
+        Assert.Equal((0, false), (beside.Exit, beside.Err.Contains("quota", StringComparison.Ordinal)));
     }
 
     [Theory]

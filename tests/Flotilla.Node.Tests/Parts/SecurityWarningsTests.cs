@@ -19,6 +19,16 @@ public sealed class SecurityWarningsTests
         Assert.Equal("./flotilla cert router r1 kv.example.com", router.Command);
     }
 
-    private static StatusProblem Warning(Credentials credentials) =>
-        Assert.Single(SecurityWarnings.Of("node n1", credentials, new GateOptions(AuthMode.On), access: null!));
+    [Fact]
+    public void A_CA_that_expires_is_named_in_words_that_are_the_same_at_each_node()
+    {
+        using var certificates = new TestCertificates();
+        var warning = Warnings(certificates.NodeCredentials()).Last();
+        Assert.StartsWith("the CA is valid only until ", warning.Text, StringComparison.Ordinal);
+    }
+
+    private static StatusProblem Warning(Credentials credentials) => Warnings(credentials).First();
+
+    private static IEnumerable<StatusProblem> Warnings(Credentials credentials) =>
+        SecurityWarnings.Of("node n1", credentials, new GateOptions(AuthMode.On), access: null!);
 }

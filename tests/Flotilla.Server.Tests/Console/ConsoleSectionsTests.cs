@@ -114,7 +114,12 @@ public sealed class ConsoleSectionsTests
         var cluster = ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [Node("n1", 0, 0), report]);
         Assert.Equal([full with { Text = "The disk of node n2 is nearly full." }], cluster.Warnings);
         Assert.Equal("Needs attention, but survives the loss of any 1 node.", cluster.Health.Sentence);
-        Assert.Empty(ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [report with { AgeMs = 5000 }]).Warnings);
+
+        // An overloaded node reports late.
+        Assert.Single(ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [report with { AgeMs = 5000 }]).Warnings);
+        Assert.Empty(ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [report with { AgeMs = 31_000 }]).Warnings);
+        var dead = ConsoleSections.Cluster(Views.Of("n1 n3", "raft n1:n1n2n3"), [report with { AgeMs = 5000 }]);
+        Assert.DoesNotContain(dead.Warnings, static warning => warning.Text.Contains("disk", StringComparison.Ordinal));
     }
 
     private static CallTimes Times(uint count, long microseconds)

@@ -64,8 +64,8 @@ public sealed class OperationTests
         Assert.Equal((200, "text/plain", "ok\n"), (ready.Status, ready.Type, ready.Text));
         Assert.Equal(
             "[+]ping ok\n[+]shutdown ok\n[+]shard-1-admitted ok\n[+]shard-1-leader ok\n[+]shard-2-admitted ok\n[+]shard-2-leader ok\n"
-            + "[!]n3 does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas: "
-            + "./flotilla remove-node n3\n"
+            + "[!]n3 does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas. "
+            + $"Look first: curl 'http://{door.Gateway.View.Nodes[2].Http}/readyz?verbose'  Last resort: ./flotilla remove-node n3\n"
             + "[!]Shard 2: no leader is known, so n1 takes no writes there. An election takes about a second.\n"
             + "readyz check passed\n",
             (await door.GetAsync("/readyz?verbose")).Text);

@@ -80,6 +80,8 @@ public sealed class SimulatedProcess : Machine
         }
     }
 
+    public override (long Busy, long All) ProcessorTicks => ((long)(ProcessorTime.User.TotalMicroseconds / Processors), World.NowUs);
+
     public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => default;
 
     public override MemoryPlan Memory => MemoryPlan.Around(Host.HeapBytes);

@@ -1,8 +1,11 @@
 using System.Collections.Concurrent;
 using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Security;
 using Flotilla.Node.Gateways;
+using Flotilla.Node.Operations.Leading;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
+using Flotilla.Node.Replicas.Pacing;
 using Flotilla.Raft;
 using Flotilla.Raft.Quorum;
 using Flotilla.Topology;
@@ -24,6 +27,15 @@ internal sealed record MeterSources(
     /// <summary>Returns the longest sync since the last look, in microseconds.</summary>
     public Func<long> LongestSync { get; init; } = static () => 0;
 
+    /// <summary>The loops of the replicas; none for a router.</summary>
+    public IReadOnlyList<ShardLoop> Loops { get; init; } = [];
+
+    /// <summary>Returns how long all requests so far have waited at the replicas here.</summary>
+    public Func<Latencies> Waited { get; init; } = static () => default;
+
+    /// <summary>What the process shows and trusts; null for no TLS.</summary>
+    public Credentials? Credentials { get; init; }
+
     /// <summary>What happened to the replicas since the last look. The meters take it out.</summary>
     public ConcurrentQueue<Incident> Incidents { get; init; } = new();
 }
@@ -39,15 +51,23 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
 
     private readonly Lock _gate = new();
     private readonly ShardHistory _history = new();
+    private readonly LoadMeter _load = new(sources.Loops);
+    private readonly StrainWatch _strain = new();
     private readonly List<NodeSample> _stretch = [];
     private readonly Queue<NodeSample> _past = [];
     private readonly Queue<Incident> _incidents = [];
     private Dictionary<HostedReplica, (long Reads, long Writes)> _answered = [];
     private NodeSample? _latest;
     private (long Hits, long Misses) _lookups;
+    private (long Busy, long All) _ticks;
+    private Latencies _waited;
+    private volatile StatusProblem[] _strains = [];
     private IReadOnlyList<ReplicaSample> _replicas = [];
     private IReadOnlyList<StatusProblem> _problems = [];
     private IReadOnlyList<NodeId> _silent = [];
+
+    /// <summary>The warnings of <see cref="StrainWatch"/>.</summary>
+    public IEnumerable<StatusProblem> Problems => _strains;
 
     /// <summary>Returns the report with the past since a time, in seconds since 1970; null during the first second.</summary>
     public NodeReport? Since(long from)
@@ -60,7 +80,11 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
                 [.. _past.Where(sample => sample.Time + sample.Seconds > from)],
                 _replicas,
                 [.. _incidents.Where(incident => incident.TimeMs / 1000 >= from)])
-            { Problems = _problems, Silent = _silent };
+            {
+                Problems = _problems,
+                Silent = _silent,
+                CertificateExpiresMs = sources.Credentials?.Expires?.ToUnixTimeMilliseconds() ?? 0,
+            };
         }
     }
 
@@ -110,6 +134,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
 
         var replicas = Replicas();
         var sample = Sample(view, (nowMs / 1000) - 1, replicas);
+        WatchStrain(view, sample);
         lock (_gate)
         {
             (_latest, _replicas, _problems) = (sample, replicas, view.Problems ?? []);
@@ -138,6 +163,22 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         }
     }
 
+    private void WatchStrain(ClusterView view, NodeSample sample)
+    {
+        var waited = sources.Waited();
+        _strain.Add(sample, waited.Since(_waited));
+        _waited = waited;
+        _strains = _strain.ProblemsOf($"{(view.IsRouter ? "router" : "node")} {view.Node}");
+    }
+
+    private int MachineLoadPercent()
+    {
+        var before = _ticks;
+        _ticks = Machine.Current.ProcessorTicks;
+        var all = _ticks.All - before.All;
+        return all <= 0 ? 0 : (int)Math.Clamp(100 * (_ticks.Busy - before.Busy) / all, 0, 100);
+    }
+
     private ReplicaSample[] Replicas()
     {
         var before = _answered;
@@ -160,6 +201,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             Errors = errors,
             Excess = refused + (AllShardsServe(view) ? late + inFlight : 0),
             LongestSync = sources.LongestSync(),
+            LoadPercent = _load.Take(NodeClock.Now) is { } share ? (int)Math.Round(100 * share) : _latest?.LoadPercent ?? 0,
+            MachineLoadPercent = MachineLoadPercent(),
             InFlight = inFlight,
             QueuedBytes = sources.QueuedBytes(),
             Keys = replicas.Sum(static replica => replica.Keys),

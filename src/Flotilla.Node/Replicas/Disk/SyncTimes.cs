@@ -5,13 +5,18 @@ internal sealed class SyncTimes
 {
     private long _count;
     private long _sumUs;
+    private long _longestUs;
 
     /// <summary>A write with its sync has taken so many milliseconds.</summary>
     public void Add(double ms)
     {
         Interlocked.Add(ref _sumUs, (long)(ms * 1000));
         Interlocked.Increment(ref _count);
+        Volatile.Write(ref _longestUs, Math.Max(_longestUs, (long)(ms * 1000)));
     }
+
+    /// <summary>The longest since the last result, in microseconds. For one caller.</summary>
+    public long TakeLongestUs() => Interlocked.Exchange(ref _longestUs, 0);
 
     /// <summary>The mean since the last result, in milliseconds; null if nothing was written. For one caller.</summary>
     public double? TakeMeanMs() =>

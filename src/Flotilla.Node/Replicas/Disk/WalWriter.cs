@@ -50,7 +50,6 @@ internal sealed partial class WalWriter
     private long _began;
     private long _countedBytes;
     private long _writesSinceUs;
-    private long _longestSyncUs;
 
     /// <summary>Creates a writer for an open log.</summary>
     /// <param name="wal">The log. Only the writer may use it until <see cref="StopAsync"/> has ended.</param>
@@ -145,9 +144,6 @@ internal sealed partial class WalWriter
 
     /// <summary>Reads old entries on the thread pool. The replica's loop gets them as an input.</summary>
     public void Fetch(HostedReplica hosted, Effect.Fetch fetch) => Machine.Current.Pool.Post(() => ReadBack(hosted, fetch));
-
-    /// <summary>Returns the longest sync since the last call, in microseconds. It may miss a sync that ends at the same moment.</summary>
-    public long TakeLongestSync() => Interlocked.Exchange(ref _longestSyncUs, 0);
 
     /// <summary>Writes the waiting batches, syncs, and ends the thread. The log may be closed afterwards.</summary>
     public Task StopAsync()
@@ -305,7 +301,6 @@ internal sealed partial class WalWriter
 
             var took = Machine.Current.GetElapsedTime(start);
             NodeMetrics.Synced(took);
-            Volatile.Write(ref _longestSyncUs, Math.Max(_longestSyncUs, (long)took.TotalMicroseconds));
             NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _countedBytes);
             _countedBytes = _wal.WrittenBytes;
             PrepareSpare();

@@ -19,8 +19,12 @@ internal sealed class BulkPace
     private Instant _paidUntil;
     private Instant _windowBegan = NodeClock.Now;
     private long _windowBytes;
+    private Latencies _beforeWindow;
     private long _requests;
     private long _waitedUs;
+
+    /// <summary>All requests that the loops have answered so far.</summary>
+    public Latencies Waited => new(Interlocked.Read(ref _requests), Interlocked.Read(ref _waitedUs));
 
     /// <summary>The present rate, in bytes a second.</summary>
     public double Rate
@@ -57,8 +61,9 @@ internal sealed class BulkPace
             _paidUntil = _paidUntil.PlusMs(bytes * 1000 / _rule.Rate);
             if (now.MsSince(_windowBegan) >= PaceRule.WindowMs)
             {
-                var clients = new Latencies(Interlocked.Exchange(ref _requests, 0), Interlocked.Exchange(ref _waitedUs, 0));
-                _rule.EndWindow(now.MsSince(_windowBegan), _windowBytes, clients, now);
+                var waited = Waited;
+                _rule.EndWindow(now.MsSince(_windowBegan), _windowBytes, waited.Since(_beforeWindow), now);
+                _beforeWindow = waited;
                 _windowBegan = now;
                 _windowBytes = 0;
             }

@@ -12,6 +12,9 @@ internal readonly record struct Latencies(long Count, long SumUs)
 
     public double MeanMs => SumUs / 1000.0 / Count;
 
+    /// <summary>The requests that were added to earlier totals.</summary>
+    public Latencies Since(Latencies earlier) => new(Count - earlier.Count, SumUs - earlier.SumUs);
+
     /// <summary>Returns the totals with one more request. A request whose beginning is "never" is left out.</summary>
     public Latencies With(Instant began, Instant ended) =>
         began == Instant.Never ? this : new(Count + 1, SumUs + Math.Min(ended.Microseconds - began.Microseconds, LongestUs));

@@ -21,6 +21,9 @@ public sealed record NodeReport(
     /// <summary>The nodes that do not answer this process.</summary>
     public IReadOnlyList<NodeId> Silent { get; init; } = [];
 
+    /// <summary>When the node's certificate expires, in milliseconds since 1970; 0 without one, and from earlier releases.</summary>
+    public long CertificateExpiresMs { get; init; }
+
     /// <summary>How long nodes keep their history: an hour.</summary>
     public const int MemorySeconds = 3600;
 }
@@ -58,6 +61,12 @@ public sealed record NodeSample(long Time, int Seconds)
 
     /// <summary>The longest sync of the log, in microseconds.</summary>
     public long LongestSync { get; init; }
+
+    /// <summary>The share of its processors that the process used, or that of its busiest loop if higher; from 0 to 100.</summary>
+    public int LoadPercent { get; init; }
+
+    /// <summary>The share of the machine's processors that all of its processes used, from 0 to 100.</summary>
+    public int MachineLoadPercent { get; init; }
 
     /// <summary>Requests under way at the end of the period.</summary>
     public long InFlight { get; init; }
@@ -122,6 +131,8 @@ public sealed record NodeSample(long Time, int Seconds)
         CacheHits = parts.Sum(static part => part.CacheHits),
         CacheMisses = parts.Sum(static part => part.CacheMisses),
         LongestSync = parts.Max(static part => part.LongestSync),
+        LoadPercent = (int)parts.Average(static part => part.LoadPercent),
+        MachineLoadPercent = (int)parts.Average(static part => part.MachineLoadPercent),
     };
 }
 

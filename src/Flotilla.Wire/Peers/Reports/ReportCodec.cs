@@ -15,7 +15,7 @@ internal static class ReportCodec
 {
     public static Proto.NodeReport ToProto(NodeReport report)
     {
-        var proto = new Proto.NodeReport { Latest = ToProto(report.Latest) };
+        var proto = new Proto.NodeReport { Latest = ToProto(report.Latest), CertificateExpiresMs = report.CertificateExpiresMs };
         proto.Past.AddRange(report.Past.Select(ToProto));
         proto.Replicas.AddRange(report.Replicas.Select(ToProto));
         proto.Incidents.AddRange(report.Incidents.Select(ToProto));
@@ -58,6 +58,7 @@ internal static class ReportCodec
                     problem.Command is "" ? null : problem.Command)),
             ],
             Silent = [.. proto.Silent.Select(Check.Node)],
+            CertificateExpiresMs = proto.CertificateExpiresMs,
         };
     }
 
@@ -69,6 +70,8 @@ internal static class ReportCodec
         Writes = ToProto(sample.Writes),
         Errors = (ulong)sample.Errors,
         LongestSyncUs = (ulong)sample.LongestSync,
+        LoadPercent = (uint)sample.LoadPercent,
+        MachineLoadPercent = (uint)sample.MachineLoadPercent,
         UnderWay = (ulong)sample.InFlight,
         QueuedBytes = (ulong)sample.QueuedBytes,
         Keys = (ulong)sample.Keys,
@@ -109,6 +112,8 @@ internal static class ReportCodec
         Writes = FromProto(proto.Writes),
         Errors = Number(proto.Errors),
         LongestSync = Number(proto.LongestSyncUs),
+        LoadPercent = (int)Math.Min(100, proto.LoadPercent),
+        MachineLoadPercent = (int)Math.Min(100, proto.MachineLoadPercent),
         InFlight = Number(proto.UnderWay),
         QueuedBytes = Number(proto.QueuedBytes),
         Keys = Number(proto.Keys),

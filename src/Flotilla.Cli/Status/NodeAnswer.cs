@@ -1,0 +1,98 @@
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Server;
+
+namespace Flotilla.Cli.Status;
+
+/// <summary>What one node reports about its replicas, or why it does not.</summary>
+/// <param name="Node">The node, as the cluster knows it.</param>
+/// <param name="Raft">The report of the node; null without an answer.</param>
+/// <param name="Refusal">Why a connection to its address can't be used, such as an expired certificate; else null.</param>
+internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, string? Refusal)
+{
+    private static readonly TimeSpan LeastPatience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan EndpointFirst = TimeSpan.FromMilliseconds(300);
+
+    /// <summary>Whether the node has answered, or at least shown a certificate.</summary>
+    public bool Runs => Raft is not null || Refusal?.StartsWith("the certificate of", StringComparison.Ordinal) == true;
+
+    /// <summary>Why the report is missing; null if it is not, or if the cluster knows that the node is down.</summary>
+    public StatusProblem? Problem => this switch
+    {
+        { Raft: not null } => null,
+        { Refusal: { } reason, Runs: true } => new(
+            StatusProblem.Bad,
+            $"Node {Node.Id} runs, but {Printable.Field(reason).TrimEnd('.')}. Give it a new certificate (docs/operate/security.md)."),
+        { Refusal: { } reason } => new(StatusProblem.Warning, $"Node {Node.Id} can't be asked: {Printable.Field(reason)}"),
+        { Node.Alive: true } => new(
+            StatusProblem.Warning,
+            $"Node {Node.Id} is heard by the cluster, but has not answered this command in time. It may be overloaded, or have just "
+                + "stopped. Allow more time with --timeout."),
+        _ => null,
+    };
+
+    /// <summary>Asks through the client's endpoint, and soon also directly. It waits for a second, even if less is allowed.</summary>
+    public static async Task<NodeAnswer> AskAsync(FlotillaClient client, NodeDocument node, TimeSpan allowed, CancellationToken cancel)
+    {
+        var time = client.Options.TimeProvider;
+        var patience = allowed > LeastPatience ? allowed : LeastPatience;
+        using var enough = new TimeLimit(patience, time, cancel);
+        List<Task<NodeAnswer>> asked = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token), isDirect: false)];
+        await ((Task)asked[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!(asked[0].IsCompleted && await asked[0] is { Raft: not null }) && HostPort.TryParse(node.Http, out var address, out _))
+        {
+            asked.Add(AnswerAsync(node, () => AskDirectlyAsync(address, client.Options, patience, enough.Token), isDirect: true));
+        }
+
+        var best = new NodeAnswer(node, Raft: null, Refusal: null);
+        await foreach (var one in Task.WhenEach(asked))
+        {
+            var answer = await one;
+            if (answer.Raft is not null)
+            {
+                best = answer;
+                break;
+            }
+
+            if (answer.Refusal is not null)
+            {
+                best = answer;
+                enough.Restart(LeastPatience); // The node is not slow, so the endpoint needs no more time either.
+            }
+        }
+
+        await enough.CancelAsync();
+        cancel.ThrowIfCancellationRequested();
+        return best;
+    }
+
+    private static async ValueTask<DocumentResult<RaftStatusDocument>> AskDirectlyAsync(
+        HostPort address, FlotillaClientOptions options, TimeSpan patience, CancellationToken cancel)
+    {
+        using var client = new FlotillaClient(options with
+        {
+            Endpoints = [address],
+            Timeout = patience,
+            ConnectTimeout = patience,
+            ReadAttemptTimeout = patience,
+        });
+        return await client.RaftStatusAsync(cancel);
+    }
+
+    // Another node may answer at the address.
+    private static async Task<NodeAnswer> AnswerAsync(
+        NodeDocument node, Func<ValueTask<DocumentResult<RaftStatusDocument>>> ask, bool isDirect)
+    {
+        try
+        {
+            var (outcome, document, error) = await ask();
+            var refusal = isDirect && outcome == CallOutcome.Failed && error is { Status: 0 } ? error.Message : null;
+            return new(node, document is { Shards: not null } && document.Node == node.Id ? document : null, refusal);
+        }
+        catch (OperationCanceledException)
+        {
+            return new(node, Raft: null, Refusal: null);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Node.Replicas.Pacing;
+using Flotilla.Wire.Peers.Reports;
+
+namespace Flotilla.Node.Operations.Meters;
+
+/// <summary>
+/// Says why a process answers slowly: its processors are overloaded, or its disk is slow. A busy process that answers quickly has no
+/// problem, and neither has one that is slow for a moment. Not thread-safe.
+/// </summary>
+internal sealed class StrainWatch
+{
+    private const int Seconds = 10;
+    private const int MostSeconds = 8;
+    private const int SaturatedPercent = 90;
+    private const int SlowRequestMs = 50;
+    private const int SlowSyncMs = 100;
+
+    /// <summary>Fewer requests may be slow for reasons of their own, such as a lock.</summary>
+    private const int EnoughRequests = 50;
+
+    private readonly Queue<(NodeSample Sample, Latencies AtReplicas)> _recent = [];
+
+    /// <summary>Adds the last second, with the waits of the requests at this node's replicas, which include those of other nodes.</summary>
+    public void Add(NodeSample sample, Latencies atReplicas)
+    {
+        _recent.Enqueue((sample, atReplicas));
+        if (_recent.Count > Seconds)
+        {
+            _recent.Dequeue();
+        }
+    }
+
+    /// <summary>The warnings for the last seconds.</summary>
+    /// <param name="who">The process: "node n1".</param>
+    public StatusProblem[] ProblemsOf(string who) =>
+        _recent.Count < Seconds ? [] : [.. new[] { SlowDisk(who), Overload(who) }.OfType<StatusProblem>()];
+
+    private StatusProblem? SlowDisk(string who)
+    {
+        var syncsMs = _recent.Select(static second => second.Sample.LongestSync / 1000).Order().ToList();
+        return syncsMs.Count(static ms => ms >= SlowSyncMs) < MostSeconds ? null : new(
+            StatusProblem.Warning,
+            $"the disk of {who} is slow: syncs take {syncsMs[Seconds / 2]} ms, and writes wait for them. "
+                + "Stop other load on that disk, or move the data directory to a faster one");
+    }
+
+    private StatusProblem? Overload(string who)
+    {
+        var all = NodeSample.Of([.. _recent.Select(static second => second.Sample)]);
+        var waitMs = Math.Max(OwnClientsWaitMs(all), ReplicasWaitMs());
+        if (waitMs < SlowRequestMs || Math.Max(all.LoadPercent, all.MachineLoadPercent) < SaturatedPercent)
+        {
+            return null;
+        }
+
+        var cause = all.LoadPercent >= SaturatedPercent
+            ? $"its CPU load is {all.LoadPercent} %"
+            : $"its machine's CPU load is {all.MachineLoadPercent} % (its own is {all.LoadPercent} %)";
+        return new(
+            StatusProblem.Warning,
+            $"{who} is overloaded: {cause}, and requests take {waitMs} ms or more. Look for a hot key, a busy client or a slow script, "
+                + "and for other programs on the machine. If the load is as it should be, add processors or nodes",
+            ShellLine.Flotilla("hot-keys"));
+    }
+
+    private static long OwnClientsWaitMs(NodeSample all)
+    {
+        return Math.Max(MedianMs(all.Reads), MedianMs(all.Writes));
+
+        static long MedianMs(CallTimes times) => times.Count < EnoughRequests ? 0 : times.Percentile(0.5) / 1000;
+    }
+
+    private long ReplicasWaitMs()
+    {
+        var all = new Latencies(
+            _recent.Sum(static second => second.AtReplicas.Count), _recent.Sum(static second => second.AtReplicas.SumUs));
+        return all.Count < EnoughRequests ? 0 : (long)all.MeanMs;
+    }
+}

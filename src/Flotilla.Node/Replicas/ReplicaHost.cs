@@ -29,7 +29,7 @@ namespace Flotilla.Node.Replicas;
 /// </summary>
 internal sealed class ReplicaHost
 {
-    /// <summary>The memory limit, in bytes, for the events of all replicas that are kept for watches.</summary>
+    /// <summary>The bytes of the newest events that all replicas keep for watches. Older events take half as much again.</summary>
     private const long EventBytesOfAll = 32L << 20;
 
     /// <summary>Up to this many replicas may each use a full log cache. More replicas share that memory.</summary>

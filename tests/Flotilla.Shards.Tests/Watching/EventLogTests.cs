@@ -242,6 +242,22 @@ public sealed class EventLogTests
     }
 
     [Fact]
+    public void A_burst_of_large_values_does_not_end_a_watch_that_has_paused_among_small_ones()
+    {
+        var log = new LogOf();
+        log.Machine.KeepEvents(256 << 10);
+        for (var i = 1; i <= 503; i++)
+        {
+            log.Apply(1000, i <= 500 ? Command.Increment(B("small"), 1) : Command.Put(B("large"), new byte[200_000]));
+        }
+
+        var (events, read) = (log.Machine.Events!, new List<ShardEvent>());
+        Assert.True(events.Floor > EventPosition.After(new LogIndex(500)));
+        Assert.True(events.Read(EventPosition.Zero, log.Machine.LastApplied, new(B("small"), IsKey: true), 1 << 20, 1 << 20, read, out _));
+        Assert.Equal(500, read.Count);
+    }
+
+    [Fact]
     public async Task A_reader_on_another_thread_misses_no_small_event_while_large_ones_push_them_out()
     {
         const ulong Entries = 20_000;

@@ -44,7 +44,7 @@ public sealed class EventLog
 
     private readonly ulong _offset;
     private volatile EventLog? _older;
-    private long _removedSinceLargeValue;
+    private long _bytesUntilOlderEnd;
     private volatile EventSegment _head;
     private EventSegment _tail;
     private long _bytes;
@@ -107,6 +107,7 @@ public sealed class EventLog
         _head = _bytes == 0 ? segment : _head;
         _tail = _tail.Next = segment;
         (_last, _bytes) = (saved.Before, _bytes + saved.Segment.Length + saved.LongValue.Length);
+        NoteLargeValue(); // The segment may have one.
     }
 
     /// <summary>Starts the events of an entry.</summary>
@@ -119,12 +120,16 @@ public sealed class EventLog
     /// <summary>Adds a change of a record.</summary>
     internal void Add(ShardEventKind kind, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version)
     {
+        if (value.Length > SmallValueBytes)
+        {
+            NoteLargeValue();
+        }
+
         var size = HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length);
         var segment = Room(size);
         var at = WriteHead(segment, kind);
         at = VersionEncoding.Write(segment.Bytes, at, version);
         at = Encoded.WriteBytes(segment.Bytes, at, key);
-        segment.HasLargeValue |= value.Length > SmallValueBytes;
         segment.Length = Encoded.WriteBytes(segment.Bytes, at, value);
     }
 
@@ -133,11 +138,11 @@ public sealed class EventLog
     /// </summary>
     internal void AddPut(ReadOnlySpan<byte> key, ReadOnlyMemory<byte> value, Version version)
     {
+        NoteLargeValue();
         var segment = Begin(HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length));
         var at = WriteHead(segment, LongPut);
         at = VersionEncoding.Write(segment.Bytes, at, version);
         segment.LongValue = value;
-        segment.HasLargeValue = true;
         segment.Length = Encoded.WriteBytes(segment.Bytes, at, key);
         _bytes += value.Length;
         DropOldest();
@@ -344,6 +349,7 @@ public sealed class EventLog
     private EventSegment Begin(int room)
     {
         _bytes += room;
+        _bytesUntilOlderEnd -= room;
         var dropped = DropOldest();
         var array = dropped?.Bytes.Length == room && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(room);
         var segment = new EventSegment(array, _last);
@@ -368,11 +374,13 @@ public sealed class EventLog
         return dropped;
     }
 
-    // Small values alone gain little from a second log, and would pay for a copy of each event.
+    // Small values alone gain little from a second log, and would pay for a copy of each event. So older events are kept only until
+    // the newest large value has passed through both logs.
+    private void NoteLargeValue() => _bytesUntilOlderEnd = MaxBytes + (MaxBytes / 2);
+
     private void KeepAsOlder(EventSegment segment)
     {
-        _removedSinceLargeValue = segment.HasLargeValue ? 0 : _removedSinceLargeValue + segment.Length;
-        if (_removedSinceLargeValue > MaxBytes / 2 || (_older is null && !segment.HasLargeValue))
+        if (_bytesUntilOlderEnd <= 0)
         {
             _older = null;
             return;

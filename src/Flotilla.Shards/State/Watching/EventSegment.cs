@@ -14,9 +14,6 @@ internal sealed class EventSegment(byte[] bytes, EventPosition before)
 
     public object Token { get; } = new();
 
-    /// <summary>Only for the writer's thread.</summary>
-    public bool HasLargeValue { get; set; }
-
     /// <summary>
     /// The value of the segment's only event if it is a long one. Written before the length that publishes the event.
     /// </summary>

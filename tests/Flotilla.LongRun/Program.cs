@@ -14,13 +14,7 @@ if (args is not [var program, var work, var results, var seed, var minutes, var 
 var plan = new Plan(int.Parse(seed, CultureInfo.InvariantCulture), TimeSpan.FromMinutes(Number(minutes)), (long)(Number(gigabytes) * 1e9));
 var journal = new Journal();
 var fleet = new Fleet(program, work, results, journal);
-var run = RunAsync();
-await Task.WhenAny(run, journal.Failed);
-if (run.Exception?.InnerException is { } failure)
-{
-    journal.Fail(failure.ToString());
-}
-
+await Task.WhenAny(journal.WatchAsync(RunAsync()), journal.Failed);
 await File.WriteAllTextAsync(Path.Join(results, "long-run.svg"), Picture.Of(journal));
 Console.WriteLine(Verdict.Summary(journal));
 Console.WriteLine(journal.Failed.IsCompleted ? $"failed: {await journal.Failed}" : "passed");
@@ -49,14 +43,16 @@ async Task RunAsync()
     var running = Task.WhenAll(loads.Select(load => load.RunAsync(plan.Seed, journal, end.Token)));
     await Task.WhenAll(journal.WatchAsync(faults.RunAsync()), journal.WatchAsync(new Backups(fleet, records, plan, journal).RunAsync()));
     await end.CancelAsync();
+    var duration = journal.Elapsed;
     await Task.WhenAll(running, watched);
 
     journal.Say("checking all writes");
     foreach (var load in loads)
     {
-        journal.Say($"{load.Name}: {await load.CheckAsync()}");
+        journal.Say($"{load.Name}: {await load.CheckAsync()}; {load.CheckRate(duration)}");
     }
 
+    Verdict.CheckLatency(journal);
     Verdict.CheckElections(journal, fleet);
     Verdict.CheckMemory(journal, faults.Spared, plan);
 }

@@ -11,11 +11,14 @@ namespace Flotilla.LongRun.Loads;
 internal sealed class Jobs(IDatabase[] nodes) : Load
 {
     private const string Finish = """
-        if redis.call('lrem', 'active', 1, ARGV[1]) == 1 then redis.call('hincrby', 'done', ARGV[1], 1) end
+        redis.call('hincrby', 'done', ARGV[1], 1)
+        return redis.call('lrem', 'active', 1, ARGV[1])
         """;
 
     private readonly ConcurrentDictionary<long, Outcome> _failed = [];
+    private readonly ConcurrentDictionary<long, bool> _finished = [];
     private long _pushed;
+    private long _workInDoubt;
 
     private enum Outcome
     {
@@ -44,13 +47,17 @@ internal sealed class Jobs(IDatabase[] nodes) : Load
     {
         // Workers have lost the answers for the jobs that are still active.
         var redis = AnyNode(Random.Shared);
-        while (!(await TakeAsync(redis)).IsNull)
+        var active = await redis.ListRangeAsync("active");
+        Claim.That(active.Length <= _workInDoubt, $"{active.Length} jobs are active after only {_workInDoubt} failed calls");
+        foreach (var job in active)
         {
+            Claim.That(!_finished.ContainsKey((long)job), $"job {job} is active again");
+            await FinishAsync(redis, job);
         }
 
-        foreach (var job in await redis.ListRangeAsync("active"))
+        while (await TakeAsync(redis) is { IsNull: false } job)
         {
-            await redis.ScriptEvaluateAsync(Finish, values: [job]);
+            await FinishAsync(redis, job);
         }
 
         var done = await redis.HashScanAsync("done", pageSize: 1000)
@@ -80,6 +87,12 @@ internal sealed class Jobs(IDatabase[] nodes) : Load
 
     private IDatabase AnyNode(Random random) => nodes.OrderByDescending(node => (node.Multiplexer.IsConnected, random.Next())).First();
 
+    private async Task FinishAsync(IDatabase redis, RedisValue job)
+    {
+        Claim.That((long)await redis.ScriptEvaluateAsync(Finish, values: [job]) == 1, $"job {job} was taken, but is not active");
+        Claim.That(_finished.TryAdd((long)job, true), $"job {job} was handed out twice");
+    }
+
     private async Task PushAsync(Random random)
     {
         var job = Interlocked.Increment(ref _pushed);
@@ -100,12 +113,12 @@ internal sealed class Jobs(IDatabase[] nodes) : Load
         {
             if (await TakeAsync(redis) is { IsNull: false } job)
             {
-                await redis.ScriptEvaluateAsync(Finish, values: [job]);
+                await FinishAsync(redis, job);
             }
         }
         catch (Exception failure) when (OutcomeOf(failure) is not null)
         {
-            // The job may stay among the active ones.
+            Interlocked.Increment(ref _workInDoubt); // The job may stay among the active ones.
         }
     }
 }

@@ -16,6 +16,8 @@ internal sealed record Step(int Clients, double PerSecond, Func<int, Random, Tas
 /// <summary>An application that uses the cluster at a steady rate, and knows what the cluster must hold afterwards.</summary>
 internal abstract class Load
 {
+    private long _steps;
+
     public string Name => GetType().Name;
 
     protected abstract Step[] Steps { get; }
@@ -35,7 +37,15 @@ internal abstract class Load
     /// <summary>Compares the cluster with what it has acknowledged, and says how much that was.</summary>
     public abstract Task<string> CheckAsync();
 
-    private static async Task RepeatAsync(Step step, int client, Random random, Journal journal, CancellationToken end)
+    /// <summary>A slow cluster holds its clients up, so that they would prove little.</summary>
+    public string CheckRate(TimeSpan duration)
+    {
+        var percent = 100 * _steps / (Steps.Sum(static step => step.PerSecond) * duration.TotalSeconds);
+        Claim.That(percent >= 50, $"{Name} has reached only {percent:0} % of its rate");
+        return $"{percent:0} % of the planned rate";
+    }
+
+    private async Task RepeatAsync(Step step, int client, Random random, Journal journal, CancellationToken end)
     {
         var period = TimeSpan.FromSeconds(step.Clients / step.PerSecond);
         await Task.Delay(period * client / step.Clients, CancellationToken.None);
@@ -44,6 +54,7 @@ internal abstract class Load
         {
             var began = Stopwatch.GetTimestamp();
             await step.RunAsync(client, random);
+            Interlocked.Increment(ref _steps);
             if (step.IsMeasured)
             {
                 journal.NoteWrite(Stopwatch.GetElapsedTime(began));

@@ -29,6 +29,7 @@ internal sealed class Watches(FlotillaDatabase db) : Load
     {
         _isOver = true;
         await _following.WaitAsync(TimeSpan.FromMinutes(1));
+        Claim.That(_seen.SequenceEqual(_counted), "the watch has ended early");
         return $"the watch has seen each of {_counted.Sum():N0} increments once";
     }
 
@@ -43,6 +44,7 @@ internal sealed class Watches(FlotillaDatabase db) : Load
         await foreach (var change in db.WatchAsync(Prefix, new FlotillaWatchOptions { Heartbeat = TimeSpan.FromSeconds(2) }))
         {
             _runs.TrySetResult();
+            Claim.That(change.Kind is not (FlotillaChangeKind.Delete or FlotillaChangeKind.Expire), $"{change.Key} has vanished");
             if (change.Kind == FlotillaChangeKind.Put)
             {
                 var counter = int.Parse(change.Key.ToString().AsSpan(Prefix.Length), CultureInfo.InvariantCulture);

@@ -10,24 +10,28 @@ internal static partial class Verdict
     /// <summary>In a shorter run, caches and tables are still filling.</summary>
     private static readonly TimeSpan LongEnoughForGrowth = TimeSpan.FromMinutes(30);
 
-    private static readonly TimeSpan HandoverTime = TimeSpan.FromSeconds(3);
+    /// <summary>A freeze lasts up to 9 s, and the client gives a frozen node 6 s.</summary>
+    private static readonly TimeSpan EffectOfFault = TimeSpan.FromSeconds(15);
 
-    /// <summary>Each new leader must follow a fault, or a handover that the old leader has announced.</summary>
+    public static void CheckLatency(Journal journal)
+    {
+        var (at, ms) = journal.Writes.MaxBy(static write => write.Ms);
+        Claim.That(ms <= EffectOfFault.TotalMilliseconds, $"a write has taken {ms:0} ms, until {at.TotalSeconds:0} s");
+    }
+
+    /// <summary>Each election must follow a fault. A handover is no election: the new leader asks for no pre-votes.</summary>
     public static void CheckElections(Journal journal, Fleet fleet)
     {
-        var lines = fleet.Nodes.SelectMany(static node => File.ReadLines(node.Log)).Select(static line => Leadership().Match(line))
-            .Where(static line => line.Success)
-            .Select(line => (At: TimeOf(line) - journal.Began, Shard: line.Groups["shard"].Value, Line: line))
-            .Where(static line => line.At > TimeSpan.Zero)
-            .ToLookup(static line => line.Line.Groups["handover"].Success);
-        foreach (var (at, shard, line) in lines[false])
+        var leaderships = fleet.Nodes.SelectMany(LeadershipsOf).Where(one => one.At > journal.Began).ToList();
+        var elections = leaderships.FindAll(static one => one.IsElected);
+        Claim.That(elections.Count > 0, "the logs show no election");
+        foreach (var (at, _, line) in elections)
         {
-            var hasCause = journal.Happenings.Any(one => one.Kind != HappeningKind.Work && one.From <= at && at <= one.To)
-                || lines[true].Any(handover => handover.Shard == shard && (at - handover.At).Duration() < HandoverTime);
-            Claim.That(hasCause, $"an election without a fault: {line}");
+            var since = journal.Happenings.Where(static one => one.Kind != HappeningKind.Work).Select(one => at - journal.Began - one.From);
+            Claim.That(since.Any(static time => time >= TimeSpan.Zero && time <= EffectOfFault), $"an election without a fault: {line}");
         }
 
-        journal.Say($"elections: each of {lines[false].Count()} followed a fault or one of {lines[true].Count()} handovers");
+        journal.Say($"elections: each of {elections.Count} followed a fault; {leaderships.Count - elections.Count} handovers");
     }
 
     /// <summary>Compares the last fifth of the run with the second, at the node that was never killed.</summary>
@@ -43,6 +47,7 @@ internal static partial class Verdict
             var medians = fifths.ConvertAll(fifth => Percentile(fifth.Select(bytesOf).OfType<long>().Select(MiB), 0.5));
             var found = $"memory of {spared.Id}, {what}: {string.Join(", ", medians.Select(static one => $"{one:0}"))} MiB in the fifths";
             journal.Say(found);
+            Claim.That(medians.TrueForAll(static one => one > 0), $"readings are missing: {found}");
             Claim.That(plan.Duration < LongEnoughForGrowth || medians[^1] <= (1.05 * medians[1]) + 8, $"it grows: {found}");
         }
     }
@@ -65,12 +70,18 @@ internal static partial class Verdict
         return sorted[(int)(share * (sorted.Count - 1))];
     }
 
+    private static IEnumerable<(DateTimeOffset At, bool IsElected, string Line)> LeadershipsOf(Node node) =>
+        from line in File.ReadLines(node.Log).Select(static line => RoleChange().Match(line))
+        where line.Success && line.Groups["role"].Value != "Candidate"
+        group line by int.Parse(line.Groups["shard"].Value, CultureInfo.InvariantCulture) into shard
+        from change in shard.Zip(shard.Skip(1))
+        where change.Second.Groups["role"].Value == "Leader"
+        select (TimeOf(change.Second), change.First.Groups["role"].Value == "PreCandidate", change.Second.Value);
+
     private static double MiB(long bytes) => bytes / (double)(1 << 20);
 
     private static DateTimeOffset TimeOf(Match line) => DateTimeOffset.Parse(line.Groups["time"].Value, CultureInfo.InvariantCulture);
 
-    [GeneratedRegex(
-        @"^(?<time>\S+) .*Shard (?<shard>\d+): (?:this node is Leader|(?<handover>leadership goes)).*",
-        RegexOptions.None, matchTimeoutMilliseconds: 1000)]
-    private static partial Regex Leadership();
+    [GeneratedRegex(@"^(?<time>\S+) .*Shard (?<shard>\d+): this node is (?<role>\w+).*", RegexOptions.None, matchTimeoutMilliseconds: 1000)]
+    private static partial Regex RoleChange();
 }

@@ -29,6 +29,13 @@ elif zone=$(grep ^FLOTILLA_ZONE= <<< "$before"); then
     settings+=$'\n'$zone
 fi
 
+# Firewalls and clients know the node by its RPC port.
+port=$(sed -n 's/^FLOTILLA_RPC=.*://p' <<< "$before")
+if grep -q ^FLOTILLA_NODE_ID= <<< "$before" && [ -n "$port" ] && ! grep -q "^FLOTILLA_RPC=.*:$port$" <<< "$settings"; then
+    echo "install.sh: $name keeps its RPC port $port. To change that, first edit /etc/flotilla.env on $address." >&2
+    settings=$(sed -E "s/^(FLOTILLA_RPC=.*:).*/\1$port/" <<< "$settings")
+fi
+
 # The node runs until all that it needs is on its machine.
 ssh "$machine" 'cat > /var/lib/flotilla.deb && apt-get install -qq --allow-downgrades --download-only /var/lib/flotilla.deb' < "$package"
 ssh "$machine" 'set -e

@@ -86,6 +86,10 @@ install_cluster() {
     done
     export FLOTILLA_ENDPOINT=10.0.0.1:8001,10.0.0.2:8001,10.0.0.3:8001 FLOTILLA_CA=certs/ca.crt FLOTILLA_CERT=certs/admin.crt
     until_true "flotilla status shows no warnings" has_no_warnings
+    sed -i s/ADDRESS:8051/ADDRESS:8052/ deploy/flotilla.env
+    step "deploy/install.sh n3 10.0.0.3 < /dev/null 2>&1 && on 10.0.0.3 'grep RPC= /etc/flotilla.env'"
+    [[ $said == *'keeps its RPC port 8051'*FLOTILLA_RPC=10.0.0.3:8051 ]] || fail "the RPC port has changed"
+    until_true "flotilla status shows no warnings" has_no_warnings
     at 10.0.0.3 'stat -c %U /proc/$(cat /var/lib/flotilla.pid)'
     says flotilla
 }

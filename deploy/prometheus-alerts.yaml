@@ -5,9 +5,12 @@
 groups:
   - name: flotilla
     rules:
-      # Routers have no shards, so they do not hide an outage.
+      # Routers have no shards, so they do not hide an outage. A job that has only routers raises this if none of them answers.
       - alert: FlotillaClusterDown
-        expr: group by (job) (up{job=~".*flotilla.*"}) unless group by (job) (flotilla_shard_has_leader)
+        expr: >-
+          max by (job) (up{job=~".*flotilla.*"}) == 0
+          or (group by (job) (up) and group by (job) (max_over_time(flotilla_shard_has_leader[1d]))
+          unless group by (job) (flotilla_shard_has_leader))
         for: 1m
         labels: {severity: critical}
         annotations:

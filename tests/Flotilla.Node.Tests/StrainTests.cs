@@ -47,6 +47,16 @@ public sealed class StrainTests
     }
 
     [SimulatedFact(Seeds = "1")]
+    public async Task A_disk_whose_syncs_take_seconds_is_called_slow_too()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var follower = cluster[(cluster.LeaderOf(Shard) + 1) % 3];
+        follower.Host.DiskTime = TimeSpan.FromMilliseconds(1800);
+        await WriteAsync(cluster, cluster.LeaderOf(Shard), seconds: 14);
+        Assert.Contains(WarningsOf(follower), static one => one.Text.Contains("is slow: syncs take", StringComparison.Ordinal));
+    }
+
+    [SimulatedFact(Seeds = "1")]
     public async Task The_traffic_has_the_hot_key_of_a_slow_node_if_the_caller_allows_the_time()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);

@@ -33,6 +33,30 @@ tests:
           - {labels: '{alertname="FlotillaClusterDown",severity="critical"}', value: 1}
           - {labels: '{alertname="FlotillaNodeDown",severity="warning"}', value: 1}
 
+  - name: a job of routers is no cluster that is down
+    interval: 1m
+    input_series:
+      - *up
+      - *leader
+      - {series: 'up{job="flotilla-routers",instance="r"}', values: 1x99}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples: []
+
+  - name: all voters of one shard are down
+    interval: 1m
+    input_series:
+      - *up
+      - *leader
+      - {series: 'flotilla_shard_voters{job="flotilla",instance="a",shard="2"}', values: 3x99}
+      - {series: 'flotilla_shard_voters_alive{job="flotilla",instance="a",shard="2"}', values: 0x99}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="FlotillaMajorityLost",severity="critical"}', value: 1}
+
   - name: service discovery has dropped all targets
     interval: 1m
     input_series:

@@ -215,7 +215,13 @@ internal sealed class ClusterMetrics : IDisposable
     private IEnumerable<Measurement<int>> Voters(Func<ClusterView, NodeId, bool> counts)
     {
         var view = _gateway.View;
-        return view.Local.Select(r => new Measurement<int>(r.Voters.Count(voter => counts(view, voter)), Shard(r)));
+
+        // No replica can report a shard whose voters are all down, so the other processes do.
+        var silent = view.Shards.Where(shard => shard.State == "active" && !shard.Voters.Any(voter => IsAlive(view, voter)));
+        return view.Local.Select(static replica => (replica.Shard, replica.Voters))
+            .UnionBy(silent.Select(static shard => (shard.Shard, shard.Voters)), static one => one.Shard)
+            .Select(one => new Measurement<int>(
+                one.Voters.Count(voter => counts(view, voter)), new KeyValuePair<string, object?>("shard", one.Shard.Value)));
     }
 
     private static bool IsAlive(ClusterView view, NodeId node) => view.Nodes.Any(known => known.Node == node && known.Alive);

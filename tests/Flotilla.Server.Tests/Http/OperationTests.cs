@@ -1,6 +1,7 @@
 using System.Text.RegularExpressions;
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
+using Flotilla.Raft;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Testing.Machines;
 
@@ -189,6 +190,18 @@ public sealed class OperationTests
         {
             Assert.Contains($"\n{line}\n", text, StringComparison.Ordinal);
         }
+    }
+
+    [SimulatedFact]
+    public async Task A_process_without_a_replica_reports_a_shard_whose_voters_are_all_down()
+    {
+        await using var door = await HttpFixture.StartAsync();
+        var view = door.Gateway.View;
+        door.Gateway.View = view with { Local = [], Shards = [view.Shards[0], view.Shards[1] with { Voters = [new NodeId("n3")] }] };
+        var lines = (await door.GetAsync("/metrics")).Text.Split('\n');
+        Assert.Equal(
+            ["flotilla_shard_voters_alive{shard=\"2\"} 0"],
+            lines.Where(static line => line.StartsWith("flotilla_shard_voters_alive", StringComparison.Ordinal)));
     }
 
     [SimulatedFact]

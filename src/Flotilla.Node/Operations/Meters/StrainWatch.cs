@@ -39,10 +39,11 @@ internal sealed class StrainWatch
 
     private StatusProblem? SlowDisk(string who)
     {
-        var syncsMs = _recent.Select(static second => second.Sample.LongestSync / 1000).Order().ToList();
-        return syncsMs.Count(static ms => ms >= SlowSyncMs) < MostSeconds ? null : new(
+        // A sync is counted in the second in which it ends, so a long one stands for the seconds before it too.
+        var slowMs = _recent.Select(static one => one.Sample.LongestSync / 1000).Where(static ms => ms >= SlowSyncMs).Order().ToList();
+        return slowMs.Sum(static ms => (ms + 999) / 1000) < MostSeconds ? null : new(
             StatusProblem.Warning,
-            $"the disk of {who} is slow: syncs take {syncsMs[Seconds / 2]} ms, and writes wait for them. "
+            $"the disk of {who} is slow: syncs take {slowMs[slowMs.Count / 2]} ms, and writes wait for them. "
                 + "Stop other load on that disk, or move the data directory to a faster one");
     }
 

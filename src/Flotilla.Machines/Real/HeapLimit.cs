@@ -68,9 +68,13 @@ public static partial class HeapLimit
     internal static long? MemoryThere(long available, long mark) =>
         // Without a limit all memory counts as available, also above the mark.
         available >= mark ? available
-        // In a container the runtime uses 75 % of the memory for the heap, and 90 % for the mark.
-        : Math.Abs((available / 0.75) - (mark / 0.9)) < 1 << 20 ? available / 3 * 4
+        // In a container the runtime uses 75 % of the memory for the heap.
+        : IsMarkOf(available / 0.75, mark) ? available / 3 * 4
         : null;
+
+    // The runtime puts the mark at 90 % of the memory. From 80 GiB on it is at up to 97 %, by the number of processors.
+    private static bool IsMarkOf(double memory, long mark) =>
+        Enumerable.Range(90, memory < 80L << 30 ? 1 : 8).Any(percent => Math.Abs(memory - (100.0 * mark / percent)) < 1 << 20);
 
     private static MemoryPlan PlanFor(long? memory)
     {

@@ -10,6 +10,7 @@ public sealed class HeapLimitTests
     [Theory]
     [InlineData(16_384, 14_745, 16_384)] // a machine
     [InlineData(384, 460.8, 512)] // a container of 512 MiB
+    [InlineData(76_800, 98_304, 102_400)] // a container of 100 GiB, with the mark at 96 %
     [InlineData(300, 460.8, null)] // a process with a configured heap limit
     public void The_memory_of_machine_or_container_follows_from_what_the_runtime_says(long availableMiB, double markMiB, int? thereMiB) =>
         Assert.Equal(thereMiB * MiB, HeapLimit.MemoryThere(availableMiB * MiB, (long)(markMiB * MiB)));

@@ -39,7 +39,8 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
             SkipsDigest = isOfMany,
         };
         var fetching = FetchAsync(source, backup);
-        var progress = new ProgressLine(shell, Math.Max(1, cluster.Shards.Sum(static shard => shard.Keys)), 0);
+        var isCounted = cluster.Shards.All(static shard => shard.Replicas.Count > 0);
+        var progress = new ProgressLine(shell, isCounted ? cluster.Shards.Sum(static shard => shard.Keys) : 0, 0);
         await progress.FollowAsync(fetching, () => (source.Records, source.Records));
         if ((Failure = await fetching) is not null)
         {

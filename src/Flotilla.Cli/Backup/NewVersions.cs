@@ -1,6 +1,8 @@
 using System.Globalization;
 using Flotilla.Cli.Backup.Format;
+using Flotilla.Cli.Backup.Stores;
 using Flotilla.Client;
+using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Backup;
@@ -15,18 +17,26 @@ internal static class NewVersions
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>
-    /// Whether a restore must begin new versions, which ends all watches. Nobody holds versions of keys that get a new name. And a cluster
-    /// that gets a part of its own backup continues its own log, which repeats no version.
-    /// </summary>
-    public static async Task<bool> AreNeededAsync(FlotillaClient client, StoredBackup backup, Selection selection, CancellationToken stop)
+    /// <summary>Whether the cluster has made a backup itself. It then continues the backup's log, which repeats no version.</summary>
+    /// <param name="client">The cluster.</param>
+    /// <param name="backup">The backup.</param>
+    /// <param name="store">The place of the backup; null for a pipe.</param>
+    /// <param name="stop">Cancels the requests.</param>
+    public static async Task<bool> IsOwnAsync(FlotillaClient client, StoredBackup backup, IStore? store, CancellationToken stop)
     {
-        if (selection.NewPrefix is not null)
+        var clusterId = backup.Head.ClusterId.ToString("x16", CultureInfo.InvariantCulture);
+        if ((await client.StatusAsync(stop)).Document is not { LastBackup: { } last } cluster || cluster.ClusterId != clusterId)
         {
             return false;
         }
 
-        return selection.IsAll || (await client.StatusAsync(stop)).Document is not { } cluster || !HasMade(cluster, backup);
+        // A successor with the same flags has the same id. But it began no backup in the second of this one.
+        if (store is null || BackupName.Parse(backup.Name) is not { } name)
+        {
+            return (last.Begun?.Backups ?? []).Any(begun => BackupName.BegunMsOf(begun.Id) / 1000 == backup.Head.BegunAtMs / 1000);
+        }
+
+        return new OwnBackups(last, (await BackupFolder.ListAsync(store, stop)).Names, client.Options.TimeProvider.UtcMs()).Has(name);
     }
 
     /// <summary>
@@ -61,19 +71,6 @@ internal static class NewVersions
                 ? (null, result)
                 : (WarningOf(result.Error, result.Document?.Shards.FirstOrDefault(static shard => !shard.Done)), null);
         }
-    }
-
-    // A successor with the same flags has the same id. But it has another series, and began no backup in the second of this one.
-    private static bool HasMade(StatusDocument cluster, StoredBackup backup)
-    {
-        if (cluster.LastBackup is not { } last || cluster.ClusterId != backup.Head.ClusterId.ToString("x16", CultureInfo.InvariantCulture))
-        {
-            return false;
-        }
-
-        return BackupName.Parse(backup.Name) is { } name
-            ? name.Series == last.Series
-            : (last.Begun?.Backups ?? []).Any(begun => BackupName.BegunMsOf(begun.Id) / 1000 == backup.Head.BegunAtMs / 1000);
     }
 
     private static string WarningOf(CallError? error, ShardChangeDocument? shard)

@@ -10,10 +10,7 @@ internal static class ChangeRun
 {
     /// <summary>How long to wait.</summary>
     public static Flag<TimeSpan> Wait { get; } = new(
-        "--wait", "TIME",
-        "How long to wait for the end; the change then continues by itself",
-        Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1)),
-        "10m");
+        "--wait", "TIME", "How long to wait for the end", Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1)), "10m");
 
     /// <summary>Restricts the command to one shard.</summary>
     public static Flag<int> Shard { get; } = new("--shard", "N", "Only this shard [default: every shard]", Readers.Number(1, 1_000_000));
@@ -29,25 +26,28 @@ internal static class ChangeRun
     /// <param name="invocation">The command's invocation.</param>
     /// <param name="ask">Sends the request. The server may wait before it answers.</param>
     /// <param name="done">The text to print at the end.</param>
+    /// <param name="undone">What the user must know if the command ends earlier.</param>
     public static Task<int> FollowAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
-        string done) =>
-        FollowAsync(invocation, ask, _ => done);
+        string done,
+        string undone = GoesOn) =>
+        FollowAsync(invocation, ask, _ => done, undone);
 
     /// <summary>Repeats the request until the change is done, and prints a text about the last answer. Returns the exit code.</summary>
     public static async Task<int> FollowAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
-        Func<ChangeDocument, string> done)
+        Func<ChangeDocument, string> done,
+        string undone = GoesOn)
     {
         try
         {
-            return await AskAgainAsync(invocation, ask, done);
+            return await AskAgainAsync(invocation, ask, done, undone);
         }
         catch (OperationCanceledException) when (invocation.Shell.Stop.IsCancellationRequested)
         {
-            await invocation.Shell.Err.WriteLineAsync($"interrupted: {GoesOn}");
+            await invocation.Shell.Err.WriteLineAsync($"interrupted: {undone}");
             return ExitCode.Interrupted;
         }
     }
@@ -55,7 +55,8 @@ internal static class ChangeRun
     private static async Task<int> AskAgainAsync(
         Invocation invocation,
         Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
-        Func<ChangeDocument, string> done)
+        Func<ChangeDocument, string> done,
+        string undone)
     {
         var shell = invocation.Shell;
         var wait = invocation.Get(Wait);
@@ -77,7 +78,7 @@ internal static class ChangeRun
                 Tell(shell, said, result.Error?.Shards.Where(s =>
                     s.Done || s.Detail is not { Length: > 0 } detail || !refusal.Contains(detail, StringComparison.Ordinal)) ?? []);
                 isBegun |= result.Error?.Shards.Any(static shard => shard.Done) == true;
-                return End(shell, result.Outcome, result.Error, isBegun);
+                return End(shell, result.Outcome, result.Error, isBegun, undone);
             }
 
             isBegun = true;
@@ -99,7 +100,7 @@ internal static class ChangeRun
 
             if (shell.Time.GetElapsedTime(started) >= wait)
             {
-                shell.Err.WriteLine($"not done after {Readers.Show(wait)}: {GoesOn}");
+                shell.Err.WriteLine($"not done after {Readers.Show(wait)}: {undone}");
                 return ExitCode.Unavailable;
             }
         }
@@ -123,7 +124,7 @@ internal static class ChangeRun
     /// Prints why the command ended before the change was done. Unlike a write, the change may be partly done, and an immediate
     /// retry helps only if the cause is gone.
     /// </summary>
-    private static int End(Shell shell, CallOutcome outcome, CallError? error, bool isBegun)
+    private static int End(Shell shell, CallOutcome outcome, CallError? error, bool isBegun, string undone)
     {
         var why = error is null ? $"{outcome}." : $"{error.Message.TrimEnd('.')} ({error.Code}).";
         shell.Err.WriteLine((outcome, error?.Code) switch
@@ -131,7 +132,7 @@ internal static class ChangeRun
             (CallOutcome.NotFound, _) => $"not found: {error?.Message}",
             (CallOutcome.Unavailable, "unreachable") =>
                 $"unavailable: {why} Is the cluster running? `flotilla dev` starts one; "
-                    + $"--endpoint or FLOTILLA_ENDPOINT names another.{(isBegun ? $" If it is: {GoesOn}." : "")}",
+                    + $"--endpoint or FLOTILLA_ENDPOINT names another.{(isBegun ? $" If it is: {undone}." : "")}",
             (CallOutcome.Unavailable, "not_joined") => $"unavailable: {why}",
             (CallOutcome.Unavailable, "replica_unavailable") =>
                 $"refused: {why} Fix the cause, and run the same command again to continue.",

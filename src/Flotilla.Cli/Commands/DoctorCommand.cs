@@ -132,9 +132,11 @@ internal sealed class DoctorCommand : CliCommand
         }
 
         shell.Out.WriteLine(title);
-        foreach (var (check, level, text, command) in findings)
+        foreach (var finding in findings)
         {
+            var (check, level, text, command) = finding;
             var lines = shell.OutIsTerminal ? Prose.Wrap(Printable.Field(text), Math.Max(30, shell.Width - Indent)) : Printable.Field(text);
+            lines += finding.LookFirst is { } look ? $"\nLook first:\n  {Printable.Lines(look)}\nLast resort:" : "";
             lines += command is null ? "" : $"\n  {Printable.Lines(command)}";
             shell.Out.WriteLine($"  {level,-10} {check}".PadRight(Indent) + lines.ReplaceLineEndings("\n" + new string(' ', Indent)));
         }

@@ -92,13 +92,13 @@ internal sealed class NodeCommand : CliCommand
         : base(
             "node",
             "Runs one node until Ctrl-C or SIGTERM.",
-            "flotilla node --node-id A --http 127.0.0.1:8001 --rpc 127.0.0.1:50051 --data-dir data/A "
-                + "--initial-cluster \"A=127.0.0.1:50051,B=127.0.0.1:50052,C=127.0.0.1:50053\"",
+            "flotilla node --node-id A --http 127.0.0.1:8001 --rpc 127.0.0.1:8051 --data-dir data/A "
+                + "--initial-cluster \"A=127.0.0.1:8051,B=127.0.0.1:8052,C=127.0.0.1:8053\"",
             "one of three nodes; start B and C in the same way",
             "flotilla node --node-id A --grpc-port 50051 --http-port 8001 --host 127.0.0.1 "
                 + "--grpc-peers \"B=127.0.0.1:50052,C=127.0.0.1:50053\" --data-dir data/A",
             "the flags of an earlier program: one shard, and no forwarding",
-            "flotilla node --node-id D --http 127.0.0.1:8004 --rpc 127.0.0.1:50054 --data-dir data/D --join 127.0.0.1:50051 --zone b",
+            "flotilla node --node-id D --http 127.0.0.1:8004 --rpc 127.0.0.1:8054 --data-dir data/D --join 127.0.0.1:8051 --zone b",
             "joins the cluster of the node with this RPC address, and takes its share from other nodes with a zone",
             "flotilla node --node-id E --http 127.0.0.1:8005 --rpc 127.0.0.1:50055 --data-dir data/E --join wait",
             "waits until it is added: flotilla add-node E 127.0.0.1:50055")

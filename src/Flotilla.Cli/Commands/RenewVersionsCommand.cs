@@ -30,6 +30,7 @@ internal sealed class RenewVersionsCommand : CliCommand
         return ChangeRun.FollowAsync(
             invocation,
             (client, _, cancel) => client.RenewVersionsAsync(above, TimeSpan.FromSeconds(4), cancel),
-            "all shards give new versions, and all watches have ended");
+            "all shards give new versions, and all watches have ended",
+            undone: "not all shards may give new versions yet; run the same command again before programs write");
     }
 }

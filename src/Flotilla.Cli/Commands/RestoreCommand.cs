@@ -115,8 +115,8 @@ internal sealed class RestoreCommand : CliCommand
         }
 
         await WarnOfQuotasAsync(invocation, client, selection.Destination, target.Room.Bytes);
-        if (await NewVersions.AreNeededAsync(client, backup, selection, shell.Stop)
-            && await BeginNewVersionsAsync(invocation, client, check.ModeEpoch) is { } unavailable)
+        if ((selection is { IsAll: true, NewPrefix: null } || !await NewVersions.IsOwnAsync(client, backup, place.Store, shell.Stop))
+            && await BeginNewVersionsAsync(invocation, client, selection, check.ModeEpoch) is { } unavailable)
         {
             return unavailable;
         }
@@ -158,8 +158,17 @@ internal sealed class RestoreCommand : CliCommand
     }
 
     /// <summary>Returns an exit code if the cluster is unavailable.</summary>
-    private static async Task<int?> BeginNewVersionsAsync(Invocation invocation, FlotillaClient client, uint above)
+    private static async Task<int?> BeginNewVersionsAsync(Invocation invocation, FlotillaClient client, Selection selection, uint above)
     {
+        // A copy under a new name must not end the watches of a cluster that is in use.
+        if (selection.NewPrefix is not null)
+        {
+            await invocation.Shell.Err.WriteLineAsync(
+                "flotilla restore: this backup is of another cluster. If programs of that one will use this one, "
+                    + $"first run flotilla renew-versions --above {above}. Otherwise versions that they hold may be given again.");
+            return null;
+        }
+
         var (warning, failure) = await NewVersions.BeginAsync(client.Options, above, invocation.Get(GiveUpAfter), invocation.Shell.Stop);
         if (warning is not null)
         {

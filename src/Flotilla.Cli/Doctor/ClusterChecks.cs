@@ -32,7 +32,7 @@ internal static class ClusterChecks
         }
 
         var problems = (status.Problems ?? [])
-            .Select(static problem => new Diagnosis(CheckOf(problem), problem.Level, problem.Text, problem.Check ?? problem.Command))
+            .Select(static one => new Diagnosis(CheckOf(one), one.Level, one.Text, one.Command) { LookFirst = one.Check })
             .ToLookup(static finding => finding.Check, StringComparer.Ordinal);
         return
         [
@@ -50,7 +50,7 @@ internal static class ClusterChecks
     private static string CheckOf(StatusProblem problem) => problem.Command == ClockComparison.Command ? "clocks"
         : problem.Command == ShellLine.Flotilla("upgrade") ? "releases"
         : problem.Command == ShellLine.Flotilla("hot-keys") ? "load"
-        : problem.Text.Contains("its certificate", StringComparison.Ordinal) ? "certificates"
+        : problem.Text.Contains(" certificate", StringComparison.Ordinal) ? "certificates"
         : "status";
 
     private static Diagnosis Clocks(StatusDocument status)

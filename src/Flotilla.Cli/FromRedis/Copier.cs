@@ -29,11 +29,11 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     /// <param name="name">Names the source and the pattern.</param>
     /// <param name="path">The progress file.</param>
     /// <param name="force">Also if Flotilla has records that the copy may replace.</param>
-    /// <param name="isFinal">Whether to begin anew after a trial copy, whose keys may have changed since.</param>
+    /// <param name="isFinal">Whether to begin anew after an interrupted copy, whose keys may have changed since.</param>
     public async Task RunAsync(string name, string path, bool force, bool isFinal)
     {
         var copy = $"{name} into {(await retries.ReadAsync(() => client.StatusAsync(retries.Stop))).ClusterId}";
-        var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPosition()) { IsFinal = isFinal };
+        var progress = new CopyProgress(CopyProgress.PresentFormat, copy, source.Layout, new ScanPosition());
         var earlier = CopyProgress.Read(path);
         if (earlier?.Copy != copy && !force)
         {
@@ -43,9 +43,9 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
             }
         }
 
-        if (isFinal && earlier is { IsFinal: false })
+        if (isFinal && earlier is not null)
         {
-            retries.Say("begins anew: the interrupted copy had no --delete-extra");
+            retries.Say("begins anew: with --delete-extra all keys are copied");
         }
         else if (earlier?.Copy == copy && earlier.Layout == source.Layout)
         {

@@ -15,9 +15,6 @@ internal sealed record CopyProgress(int Format, string Copy, string Layout, [pro
     /// <summary>The format that this release writes.</summary>
     public const int PresentFormat = 1;
 
-    /// <summary>The copy has <c>--delete-extra</c>, and so began after the writers had stopped.</summary>
-    public bool IsFinal { get; init; }
-
     /// <summary>Reads a file. Null if it does not exist.</summary>
     /// <exception cref="CopyException">The file has other content.</exception>
     public static CopyProgress? Read(string path)

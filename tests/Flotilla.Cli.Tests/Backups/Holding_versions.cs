@@ -89,7 +89,9 @@ public sealed class Holding_versions
         await using var successor = await RealCluster.StartAsync(nodes: 1, shards: 2, flagsOf: lost);
         Assert.Equal(0, (await Terminal.RunAsync(["backup", $"{Terminal.TempDir()}/{name}"], successor.Env.With(new MinuteLater()))).Exit);
         var held = await CursorAsync(successor);
-        await SucceedAsync(successor, "restore", place, "--prefix", "orders/", "--as-prefix", "old/");
+        var renamed = await Terminal.RunAsync(["restore", place, "--prefix", "orders/", "--as-prefix", "old/"], successor.Env);
+        Assert.Equal(0, renamed.Exit);
+        Assert.Contains("first run flotilla renew-versions", renamed.Err, StringComparison.Ordinal);
         Assert.Equal(HttpStatusCode.OK, await WatchAsync(successor, held));
         await SucceedAsync(successor, "restore", place, "--prefix", "orders/");
         Assert.Equal(HttpStatusCode.Gone, await WatchAsync(successor, held));

@@ -46,7 +46,7 @@ add_accessories() {
     gzip -9n "$tree/usr/share/man/man1/flotilla.1"
     install -D -m 644 deploy/package/completion.sh "$tree/usr/share/bash-completion/completions/flotilla"
     add "$doc" deploy/package/copyright README.md
-    find docs -type f -exec install -D -m 644 {} "$tree/$doc/{}" \;
+    find docs deploy/*.yaml -type f -exec install -D -m 644 {} "$tree/$doc/{}" \;
 
     # The notices come from the restored packages, and the program may have been built in another copy of the source.
     [ -e src/Flotilla.Cli/obj/project.assets.json ] || dotnet restore src/Flotilla.Cli -v quiet -nologo -nodeReuse:false

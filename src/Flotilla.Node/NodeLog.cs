@@ -136,7 +136,8 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2102, Level = LogLevel.Warning,
-        Message = "Can't connect to {Peer} at {Address}: {Reason}. The node tries again. Start {Peer}, or check its address.")]
+        Message = "Can't connect to {Peer} at {Address}: {Reason}. The node tries again. Start {Peer} if it is down. "
+            + "Otherwise check its address, and the certificates of both nodes.")]
     public static partial void CannotReachPeer(this ILogger log, NodeId peer, string address, string reason);
 
     [LoggerMessage(EventId = 2103, Level = LogLevel.Warning, Message = "Refused a connection from {Remote}: {Reason}.")]

@@ -17,19 +17,25 @@ internal static class ClusterProblems
     /// <param name="unheard">Who does not hear whom, as far as other processes were asked.</param>
     public static IReadOnlyList<StatusProblem> Of(
         StatusDocument status, IEnumerable<ReplicaDocument> replicas, IEnumerable<StatusProblem> told,
-        IEnumerable<(string Node, string Silent)> unheard) =>
-    [
-        .. Nodes(status)
+        IEnumerable<(string Node, string Silent)> unheard)
+    {
+        var own = told.Select(static problem => problem with { Text = Sentence(problem.Text) }).ToLookup(IsBad);
+
+        // An outage that a process knows of itself, such as an expired certificate, is the cause of those that follow.
+        var all = own[true]
+            .Concat(Nodes(status))
             .Concat(Cuts(status, unheard))
             .Concat(Shards(status, replicas.Where(static replica => replica.Epoch is { Phase: "sealing", Missing.Count: > 0 })))
+            .Concat(Disks(status, own[false]))
             .Concat(Copies(status))
             .Concat(Placement(status.Placement))
             .Concat(ClockComparison.Of(Clocks(status)).Select(static wrong => wrong.Problem))
-            .Concat(told.Select(static problem => problem with { Text = Sentence(problem.Text) }))
-            .Concat(Releases(status))
-            .Distinct()
-            .OrderBy(static problem => problem.Level == StatusProblem.Bad ? 0 : 1),
-    ];
+            .Concat(own[false])
+            .Concat(Releases(status));
+        return [.. all.Distinct().OrderByDescending(IsBad)];
+
+        static bool IsBad(StatusProblem problem) => problem.Level == StatusProblem.Bad;
+    }
 
     /// <summary>"n1, n2 and n3".</summary>
     public static string Names(IEnumerable<string> names)
@@ -134,6 +140,22 @@ internal static class ClusterProblems
                         + "--heal-after says when it goes on without.");
             }
         }
+    }
+
+    /// <summary>Each node warns only of its own disk. Together they may be an outage.</summary>
+    private static IEnumerable<StatusProblem> Disks(StatusDocument status, IEnumerable<StatusProblem> warnings)
+    {
+        var low = status.Nodes.Select(static node => node.Id)
+            .Where(node => warnings.Any(one => one.Text.StartsWith($"The disk of node {node} is nearly full", StringComparison.Ordinal)))
+            .ToHashSet(StringComparer.Ordinal);
+        var stuck = status.Shards.Where(shard => shard is { State: "active", Mode: not "async" } && !HasMajority(shard, low)).ToList();
+        return low.Count == 0 || stuck.Count == 0 ? [] :
+        [
+            new(
+                StatusProblem.Bad,
+                $"{Named(stuck.Select(static shard => shard.Id))}: new records are refused, since no majority of the voters has room on "
+                    + $"its disk. Reads go on. Free space on {Names(low.Order(StringComparer.Ordinal))}."),
+        ];
     }
 
     /// <summary>

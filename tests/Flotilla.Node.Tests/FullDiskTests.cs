@@ -25,7 +25,7 @@ public sealed class FullDiskTests
         var (full, other, _) = cluster.Roles();
         await full.Gateway.WriteAsync("k0", "before");
         await FillAsync(Full, full);
-        Assert.True(full.Warns("keeps nothing that others write"));
+        Assert.True(full.Warns("does not follow the writes of other nodes"));
         Assert.True(cluster.HasLeaders() && cluster.Roles().Leader != full, "another node leads");
 
         // That is more than the space left, and more than the log has prepared.
@@ -51,6 +51,8 @@ public sealed class FullDiskTests
         var node = cluster[cluster.LeaderOf(Shard)];
         await node.Gateway.WriteAsync("k", "before");
         await FillAsync(Full, node);
+        using var http = SimulatedCluster.HttpTo(node.Http);
+        Assert.Matches("""level":"bad","text":"Shard 1: new records are refused""", await http.GetStringAsync("/status"));
         await node.KillAsync();
         await node.StartAsync();
         var words = $"the disk of node {node.Options.NodeId} is nearly full";

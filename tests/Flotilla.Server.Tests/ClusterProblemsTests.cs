@@ -102,6 +102,13 @@ public sealed class ClusterProblemsTests
     }
 
     [Fact]
+    public void What_a_node_knows_of_its_own_outage_comes_before_the_advice_to_recover()
+    {
+        var view = Views.Of("n1 -n2 -n3", "raft -:n1n2n3") with { Problems = [new(StatusProblem.Bad, "its certificate expired")] };
+        Assert.Equal("bad: Its certificate expired.", Shown(view).First());
+    }
+
+    [Fact]
     public void A_wrong_clock_is_named()
     {
         var view = Views.Of("n1 n2 n3", "raft n1:n1n2n3");

@@ -119,7 +119,7 @@ internal static class ClusterChecks
         yield return Ok("addresses", $"{id} answers at {node.Http}.");
         yield return (facts["wal_sync_seconds_sum"], facts["wal_sync_seconds_count"]) is ({ } seconds, { } count and >= EnoughSyncs)
             ? Sync($"of {id} since its start", TimeSpan.FromSeconds(seconds / count))
-            : Unchecked("sync", $"{id} has written too little since its start.");
+            : Unchecked("sync", $"{id} has synced fewer than {EnoughSyncs} times, which gives no reliable mean.");
         yield return (facts["disk_free_bytes"], facts["disk_reserve_bytes"]) is ({ } free, { } reserve)
             ? Room($"on {id}", (long)free, (long)reserve)
             : Unchecked("disk", $"{id} does not tell its free space.");

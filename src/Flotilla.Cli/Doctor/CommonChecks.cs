@@ -27,7 +27,9 @@ internal static class CommonChecks
     {
         var found = $"{Size(free)} are free {where}.";
         var remedy = $" Below {Size(reserve)} the node takes no writes: free space, or give it a larger disk.";
-        return free < reserve ? Bad("disk", found + remedy) : free < 4 * reserve ? Warning("disk", found + remedy) : Ok("disk", found);
+        return free < reserve ? Bad("disk", found + remedy)
+            : free < 4 * reserve ? Warning("disk", $"{found}{remedy} Keep {Size(4 * reserve)} free.")
+            : Ok("disk", found);
     }
 
     public static string Size(long bytes) => bytes < 1 << 30 ? $"{bytes >> 20} MiB" : $"{bytes / (double)(1 << 30):0.0} GiB";

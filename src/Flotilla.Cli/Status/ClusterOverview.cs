@@ -88,7 +88,8 @@ internal sealed record ClusterOverview(
                         .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ToldBy(null, cluster.Warnings))
                         .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []),
                     answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(silent => (a.Node.Id, silent)))
-                        .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, a.Node.Id)))),
+                        .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, a.Node.Id)))
+                        .Where(pair => !answers.Any(a => a.Node.Id == pair.Item2 && a.IsRefused && waitsForSlowNodes))),
             },
             null);
     }

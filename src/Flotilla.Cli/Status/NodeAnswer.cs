@@ -15,15 +15,18 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
     private static readonly TimeSpan EndpointFirst = TimeSpan.FromMilliseconds(300);
 
     /// <summary>Whether the node has answered, or at least shown a certificate.</summary>
-    public bool Runs => Raft is not null || Refusal?.StartsWith("the certificate of", StringComparison.Ordinal) == true;
+    public bool Runs => Raft is not null || IsRefused;
+
+    /// <summary>Whether the node's certificate is refused. That explains why other nodes do not hear it.</summary>
+    public bool IsRefused => Refusal?.StartsWith("the certificate of", StringComparison.Ordinal) == true;
 
     /// <summary>Why the report is missing; null if it is not, or if the cluster knows that the node is down.</summary>
     public StatusProblem? Problem => this switch
     {
         { Raft: not null } => null,
-        { Refusal: { } reason, Runs: true } => new(
+        { Refusal: { } reason, IsRefused: true } => new(
             StatusProblem.Bad,
-            $"Node {Node.Id} runs, but {Printable.Field(reason).TrimEnd('.')}. Give it a new certificate (docs/operate/security.md)."),
+            $"Node {Node.Id} runs, but {Printable.Field(reason).TrimEnd('.')}. Give it a new certificate (docs/operate/on-call.md)."),
         { Refusal: { } reason } => new(StatusProblem.Warning, $"Node {Node.Id} can't be asked: {Printable.Field(reason)}"),
         { Node.Alive: true } => new(
             StatusProblem.Warning,

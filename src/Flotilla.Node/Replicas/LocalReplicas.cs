@@ -356,7 +356,9 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
                 $"the checkpoints of node {_options.NodeId} lag, so writes wait for them. Write less, or get a faster disk");
         }
 
-        foreach (var text in new[] { _disk.Refusal, Memory.Warning, _snapshots.Warning, _incoming.Warning }.OfType<string>())
+        // The refusal also answers a request, and a warning has none.
+        var disk = _disk.Refusal?.Replace(" Nothing was written.", "", StringComparison.Ordinal);
+        foreach (var text in new[] { disk, Memory.Warning, _snapshots.Warning, _incoming.Warning }.OfType<string>())
         {
             yield return new(StatusProblem.Warning, text);
         }

@@ -92,13 +92,16 @@ internal sealed class LimitRefusals
             return [.. _recent.Where(static one => one.IsShown).Select(one => new StatusProblem(
                 StatusProblem.Warning,
                 $"node {node} has refused {one.What} {(one.Times == 1 ? "once" : $"{one.Times} times")} at a limit, and its application "
-                    + $"may not have noticed: {one.Limit}",
+                    + $"may not have noticed: {one.Limit.TrimEnd('.')}. The last refusal was at {one.LastUtc:HH:mm:ss} UTC, "
+                    + $"and this warning ends {ShownFor.TotalMinutes} minutes later",
                 ShellLine.Flotilla("slowlog")))];
         }
     }
 
     private sealed record Recent(string What, string Limit, long Times, long LastAt)
     {
+        public DateTimeOffset LastUtc { get; } = Machine.Current.GetUtcNow();
+
         public bool IsShown => Machine.Current.GetElapsedTime(LastAt) < ShownFor;
     }
 }

@@ -81,11 +81,11 @@ public sealed class DiskWatchTests
         Start(watch);
         Assert.Equal((true, false), (watch.IsLow, watch.IsFull));
         Assert.Equal((true, false), (watch.HasRoomFor(10), watch.HasRoomFor(11)));
-        Assert.DoesNotContain("keeps nothing", watch.Refusal, StringComparison.Ordinal);
+        Assert.DoesNotContain("does not follow", watch.Refusal, StringComparison.Ordinal);
         free = 49;
         await Claim.WithinAsync(0.11, () => watch.IsFull, "the disk is full");
         Assert.Contains("the disk of node n1 is nearly full", watch.Refusal, StringComparison.Ordinal);
-        Assert.Contains("keeps nothing that others write", watch.Refusal, StringComparison.Ordinal);
+        Assert.Contains("does not follow the writes of other nodes", watch.Refusal, StringComparison.Ordinal);
 
         // At the limit, and within the margin above it, the state stays.
         free = 61;
@@ -93,7 +93,7 @@ public sealed class DiskWatchTests
         free = 62;
         await Claim.WithinAsync(0.11, () => !watch.IsFull, "entries are kept again");
         Assert.True(watch.IsLow);
-        Assert.DoesNotContain("keeps nothing", watch.Refusal, StringComparison.Ordinal);
+        Assert.DoesNotContain("does not follow", watch.Refusal, StringComparison.Ordinal);
         free = 126;
         await Claim.WithinAsync(0.11, () => !watch.IsLow, "there is room again");
         Assert.Equal([2005, 2008, 2009, 2006], _log.Lines.Select(l => l.Id.Id));

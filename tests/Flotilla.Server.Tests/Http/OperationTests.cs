@@ -200,8 +200,8 @@ public sealed class OperationTests
         door.Gateway.View = view with { Local = [], Shards = [view.Shards[0], view.Shards[1] with { Voters = [new NodeId("n3")] }] };
         var lines = (await door.GetAsync("/metrics")).Text.Split('\n');
         Assert.Equal(
-            ["flotilla_shard_voters_alive{shard=\"2\"} 0"],
-            lines.Where(static line => line.StartsWith("flotilla_shard_voters_alive", StringComparison.Ordinal)));
+            "flotilla_shard_voters_alive{shard=\"2\"} 0",
+            Assert.Single(lines, static line => line.StartsWith("flotilla_shard_voters_alive", StringComparison.Ordinal)));
     }
 
     [SimulatedFact]

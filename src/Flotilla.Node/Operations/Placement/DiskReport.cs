@@ -45,7 +45,10 @@ internal sealed class DiskReport(ClusterState cluster, LocalReplicas replicas, R
     /// <summary>A warning while the disk is slow. Any thread.</summary>
     public IEnumerable<StatusProblem> Problems => !_isSlow ? [] :
     [
-        new(StatusProblem.Warning, $"the disk of node {cluster.Self} is ten times slower than the others, so it does not lead. Check it"),
+        new(
+            StatusProblem.Warning,
+            $"the disk of node {cluster.Self} is ten times slower than the others, so it does not lead. Check it. "
+                + $"This ends by itself once the disk has been quick for {SlowAfterMs / 1000} s"),
     ];
 
     /// <inheritdoc/>

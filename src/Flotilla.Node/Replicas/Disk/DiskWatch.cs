@@ -245,7 +245,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
     private string Words(string? refusal, bool isFull)
     {
-        var also = isFull ? ", and keeps nothing that others write, either" : "";
+        var also = isFull ? ", and does not follow the writes of other nodes either" : "";
         return refusal is null
             ? $"the disk of node {node} is nearly full: it takes no records before there are {ShowMiB(LowBytes + (reserve / 4))} MiB "
                 + $"free again{also}. Nothing was written. Free space where its data directory lies"

@@ -74,7 +74,7 @@ internal sealed class WatchStream : IWatchStream
         _closed = closed;
         _log = log;
         _clusterId = cluster.Table.ClusterId;
-        _batchBytes = Math.Clamp(BytesOfAllBatches / Math.Max(1, begins.Count), 4 << 10, 64 << 10);
+        _batchBytes = BatchBytesOf(begins.Count);
         _queue = Channel.CreateBounded<Batch>(new BoundedChannelOptions(Math.Max(1, begins.Count)) { SingleReader = true });
         _namesGroups = cluster.Level >= FormatLevel.CursorGroups;
         _groups = begins.ToDictionary(static begin => begin.Route.Shard, static begin => begin.Route.Group);
@@ -113,6 +113,9 @@ internal sealed class WatchStream : IWatchStream
     ];
 
     private Dictionary<ShardId, ShardTask> Tasks => Volatile.Read(ref _tasks);
+
+    /// <summary>How many bytes of events a watch of that many shards takes from each at a time.</summary>
+    public static int BatchBytesOf(int shards) => Math.Clamp(BytesOfAllBatches / Math.Max(1, shards), 4 << 10, 64 << 10);
 
     /// <inheritdoc/>
     public WatchEvent? TryTake()

@@ -147,7 +147,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             var past = cursor.Where(c => table.Of(c.Shard) is null).Select(c => table.OfAny(c.Shard)).OfType<ShardRoute>();
             begins = [.. living.Concat(past).Select(route => (route, cursor.FirstOrDefault(c => c.Shard == route.Shard).At))];
             var ahead = new HashSet<ShardId>();
-            if (await LostAsync(table, cursor, begins, ends, over, ahead, request.Forward, deadline, cancellation) is { } lost)
+            if (await LostAsync(table, cursor, begins, ends, over, ahead, request, deadline, cancellation) is { } lost)
             {
                 return lost;
             }
@@ -194,7 +194,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         WatchReply[] ends,
         HashSet<ShardId> over,
         HashSet<ShardId> ahead,
-        bool forward,
+        WatchRequest request,
         Instant deadline,
         CancellationToken cancellation)
     {
@@ -215,8 +215,14 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             }
         }
 
+        var batchBytes = WatchStream.BatchBytesOf(begins.Count);
         var walks = await Task.WhenAll(begins.Select((begin, i) => WalkAsync(
-            begin.Route, begin.At, i < ends.Length ? ends[i].Reached : begin.At, forward, deadline, cancellation)));
+            begin.Route,
+            new WatchPull(PullKind.Events, begin.At, request.Filter, batchBytes),
+            i < ends.Length ? ends[i].Reached : begin.At,
+            request.Forward,
+            deadline,
+            cancellation)));
         for (var i = 0; i < walks.Length; i++)
         {
             var shard = begins[i].Route.Shard;
@@ -250,11 +256,12 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         WatchOutcome.NoQuorum, null, cluster.WithMissing($"no event was missed, try again: shard {route.Shard} had {lacks}", route));
 
     /// <summary>
-    /// Reads all notices of one shard after a position. Returns those of slots that came, or why there is no answer.
+    /// Reads what the watch will read of one shard, since older events are kept only for some keys. Returns the notices of slots that
+    /// came, or why there is no answer.
     /// </summary>
     private async Task<(PullCode Code, List<ShardEvent> Arrivals)> WalkAsync(
         ShardRoute route,
-        EventPosition at,
+        WatchPull pull,
         EventPosition end,
         bool forward,
         Instant deadline,
@@ -263,9 +270,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         var arrivals = new List<ShardEvent>();
         while (true)
         {
-            // The filter matches no key, because no key is empty. So only notices come.
-            var reply = await sources.AskAsync(
-                route, new WatchPull(PullKind.Events, at, new EventFilter(default, IsKey: true), 1), 1, forward, deadline, cancellation);
+            var reply = await sources.AskAsync(route, pull, 1, forward, deadline, cancellation);
             if (reply.Code == PullCode.InRegisters)
             {
                 return (PullCode.Ok, arrivals); // No event was lost. The stream will report the mode at once.
@@ -277,12 +282,12 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             }
 
             arrivals.AddRange(reply.Events.Where(static notice => notice.Kind == ShardEventKind.Came));
-            if (reply.Reached <= at || reply.Reached >= end)
+            if (reply.Reached <= pull.From || reply.Reached >= end)
             {
                 return (PullCode.Ok, arrivals);
             }
 
-            at = reply.Reached;
+            pull = pull with { From = reply.Reached };
         }
     }
 }

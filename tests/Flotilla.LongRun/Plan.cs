@@ -10,4 +10,7 @@ internal sealed record Plan(int Seed, TimeSpan Duration, long RecordBytes)
 
     /// <summary>For all nodes and backups together.</summary>
     public const long MaxDiskBytes = 40_000_000_000;
+
+    /// <summary>In a shorter run, caches are still filling: after the start, and after the full disk.</summary>
+    public bool FillsCaches => Duration >= TimeSpan.FromMinutes(30);
 }

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Flotilla.Client;
 using Flotilla.LongRun;
 using Flotilla.LongRun.Cluster;
 using Flotilla.LongRun.Loads;
@@ -26,9 +27,16 @@ async Task RunAsync()
 {
     await fleet.StartAsync();
     using var db = fleet.Connect("shop");
-    var records = new Records(db, plan);
     using var locks = new Locks(db);
-    Load[] loads = [records, new Bank(db), await Jobs.ConnectAsync(fleet), new Cache(db), locks, new Watches(db)];
+
+    // Loads fail when their client is disposed. A failure is noted before that, since only the first one counts.
+    await journal.WatchAsync(TryAsync(db, locks));
+}
+
+async Task TryAsync(FlotillaDatabase db, Locks locks)
+{
+    var records = new Records(db, plan);
+    Load[] loads = [records, new Bank(db), await Jobs.ConnectAsync(fleet), new Cache(db, plan), locks, new Watches(db)];
     foreach (var load in loads)
     {
         await load.PrepareAsync();

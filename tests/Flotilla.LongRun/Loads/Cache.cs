@@ -3,7 +3,7 @@ using Flotilla.Client;
 namespace Flotilla.LongRun.Loads;
 
 /// <summary>A cache with five times its quota in entries. An entry may be missing, but never old.</summary>
-internal sealed class Cache(FlotillaDatabase db) : Load
+internal sealed class Cache(FlotillaDatabase db, Plan plan) : Load
 {
     public const string Prefix = "shop/cache/";
     public const int QuotaBytes = 32 << 20;
@@ -25,7 +25,7 @@ internal sealed class Cache(FlotillaDatabase db) : Load
         var written = acknowledged.Count(static generation => generation > 0);
         var found = await _entries.ScanAsync(Prefix, acknowledged, acknowledged);
         var percent = 100L * found * ValueBytes / QuotaBytes;
-        Claim.That(percent <= 110 && (found == written || percent >= 70), $"the cache has {percent} % of its quota");
+        Claim.That(percent <= 110 && (percent >= 70 || !plan.FillsCaches), $"the cache has {percent} % of its quota");
         return $"{found:N0} of {written:N0} entries are left after {_entries.Writes:N0} writes, which is {percent} % of the quota";
     }
 }

@@ -7,9 +7,6 @@ namespace Flotilla.LongRun.Report;
 /// <summary>Judges what only the whole run can show.</summary>
 internal static partial class Verdict
 {
-    /// <summary>In a shorter run, caches and tables are still filling.</summary>
-    private static readonly TimeSpan LongEnoughForGrowth = TimeSpan.FromMinutes(30);
-
     /// <summary>A freeze lasts up to 9 s, and the client gives a frozen node 6 s.</summary>
     private static readonly TimeSpan EffectOfFault = TimeSpan.FromSeconds(15);
 
@@ -48,7 +45,7 @@ internal static partial class Verdict
             var found = $"memory of {spared.Id}, {what}: {string.Join(", ", medians.Select(static one => $"{one:0}"))} MiB in the fifths";
             journal.Say(found);
             Claim.That(medians.TrueForAll(static one => one > 0), $"readings are missing: {found}");
-            Claim.That(plan.Duration < LongEnoughForGrowth || medians[^1] <= (1.05 * medians[1]) + 8, $"it grows: {found}");
+            Claim.That(!plan.FillsCaches || medians[^1] <= (1.05 * medians[1]) + 8, $"it grows: {found}");
         }
     }
 

@@ -399,7 +399,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         _events.OnDown(session);
         if (last && !_stop.IsCancellationRequested)
         {
-            _log.PeerDown(link.Peer, cause?.Message ?? "the other side closed it");
+            _log.PeerDown(link.Peer, cause?.Message.TrimEnd('.') ?? "the other side closed it");
             if (!link.IsRouter)
             {
                 Own(ProbeAsync(link));

@@ -59,19 +59,22 @@ internal sealed class Fleet(string program, string work, string results, Journal
 
     public Task<string> AsUserAsync(string user, params string[] words) => FlotillaAsync([.. words, "--token-file", TokenOf(user)]);
 
-    /// <summary>Waits until no node knows of a problem, and nothing is being copied.</summary>
-    public Task HealedAsync() => Claim.WithinAsync(TimeSpan.FromMinutes(15), async () =>
+    /// <summary>Waits until no node knows of a problem, and nothing is being copied. Says every 20 s what it waits for.</summary>
+    public Task HealedAsync()
     {
-        foreach (var node in Members)
+        var told = journal.Elapsed;
+        return Claim.WithinAsync(TimeSpan.FromMinutes(15), async () =>
         {
-            if (ObstacleAt(node, await StatusOfAsync(node)) is { } obstacle)
+            var obstacle = await ObstacleAsync();
+            if (obstacle is not null && journal.Elapsed - told >= TimeSpan.FromSeconds(20))
             {
-                return $"{node.Id}: {obstacle}";
+                told = journal.Elapsed;
+                journal.Say($"  not healed yet, {obstacle}");
             }
-        }
 
-        return null;
-    });
+            return obstacle;
+        });
+    }
 
     public async Task<StatusDocument?> StatusOfAsync(Node node)
     {
@@ -84,6 +87,19 @@ internal sealed class Fleet(string program, string work, string results, Journal
     {
         var shards = (await StatusOfAsync(Members.First()))?.Shards ?? [];
         return [.. Members.OrderBy(node => shards.Count(shard => shard.Leader == node.Id))];
+    }
+
+    private async Task<string?> ObstacleAsync()
+    {
+        foreach (var node in Members)
+        {
+            if (ObstacleAt(node, await StatusOfAsync(node)) is { } obstacle)
+            {
+                return $"{node.Id}: {obstacle}";
+            }
+        }
+
+        return null;
     }
 
     private string? ObstacleAt(Node node, StatusDocument? status) => status switch

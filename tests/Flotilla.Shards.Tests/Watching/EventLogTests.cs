@@ -251,7 +251,8 @@ public sealed class EventLogTests
             log.Apply(1000, i <= 500 ? Command.Increment(B("small"), 1) : Command.Put(B("large"), new byte[200_000]));
         }
 
-        var (events, read) = (log.Machine.Events!, new List<ShardEvent>());
+        var events = log.Machine.Events!;
+        var read = new List<ShardEvent>();
         Assert.True(events.Floor > EventPosition.After(new LogIndex(500)));
         Assert.True(events.Read(EventPosition.Zero, log.Machine.LastApplied, new(B("small"), IsKey: true), 1 << 20, 1 << 20, read, out _));
         Assert.Equal(500, read.Count);

@@ -1,3 +1,4 @@
+using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Flotilla.Cluster.Tests.Harness;
@@ -23,10 +24,18 @@ public sealed class SystemdTests : IDisposable
 
         cluster.Start(first);
         Assert.Equal("READY=1", await HeardAsync(first));
-        Assert.NotNull(await first.StatusAsync());
+        Assert.Equal(HttpStatusCode.OK, await AskOnceAsync(first));
 
         cluster.StartJoining(joining, contact: absent);
         Assert.Equal("READY=1", await HeardAsync(joining));
+    }
+
+    // A FlotillaClient would try again, and so hide a port that opens too late.
+    private static async Task<HttpStatusCode> AskOnceAsync(TestNode node)
+    {
+        using var http = new HttpClient();
+        using var response = await http.GetAsync(new Uri($"http://{node.Http}/raft/status"), TestContext.Current.CancellationToken);
+        return response.StatusCode;
     }
 
     private async Task<string> HeardAsync(TestNode node)

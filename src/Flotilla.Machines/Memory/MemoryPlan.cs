@@ -47,6 +47,9 @@ public sealed record MemoryPlan(long Total)
 
     private long HeapAndCache => Total - Program - RocksDb;
 
+    // The cache keeps the rest, whatever the others need.
+    private long Movable => HeapAndCache - (HeapAndCache / 32);
+
     // A node that can't afford the usual heap caches a third of what it has beyond the smallest heap.
     private long SmallCache => Math.Max(HeapAndCache / 16, (HeapAndCache - LeastHeap) / 3);
 
@@ -58,16 +61,24 @@ public sealed record MemoryPlan(long Total)
     /// <param name="native">The RAM outside the heap and the cache; 0 if it is unknown.</param>
     public MemoryAccounts Divide(long heap, long native)
     {
-        var movable = HeapAndCache - (HeapAndCache / 32);
-        var excess = Math.Clamp(native - WholeProgram - RocksDb, 0, movable - UsualHeap);
+        var excess = ExcessOf(native);
 
         // The cache gives way a little early, since the heap may grow until the next division.
-        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, movable - excess);
+        var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, Movable - excess);
         var rest = HeapAndCache - excess - forHeap;
         var forCache = Math.Min(rest, MaxCache);
         return new MemoryAccounts(Program + excess, RocksDb, forHeap, forCache, Free: rest - forCache);
     }
 
-    /// <summary>How large the heap may be while the cache takes so much.</summary>
-    public long HeapBeside(long cache) => Math.Clamp(HeapAndCache - cache, Math.Min(UsualHeap, MaxHeap), MaxHeap);
+    /// <summary>How large the heap may be beside the rest of the process.</summary>
+    /// <param name="cache">The RAM of the cache.</param>
+    /// <param name="native">The RAM outside the heap and the cache.</param>
+    public long HeapBeside(long cache, long native) =>
+        Math.Clamp(HeapAndCache - ExcessOf(native) - cache, Math.Min(UsualHeap, MaxHeap), MaxHeap);
+
+    /// <summary>Whether so much RAM outside the heap and the cache costs the cache more than an eighth.</summary>
+    internal bool SqueezesCache(long native) => ExcessOf(native) > (HeapAndCache - UsualHeap) / 8;
+
+    // What the program and RocksDB take beyond their accounts, as far as the cache can give it up.
+    private long ExcessOf(long native) => Math.Clamp(native - WholeProgram - RocksDb, 0, Movable - UsualHeap);
 }

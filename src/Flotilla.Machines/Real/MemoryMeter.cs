@@ -1,3 +1,4 @@
+using Flotilla.Machines.Linux;
 using Flotilla.Machines.Memory;
 
 namespace Flotilla.Machines.Real;
@@ -11,12 +12,14 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
 {
     private const double FirstPauseMs = 1000;
     private const double LongestPauseMs = 10_000;
+    private const long TrimPauseMs = 10_000;
 
     private long _collection = -1;
     private long _alive;
     private long _recordsThen;
     private long _aliveThen = long.MaxValue;
     private long _askedAtMs;
+    private long _trimmedAtMs;
     private double _pauseMs = FirstPauseMs;
 
     public long ResidentBytes { get; private set; }
@@ -64,7 +67,13 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
         // On other systems released slabs stay in RAM, and would count as the program's.
         ResidentBytes = OperatingSystem.IsLinux() ? Environment.WorkingSet : 0;
         var nativeBytes = Math.Max(0, ResidentBytes - heapBytes - slabBytes);
-        HeapHeadroom.LimitBytes = HeapLimit.Plan.HeapBeside(slabBytes);
+        HeapHeadroom.LimitBytes = HeapLimit.Plan.HeapBeside(slabBytes, nativeBytes);
+        if (HeapLimit.Plan.SqueezesCache(nativeBytes) && RealMachine.Instance.NowMs - _trimmedAtMs >= TrimPauseMs)
+        {
+            _trimmedAtMs = RealMachine.Instance.NowMs;
+            Malloc.Trim();
+        }
+
         return HeapLimit.Plan.Divide(heapBytes, nativeBytes);
     }
 

@@ -35,6 +35,19 @@ public sealed class HeapLimitTests
         Assert.Equal((totalMiB, cacheMiB), (accounts.Total / MiB, accounts.Cache / MiB));
     }
 
+    [Theory]
+    [InlineData(512, 150)]
+    [InlineData(512, 220)]
+    [InlineData(512, 280)]
+    [InlineData(4096, 900)]
+    public void The_heap_may_not_take_what_the_cache_has_given_up_for_a_grown_program(long memoryMiB, long nativeMiB)
+    {
+        var plan = new MemoryPlan(memoryMiB * MiB);
+        var cache = plan.Divide(heap: 0, nativeMiB * MiB).Cache;
+        var heap = plan.HeapBeside(cache, nativeMiB * MiB);
+        Assert.InRange(heap + cache + (nativeMiB * MiB), plan.Total - (8 * MiB), plan.Total);
+    }
+
     [Fact]
     public void The_accounts_add_up_to_the_total_whatever_the_process_takes()
     {

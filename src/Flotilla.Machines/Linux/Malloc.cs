@@ -1,0 +1,24 @@
+using System.Runtime.InteropServices;
+
+namespace Flotilla.Machines.Linux;
+
+/// <summary>The allocator of the C library, from which RocksDB, OpenSSL and the runtime's compiler take their memory.</summary>
+internal static partial class Malloc
+{
+    /// <summary>Returns the RAM of its free pages. By itself glibc keeps them for the threads that have used them last.</summary>
+    public static void Trim()
+    {
+        try
+        {
+            _ = Trim(keptBytes: 0);
+        }
+        catch (EntryPointNotFoundException)
+        {
+            // musl returns them at once.
+        }
+    }
+
+    [LibraryImport("libc", EntryPoint = "malloc_trim")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.SafeDirectories)]
+    private static partial int Trim(nuint keptBytes);
+}

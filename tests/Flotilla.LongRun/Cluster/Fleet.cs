@@ -51,9 +51,7 @@ internal sealed class Fleet(string program, string work, string results, Journal
     public FlotillaDatabase Connect(string user) =>
         FlotillaDatabase.Connect($"{Endpoints},ca={Authority},tokenFile={TokenOf(user)},timeout=60s");
 
-    /// <summary>A client that asks only this node, and gives up soon.</summary>
-    public FlotillaDatabase AdminOf(Node node) =>
-        FlotillaDatabase.Connect($"{node.Http},ca={Authority},certificate={Certificates}/admin.crt,timeout=3s");
+    public Scraper NewScraper() => new(Authority, user: $"{Certificates}/admin");
 
     public Task<string> AsAdminAsync(params string[] words) => FlotillaAsync([.. words, "--cert", $"{Certificates}/admin.crt"]);
 
@@ -78,7 +76,7 @@ internal sealed class Fleet(string program, string work, string results, Journal
 
     public async Task<StatusDocument?> StatusOfAsync(Node node)
     {
-        using var admin = AdminOf(node);
+        using var admin = FlotillaDatabase.Connect($"{node.Http},ca={Authority},certificate={Certificates}/admin.crt,timeout=3s");
         return (await admin.Client.StatusAsync()).Document;
     }
 

@@ -7,18 +7,24 @@ internal sealed class Gauges(Fleet fleet, Journal journal, Node spared)
 {
     public Task RunAsync(CancellationToken end) => journal.WatchAsync(RepeatAsync(end));
 
+    private static Reading WithParts(Reading reading, Dictionary<string, long?> metrics) => reading with
+    {
+        Data = metrics.GetValueOrDefault("flotilla_memory_used_bytes"),
+        Program = metrics.GetValueOrDefault("flotilla_memory_account_bytes{account=\"program\"}"),
+    };
+
     private async Task RepeatAsync(CancellationToken end)
     {
-        using var admin = fleet.AdminOf(spared);
+        using var scraper = fleet.NewScraper();
         using var ticks = new PeriodicTimer(TimeSpan.FromSeconds(2));
         while (!end.IsCancellationRequested)
         {
-            var data = (await admin.Client.RaftStatusAsync(CancellationToken.None)).Document?.Memory?.Used;
+            var metrics = await scraper.ReadAsync(spared);
             var diskBytes = new DirectoryInfo(fleet.Backups).EnumerateFiles().Sum(static file => file.Exists ? file.Length : 0);
             foreach (var node in fleet.Members)
             {
-                var reading = new Reading(journal.Elapsed, node.Id, node.ResidentBytes, node == spared ? data : null, node.Disk.UsedBytes);
-                journal.Readings.Enqueue(reading);
+                var reading = new Reading(journal.Elapsed, node.Id, node.ResidentBytes, node.Disk.UsedBytes);
+                journal.Readings.Enqueue(node == spared ? WithParts(reading, metrics) : reading);
                 diskBytes += reading.Disk;
                 Claim.That((reading.Resident ?? 0) >> 20 <= Plan.NodeMemoryMiB, $"{node.Id} takes {reading.Resident >> 20} MiB of memory");
             }

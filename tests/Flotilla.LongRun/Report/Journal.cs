@@ -19,9 +19,15 @@ internal sealed record Happening(HappeningKind Kind, string Text, TimeSpan From,
 /// <param name="At">The time since the faults began.</param>
 /// <param name="Node">The node.</param>
 /// <param name="Resident">The memory of its process.</param>
-/// <param name="Data">What its data takes beside the cache, without garbage.</param>
 /// <param name="Disk">The size of its files.</param>
-internal sealed record Reading(TimeSpan At, string Node, long? Resident, long? Data, long Disk);
+internal sealed record Reading(TimeSpan At, string Node, long? Resident, long Disk)
+{
+    /// <summary>What its data takes beside the cache, without garbage.</summary>
+    public long? Data { get; init; }
+
+    /// <summary>The memory outside the heap and the cache. A leak there does not show in the process, since the cache gives way.</summary>
+    public long? Program { get; init; }
+}
 
 /// <summary>All that happens in a run, and its first failure. Thread-safe.</summary>
 internal sealed class Journal

@@ -38,6 +38,7 @@ internal static partial class Verdict
         var fifths = readings.Chunk((readings.Count / 5) + 1).ToList();
         Compare("process", static reading => reading.Resident);
         Compare("data beside the cache", static reading => reading.Data);
+        Compare("program", static reading => reading.Program);
 
         void Compare(string what, Func<Reading, long?> bytesOf)
         {

@@ -2,10 +2,10 @@
 # Builds an ASP.NET application from the packages in an empty folder, and runs it as three processes: on three nodes, and on Redis with
 # FusionCache's backplane. Prints how soon the others see a write, and how many reads are stale after a kill and after a cut.
 #
-#   tests/soak/shop.sh [--no-build]
+#   tests/soak/shop.sh        NO_BUILD=1 uses the last build and the last packages.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-scripts/pack.sh "$@" >&2
+[ -n "${NO_BUILD:-}" ] || scripts/pack.sh >&2
 root=$PWD
 version=$(basename artifacts/packages/Flotilla.Client.*.nupkg .nupkg)
 work=$(mktemp -d)

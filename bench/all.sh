@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the commands in the code blocks of the page "Performance", one after the other, with the program of scripts/release.sh. That takes
-# about three hours. The output of each command stays in artifacts/performance/VERSION, and a second call runs only what is missing there.
+# hours. The output of each command stays in artifacts/performance/VERSION, and a second call runs only what is missing there.
 #
 #   bench/all.sh [PAGE]        docs/internals/benchmarks.md says what it needs
 set -euo pipefail

@@ -67,8 +67,11 @@ public abstract class Machine : TimeProvider
     /// <summary>The ticks for which the machine's processors were busy with any process, and all their ticks; 0 if unknown.</summary>
     public abstract (long Busy, long All) ProcessorTicks { get; }
 
-    /// <summary>How long the calling thread has had a processor, and how long the garbage collector has stopped all threads.</summary>
-    public abstract (TimeSpan Running, TimeSpan Collecting) ThreadTime { get; }
+    /// <summary>How long the calling thread has had a processor.</summary>
+    public abstract TimeSpan ThreadTime { get; }
+
+    /// <summary>How long the garbage collector has stopped all threads.</summary>
+    public abstract TimeSpan CollectionPauses { get; }
 
     /// <summary>The memory of the process, and how it is divided.</summary>
     public abstract MemoryPlan Memory { get; }

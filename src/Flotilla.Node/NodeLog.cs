@@ -83,6 +83,12 @@ internal static partial class NodeLog
     public static partial void MemoryTakesAgain(this ILogger log, int percent, long budget);
 
     [LoggerMessage(
+        EventId = 2014, Level = LogLevel.Information,
+        Message = "This node has paused for {Ms} ms, of which garbage collection took {CollectionMs} ms. "
+            + "Other causes are a busy or frozen machine, and swapping. A leader that pauses too long is replaced.")]
+    public static partial void Paused(this ILogger log, long ms, long collectionMs);
+
+    [LoggerMessage(
         EventId = 2030, Level = LogLevel.Warning,
         Message = "This node takes {Resident} MiB of RAM, although it may take only {Total} MiB. "
             + "Start it with more memory (--memory), and report this with its metrics.")]

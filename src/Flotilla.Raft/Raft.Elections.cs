@@ -21,7 +21,11 @@ public sealed partial class Raft
     /// </summary>
     private const double HintSpreadMs = 50;
 
-    private const int StepsOfVote = 4;
+    /// <summary>
+    /// A vote takes some four steps of processes that are all late: the candidate's log, the voter, its log, and the candidate. And on an
+    /// overloaded machine a leader now and then pauses for five times the lateness, and should stay the leader.
+    /// </summary>
+    private const int TimeoutPerLateness = 8;
 
     private readonly Dictionary<NodeId, Vote> _preVotes = [];
     private readonly Dictionary<NodeId, Vote> _votes = []; // Of the present term.
@@ -36,10 +40,7 @@ public sealed partial class Raft
     /// <summary>How late the processes of this cluster react. The host sets it.</summary>
     public Lateness Lateness { get; set; } = Lateness.None;
 
-    /// <summary>
-    /// The present election timeout: the configured one, or longer while most voters are overloaded. A vote takes some four steps of
-    /// processes that are all late: the candidate's log, the voter, its log, and the candidate.
-    /// </summary>
+    /// <summary>The present election timeout: the configured one, or longer while most voters are overloaded.</summary>
     public int ElectionTimeoutMs => TimeoutFor(Lateness.OfMajority(Configuration.Voters));
 
     /// <summary>This replica has asked for votes in the present term, and knows no leader.</summary>
@@ -50,7 +51,7 @@ public sealed partial class Raft
         Role == Role.Leader || (!Leader.IsNone && _now.MsSince(_lastLeaderContact) < ElectionTimeoutMs);
 
     private int TimeoutFor(int latenessMs) => Math.Clamp(
-        StepsOfVote * latenessMs,
+        TimeoutPerLateness * latenessMs,
         _options.ElectionTimeoutMs,
         Math.Max(_options.ElectionTimeoutMs, _options.LongestElectionTimeoutMs));
 

@@ -24,7 +24,7 @@ internal static partial class NodeScripts
             TimeLimitMs = (int)options.ScriptTimeout.TotalMilliseconds,
             MemoryBytes = MemoryBudget.OfProcess.ScriptBytes,
             ClockMs = () => machine.GetElapsedTime(began).TotalMilliseconds,
-            ThreadTime = () => machine.ThreadTime,
+            ThreadTime = () => (machine.ThreadTime, machine.CollectionPauses),
             Log = (level, text) => ScriptSays(log, Levels[level], text),
         };
     }

@@ -52,7 +52,7 @@ public sealed class LatenessTests
     public void A_majority_that_is_late_stretches_the_election_timeout_within_its_bounds_and_a_minority_does_not()
     {
         Assert.Equal(300, TimeoutWith(new RaftOptions(), 0, 0, 8192));
-        Assert.Equal(1024, TimeoutWith(new RaftOptions(), 0, 256, 8192));
+        Assert.Equal(2048, TimeoutWith(new RaftOptions(), 0, 256, 8192));
         Assert.Equal(3000, TimeoutWith(new RaftOptions(), 8192, 8192, 8192));
         Assert.Equal(300, TimeoutWith(new RaftOptions { LongestElectionTimeoutMs = 300 }, 8192, 8192, 8192));
     }

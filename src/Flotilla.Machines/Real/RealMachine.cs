@@ -47,7 +47,9 @@ internal sealed class RealMachine : Machine
 
     public override (long Busy, long All) ProcessorTicks => ProcessorUse.Read("/");
 
-    public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => (BootClock.OfThread(), GC.GetTotalPauseDuration());
+    public override TimeSpan ThreadTime => BootClock.OfThread();
+
+    public override TimeSpan CollectionPauses => GC.GetTotalPauseDuration();
 
     public override MemoryPlan Memory => HeapLimit.Plan;
 

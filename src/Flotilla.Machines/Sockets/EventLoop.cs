@@ -31,6 +31,7 @@ public abstract class EventLoop : IDisposable
     private Action? _diskWork;
     private long _lastSocket;
     private long _workedNs;
+    private long _passBegan;
     private bool _isSending;
     private bool _isClosed;
 
@@ -42,6 +43,9 @@ public abstract class EventLoop : IDisposable
 
     /// <summary>The time of all passes so far, without waits for the disk.</summary>
     public TimeSpan Worked => _machine.GetElapsedTime(0, Volatile.Read(ref _workedNs));
+
+    /// <summary>The time since the last pass began. Only for the loop's thread.</summary>
+    public TimeSpan SincePassBegan => _machine.GetElapsedTime(_passBegan);
 
     /// <summary>
     /// On a loop's thread: has <paramref name="send"/> called once after the step of this pass, however often it is asked for. Returns
@@ -175,7 +179,7 @@ public abstract class EventLoop : IDisposable
     /// <summary>Makes a pass. Returns false if it was the last one; <see cref="End"/> must follow.</summary>
     protected bool Pass()
     {
-        var began = _machine.GetTimestamp();
+        var began = _passBegan = _machine.GetTimestamp();
         var isLast = TakePosted();
         Run(_urgent, long.MaxValue); // The frames of other nodes.
         Run(_light, began + ClientNs); // Single short requests, which should not wait behind pipelines.

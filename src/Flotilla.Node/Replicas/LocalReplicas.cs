@@ -64,7 +64,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     {
         (_options, _state, _network, _cluster, _gossip, _fail, _log) = (options, state, network, cluster, gossip, fail, log);
         var budget = MemoryBudget.OfProcess;
-        _lateness = new LatenessWatch(options.NodeId);
+        _lateness = new LatenessWatch(options.NodeId, log);
         _disk = new DiskWatch(options.NodeId, state.FreeBytes, options.DiskReserveBytes, log)
         {
             IsInPlace = state.IsInPlace,

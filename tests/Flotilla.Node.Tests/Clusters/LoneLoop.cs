@@ -47,7 +47,7 @@ internal sealed class LoneLoop : IDisposable
         };
         _outgoing = new OutgoingStreams(_records, _snapshots.Pace, NullLogger.Instance);
         _incoming = new IncomingStreams(_records, _snapshots.Pace, NullLogger.Instance);
-        var lateness = new LatenessWatch(voters[0]);
+        var lateness = new LatenessWatch(voters[0], NullLogger.Instance);
         Loop = new ShardLoop(
             _loops.Next(), LoopLimits.Default,
             new LoopServices(_writer, _snapshots, _outgoing, _incoming, _records, new HeardPulses(), lateness, _snapshots.Pace, _node),

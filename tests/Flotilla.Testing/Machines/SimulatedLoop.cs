@@ -47,7 +47,6 @@ internal sealed class SimulatedLoop(SimulatedProcess process) : EventLoop
         _isWanted = false;
         Enter();
         _hasEnded = !Pass();
-        var waitMs = WaitMs();
         var diskWork = Leave();
         if (diskWork is not null)
         {
@@ -59,7 +58,7 @@ internal sealed class SimulatedLoop(SimulatedProcess process) : EventLoop
                 Resume(wait);
             });
         }
-        else if (waitMs >= 0 && !_isWanted)
+        else if (WaitMs() is >= 0 and var waitMs && !_isWanted)
         {
             PassAfter(waitMs * 1000L);
         }
@@ -75,6 +74,7 @@ internal sealed class SimulatedLoop(SimulatedProcess process) : EventLoop
         if (_diskWait == wait)
         {
             (_diskWait, _isWanted) = (0, true);
+            _ = WaitMs(); // A real loop asks before each pass.
             PassAfter(0);
         }
     }

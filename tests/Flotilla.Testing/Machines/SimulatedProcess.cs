@@ -82,7 +82,9 @@ public sealed class SimulatedProcess : Machine
 
     public override (long Busy, long All) ProcessorTicks => ((long)(ProcessorTime.User.TotalMicroseconds / Processors), World.NowUs);
 
-    public override (TimeSpan Running, TimeSpan Collecting) ThreadTime => default;
+    public override TimeSpan ThreadTime => default;
+
+    public override TimeSpan CollectionPauses => default;
 
     public override MemoryPlan Memory => MemoryPlan.Around(Host.HeapBytes);
 

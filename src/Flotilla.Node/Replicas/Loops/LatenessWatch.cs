@@ -1,4 +1,5 @@
 using Flotilla.Raft;
+using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -6,10 +7,12 @@ namespace Flotilla.Node.Replicas.Loops;
 /// How late this process reacts, as its loops measure it, and the other nodes, as they say with their frames. Thread-safe.
 /// </summary>
 /// <param name="self">This node.</param>
-internal sealed class LatenessWatch(NodeId self)
+/// <param name="log">Gets the long pauses.</param>
+internal sealed class LatenessWatch(NodeId self, ILogger log)
 {
     private readonly Lock _gate = new();
     private readonly LatenessMeter _meter = new();
+    private readonly PauseLog _pauses = new(log);
     private readonly Dictionary<NodeId, int> _late = [];
     private volatile Lateness _all = Lateness.None;
     private volatile int _ownMs;
@@ -25,6 +28,7 @@ internal sealed class LatenessWatch(NodeId self)
     {
         lock (_gate)
         {
+            _pauses.Note(ms, now);
             if (_meter.Note(ms, now))
             {
                 _ownMs = _meter.Ms;

@@ -186,7 +186,10 @@ internal sealed partial class ShardLoop : ILoopWork
     /// <inheritdoc/>
     int ILoopWork.WaitMs()
     {
+        // The loop has not looked at its sockets and timers since it meant to wake, or since something woke it earlier.
         var now = NodeClock.Now;
+        _services.Lateness.Note(Math.Max(now.MsSince(_wakesAt), _loop.SincePassBegan.TotalMilliseconds), now);
+
         var ms = _inbox.IsEmpty ? _dueAt.MsSince(now) : 0;
         var waitMs = ms <= 0 ? 0 : (int)Math.Ceiling(ms + TimerSlackMs);
         _wakesAt = now.PlusMs(waitMs);
@@ -201,11 +204,7 @@ internal sealed partial class ShardLoop : ILoopWork
         DispatchAll(inputs, clock);
         TouchDue(clock);
         FlushTouched(clock);
-
-        // Whatever should have happened since the loop meant to wake, or since the step began, happens only now.
-        var end = NodeClock.Now;
-        _services.Lateness.Note(end.MsSince(Instant.Min(_wakesAt, clock.Now)), end);
-        _dueAt = Instant.Min(Instant.Min(_quiet.NextDeadline, _deadlines.Next), end.PlusMs(LongestRestMs));
+        _dueAt = Instant.Min(Instant.Min(_quiet.NextDeadline, _deadlines.Next), clock.Now.PlusMs(LongestRestMs));
     }
 
     private void SetReluctance()

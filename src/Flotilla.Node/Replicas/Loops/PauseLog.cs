@@ -1,0 +1,38 @@
+using Flotilla.Machines;
+using Flotilla.Raft;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Node.Replicas.Loops;
+
+/// <summary>Logs the pauses of loops that are long enough to explain an election. Not thread-safe.</summary>
+/// <param name="log">The node's log.</param>
+internal sealed class PauseLog(ILogger log)
+{
+    /// <summary>With the 50 ms between two heartbeats, such a pause comes near the election timeout of 300 ms.</summary>
+    private const int LongMs = 200;
+
+    /// <summary>For this time after a line, only a pause of twice the length is logged. All loops notice the same pause.</summary>
+    private const int QuietMs = 10_000;
+
+    private readonly Machine _machine = Machine.Current;
+    private TimeSpan _collected;
+    private Instant _quietUntil;
+    private double _loggedMs;
+
+    /// <summary>A loop has not reacted for this time. Call it after each pass.</summary>
+    public void Note(double ms, Instant now)
+    {
+        var collected = _machine.CollectionPauses;
+        if (ms >= (now < _quietUntil ? 2 * _loggedMs : LongMs))
+        {
+            // A collection may also have run before the pause, while the loop had nothing to do.
+            var pauseMs = (long)ms;
+            var collectionMs = Math.Min(pauseMs, (long)(collected - _collected).TotalMilliseconds);
+            log.Paused(pauseMs, collectionMs);
+            _quietUntil = now.PlusMs(QuietMs);
+            _loggedMs = ms;
+        }
+
+        _collected = collected;
+    }
+}

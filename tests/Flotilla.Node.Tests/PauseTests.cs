@@ -1,0 +1,73 @@
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Topology;
+
+namespace Flotilla.Node.Tests;
+
+/// <summary>A node says when it has paused, and a leader on an overloaded machine outlasts its pauses.</summary>
+public sealed class PauseTests
+{
+    private const int Paused = 2014;
+    private const int RoleChanged = 2200;
+
+    private static readonly ShardId Shard = new(1);
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_leader_logs_a_long_pause_once_and_a_short_one_not_at_all()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster[cluster.LeaderOf(Shard)];
+        await PauseAsync(leader, ms: 150);
+        Assert.Equal(0, cluster.Log.Count(Paused));
+
+        await PauseAsync(leader, ms: 890);
+        Assert.Equal(1, cluster.Log.Count(Paused));
+        Assert.True(cluster.Log.Has(Paused, "has paused for 8"));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_follower_notices_a_pause_that_begins_while_its_loop_waits_for_the_disk()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var follower = cluster[(cluster.LeaderOf(Shard) + 1) % 3];
+
+        // A loop waits only for a disk that has been quick.
+        await WriteAsync(cluster, times: 40);
+        follower.Host.DiskTime = TimeSpan.FromMilliseconds(15);
+        await WriteAsync(cluster, times: 1);
+        await PauseAsync(follower, ms: 250);
+        Assert.True(cluster.Log.Has(Paused, "has paused for 25"));
+    }
+
+    [SimulatedFact]
+    public async Task Where_all_nodes_are_late_a_leader_outlasts_a_pause_of_several_times_that_lateness()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster[cluster.LeaderOf(Shard)];
+        for (var node = 0; node < 3; node++)
+        {
+            cluster[node].Host.Lateness = TimeSpan.FromMilliseconds(100);
+        }
+
+        await WriteAsync(cluster, times: 20);
+        var changes = cluster.Log.Count(RoleChanged);
+        await PauseAsync(leader, ms: 700);
+        Assert.Equal(changes, cluster.Log.Count(RoleChanged));
+    }
+
+    private static async Task WriteAsync(SimulatedCluster cluster, int times)
+    {
+        var redis = await cluster.RedisToAsync(cluster.LeaderOf(Shard));
+        for (var write = 0; write < times; write++)
+        {
+            _ = await redis.AskAsync("SET", "k", "v");
+        }
+    }
+
+    private static async Task PauseAsync(WholeNode node, int ms)
+    {
+        node.Process.IsFrozen = true;
+        await Machine.Current.Delay(ms);
+        node.Process.IsFrozen = false;
+        await Claim.PassAsync(1);
+    }
+}

@@ -36,8 +36,8 @@ internal static partial class NodeLog
     [LoggerMessage(
         EventId = 2005, Level = LogLevel.Error,
         Message = "The disk of the log has only {Free} free bytes, less than the reserve of {Reserve}. "
-            + "This node hands leadership over and accepts no new writes (clients get overloaded). Free space, or use a larger disk; "
-            + "the node then continues by itself.")]
+            + "This node hands leadership over. Where no other node can lead, new writes are refused (clients get overloaded). "
+            + "Free space, or use a larger disk; the node then continues by itself.")]
     public static partial void DiskLow(this ILogger log, long free, long reserve);
 
     [LoggerMessage(
@@ -104,7 +104,7 @@ internal static partial class NodeLog
     [LoggerMessage(
         EventId = 2020, Level = LogLevel.Error,
         Message = "The next segment of the log can't be created: {Reason}; its disk has {Free} free bytes. "
-            + "This node hands leadership over and accepts no new writes (clients get overloaded). "
+            + "This node hands leadership over. Where no other node can lead, new writes are refused (clients get overloaded). "
             + "When half of the current segment is written, it stores no entries of other leaders either. It tries again.")]
     public static partial void LogCannotGrow(this ILogger log, long free, string reason);
 

@@ -44,6 +44,29 @@ public sealed class FullDiskTests
         await full.Gateway.WriteAsync("k", "again");
     }
 
+    [SimulatedTheory]
+    [InlineData(Low, "SET", "k", "v")]
+    [InlineData(Full, "SET", "k", "v")]
+    [InlineData(Low, "EVAL", "return redis.call('set', KEYS[1], 'v')", "1", "k")]
+    public async Task No_write_is_refused_while_the_only_node_without_room_hands_over(long leftBytes, params string[] write)
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster.LeaderOf(Shard);
+        Array.ForEach(cluster.Nodes(), static node => node.Host.DiskTime = TimeSpan.FromMilliseconds(10));
+        var filling = FillAsync(leftBytes, cluster[leader]);
+        await Task.WhenAll(Enumerable.Range(0, 6).Select(async client =>
+        {
+            using var redis = await cluster.RedisToAsync(client % 3);
+            while (!filling.IsCompleted)
+            {
+                Assert.Equal("+OK", await redis.AskAsync(write));
+            }
+        }));
+
+        await filling;
+        Assert.NotEqual(leader, cluster.LeaderOf(Shard));
+    }
+
     [SimulatedFact]
     public async Task The_only_replica_on_a_full_disk_names_it_to_whoever_writes_and_serves_reads_also_after_a_restart()
     {
@@ -117,7 +140,9 @@ public sealed class FullDiskTests
         // A write that the leader accepts before it knows of the full disks is in its log, and gets no answer.
         var first = await second.Gateway.PutAsync("first", "v", new CallOptions(true, false, TimeoutMs: 200));
         Assert.NotEqual(ResultCode.Ok, first.Result.Code);
-        await second.Gateway.RefusesAsync(ResultCode.Overloaded, "are full, so that no majority of shard 1 can keep a write");
+
+        // The words say "full" or "nearly full", by the news that reaches the leader first.
+        await second.Gateway.RefusesAsync(ResultCode.Overloaded, "full, so that no majority of shard 1");
         Assert.Equal("before", await second.Gateway.ReadAsync("k"));
         Assert.Same(leader, cluster.Roles().Leader);
         await FreeAsync(third);

@@ -19,7 +19,7 @@ public sealed partial class SourceTests
         ["Flotilla.Node.Network.PeerTransport"] = 873,
         ["Flotilla.Server.Redis.RedisClient"] = 872,
         ["Flotilla.Client.FlotillaClient"] = 818,
-        ["Flotilla.Node.Replicas.Loops.ShardLoop"] = 785,
+        ["Flotilla.Node.Replicas.Loops.ShardLoop"] = 764,
         ["Flotilla.Shards.State.StateMachine"] = 754,
         ["Flotilla.Storage.Wal"] = 702,
         ["Flotilla.Server.NodeHost"] = 677,

@@ -65,6 +65,11 @@ public sealed class RoomRules : ReplicaPart
             ? low
             : [];
 
+    /// <summary>Whether the other voters whose disks are not known to be low are a majority.</summary>
+    public bool HasRoomElsewhere =>
+        2 * Raft.Configuration.Voters.Count(voter => voter != Context.Self && !Memory.LowOnDisk.Contains(voter))
+            > Raft.Configuration.Voters.Count;
+
     /// <summary>The room that quotas leave.</summary>
     internal QuotaRules Quotas { get; }
 

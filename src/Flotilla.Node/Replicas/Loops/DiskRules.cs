@@ -17,6 +17,15 @@ internal static class DiskRules
                 + "more records. Nothing was written. Free space there, or delete records; it goes on by itself"
             : null);
 
+    /// <summary>
+    /// Whether another node is about to lead the shard, and will take the records for which this one has no room. The gateway repeats a
+    /// write that gets <see cref="ResultCode.NoQuorum"/>, and so finds that leader.
+    /// </summary>
+    public static bool HandsOver(HostedReplica target, LoopServices services) =>
+        services.Host.NoWritesBecause is not null
+        && target.Replica is { Room.HasRoomElsewhere: true, Raft.HasRoomToCommit: true }
+        && services.Host.HasWillingVoter(target.Genesis.Shard);
+
     /// <summary>Names the stall as the cause if a request has waited in vain, or has found too many others waiting.</summary>
     public static Outcome DuringStall(in Outcome answer, string stall) => answer.Result.Code switch
     {
@@ -40,10 +49,9 @@ internal static class DiskRules
 
         if (target.Replica.Room.DiskRefusal is { } refusal && (services.Host.IsFull || target.Replica.Room.MayGrow(write)))
         {
-            // Nothing was written. If other nodes have room, this node no longer leads, and the gateway finds the new leader.
-            // It also repeats an increment whose counter must come from the disk first.
+            // Nothing was written. The gateway also repeats an increment whose counter must come from the disk first.
             var lacksRoom = services.Host.IsFull || target.Replica.Room.MayGrowWhateverIsOnDisk(write);
-            var atLeader = stall is null && lacksRoom ? ResultCode.Overloaded : ResultCode.NoQuorum;
+            var atLeader = stall is null && lacksRoom && !HandsOver(target, services) ? ResultCode.Overloaded : ResultCode.NoQuorum;
             return Outcome.Of(leads ? atLeader : ResultCode.NotLeader, refusal);
         }
 

@@ -1,7 +1,5 @@
 using Flotilla.Calls;
-using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Pacing;
-using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Replicas.Loops;
@@ -23,7 +21,12 @@ internal sealed partial class ShardLoop
         var stall = _services.Host.StalledBecause;
         foreach (var (id, result) in output.Replies)
         {
-            var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explain(hosted, reason) : null };
+            var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explanations.Of(hosted, reason) : null };
+            if (result.Reason is Reason.NoRoomHere && DiskRules.HandsOver(hosted, _services))
+            {
+                answer = answer with { Result = CommandResult.Of(ResultCode.NoQuorum) };
+            }
+
             latencies = latencies.With(hosted.Calls.Complete(id, stall is null ? answer : DiskRules.DuringStall(in answer, stall)), now);
         }
 
@@ -45,34 +48,5 @@ internal sealed partial class ShardLoop
                 call.Fail(ResultCode.NotLeader);
             }
         }
-    }
-
-    /// <summary>What clients are told of a reason; null if its code says enough.</summary>
-    private static string? Explain(HostedReplica hosted, Reason reason) => reason switch
-    {
-        Reason.ReplicasDiffer => $"the replicas of shard {hosted.Genesis.Shard} differ, so it takes no writes. Nothing was written. "
-            + "flotilla status names them, and says what to do",
-        Reason.TooManyRecords limit =>
-            $"the records that this batch names have more than {limit.MaxBytes >> 20} MiB, and must all be in memory at once. "
-            + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)",
-        Reason.Busy busy => busy.Text,
-        Reason.OverQuota quota => quota.Text,
-        Reason.NoRoomHere => hosted.Replica.Room.DiskRefusal,
-        Reason.FullMemory full => $"the memory of {full.Nodes} is full, and shard {hosted.Genesis.Shard} has a replica there. "
-            + "Nothing was written. Delete records, or start the node with more memory (--memory); writes go on by themselves",
-        Reason.FullDisks full => $"full disks keep shard {hosted.Genesis.Shard} from taking a write: those of {full.Nodes}. "
-            + "Nothing was written. Free space there; it goes on by itself",
-        Reason.SilentMember silent => ExplainSilence(hosted, silent.Node),
-        _ => null,
-    };
-
-    private static string ExplainSilence(HostedReplica hosted, NodeId node)
-    {
-        var shard = hosted.Genesis.Shard;
-        var link = hosted.Replica.Modes.LinkTo(node);
-        var broken = link.IsNone ? "" : $": the chain is broken at {link} → {node}";
-        var mode = ClusterState.NameOf(hosted.Replica.Ownership.Mode);
-        return $"node {node} does not answer{broken}, and in mode {mode} shard {shard} must have every write on it. Nothing was written. "
-            + "Start it, wait until it is taken out of the in-sync set (--heal-after), or switch to mode raft";
     }
 }

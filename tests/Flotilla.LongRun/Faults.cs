@@ -61,7 +61,7 @@ internal sealed class Faults(Fleet fleet, Plan plan, Journal journal, Node spare
 
     private Task FillDiskAsync(Node node) => StrikeAsync(HappeningKind.LargeFault, $"disk of {node.Id} is full", async () =>
     {
-        node.Disk.Fill();
+        await node.Disk.FillAsync();
         await Claim.WithinAsync(TimeSpan.FromMinutes(1), async () =>
             (await fleet.StatusOfAsync(node))?.Problems?.Any(static one => one.Text.Contains("disk", StringComparison.Ordinal)) == true
                 ? null

@@ -32,12 +32,14 @@ internal sealed class Disk(string folder)
     }
 
     /// <summary>Takes all free space but a few megabytes at once, as another program might.</summary>
-    public void Fill()
+    public async Task FillAsync()
     {
         const long LeftBytes = 8 << 20;
         var bytes = new DriveInfo(folder).AvailableFreeSpace - LeftBytes;
-        File.OpenHandle(Ballast, FileMode.CreateNew, FileAccess.Write, preallocationSize: bytes).Dispose();
-        _ballastBytes = bytes;
+
+        // If the node has taken more meanwhile, fallocate fails, and keeps all that there was.
+        await Command.RunAsync("sh", "-c", $"fallocate --length {bytes} \"$0\" || test -s \"$0\"", Ballast);
+        _ballastBytes = new FileInfo(Ballast).Length;
     }
 
     public void Free()

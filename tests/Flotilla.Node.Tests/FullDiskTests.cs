@@ -68,6 +68,25 @@ public sealed class FullDiskTests
     }
 
     [SimulatedFact]
+    public async Task Reads_that_wait_at_a_follower_go_to_the_leader_when_its_disk_runs_full()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, full, _) = cluster.Roles();
+        full.Host.Lateness = TimeSpan.FromMilliseconds(10);
+        var filling = FillAsync(Full, full);
+        await Task.WhenAll(Enumerable.Range(0, 16).Select(async client =>
+        {
+            while (!filling.IsCompleted)
+            {
+                await leader.Gateway.WriteAsync($"k{client}", Large);
+                Assert.Equal(Large, await full.Gateway.ReadAsync($"k{client}").Within(TimeSpan.FromSeconds(0.5)));
+            }
+        }));
+
+        await filling;
+    }
+
+    [SimulatedFact]
     public async Task The_only_replica_on_a_full_disk_names_it_to_whoever_writes_and_serves_reads_also_after_a_restart()
     {
         var cluster = await SimulatedCluster.StartAsync(2, shards: 1, replicas: 1);

@@ -235,6 +235,15 @@ public sealed class Admission : ReplicaPart
         }
     }
 
+    /// <summary>Sends the waiting linearizable reads to the leader, since this follower may never store what they wait for.</summary>
+    public void LeaveReadsToLeader()
+    {
+        if (_reads.HasLinearizable)
+        {
+            _reads.RefuseLinearizable();
+        }
+    }
+
     /// <summary>Fits batches and entries to the memory of the smallest member. The node calls this.</summary>
     /// <param name="maxBytes">
     /// The most bytes of the records that one batch names. A larger one gets <see cref="Reason.TooManyRecords"/>.

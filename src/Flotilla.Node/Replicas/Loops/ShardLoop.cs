@@ -260,6 +260,11 @@ internal sealed partial class ShardLoop : ILoopWork
         _turns.Begin(_touched, static hosted => hosted.Replica);
         foreach (var hosted in _touched)
         {
+            if (DiskRules.LeavesReadToLeader(hosted, _services, clock.Now))
+            {
+                hosted.Replica.Admission.LeaveReadsToLeader();
+            }
+
             hosted.Replica.Saves.OthersWriteSnapshots = _services.Snapshots.IsWriting;
             var leaseReads = hosted.Replica.Raft.LeaseReads;
             var output = hosted.Flush(clock);

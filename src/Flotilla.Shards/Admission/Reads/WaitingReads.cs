@@ -130,6 +130,14 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         }
     }
 
+    /// <summary>Refuses all linearizable reads. Their gateways ask the leader.</summary>
+    public void RefuseLinearizable()
+    {
+        var diverted = new List<PendingRead>();
+        Divert(diverted);
+        diverted.ForEach(read => Reply(in read, ResultCode.NotLeader));
+    }
+
     /// <summary>How many reads wait for a reason.</summary>
     public int CountOf(WaitReason reason) => reason switch
     {
@@ -294,6 +302,11 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     private void Refuse(in PendingRead read, ResultCode code)
     {
         Count--;
+        Reply(in read, code);
+    }
+
+    private void Reply(in PendingRead read, ResultCode code)
+    {
         if (read.Scan is null)
         {
             Output.Replies.Add((read.Id, CommandResult.Of(code)));

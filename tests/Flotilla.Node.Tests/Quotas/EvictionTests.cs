@@ -199,4 +199,39 @@ public sealed class EvictionTests
         Assert.Equal(cache.Evicted, (await cluster.QuotaAsync("cache/")).Evicted);
         Assert.False(follower.Warns("nearly full"));
     }
+
+    [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
+    public async Task A_follower_whose_disk_is_suddenly_full_costs_the_cache_nothing()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var (leader, follower, _) = cluster.Roles();
+        await cluster.SetQuotaAsync("cache/", 1 << 30, evicts: true);
+        await leader.Gateway.WriteKeysAsync(200, new string('x', 20_000), "cache/");
+        follower.Host.Disk.FreeBytes = 100 << 10;
+        await Claim.PassAsync(5);
+
+        Assert.True(follower.Warns("nearly full"));
+        Assert.Equal(0, (await cluster.QuotaAsync("cache/")).Evicted);
+    }
+
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("SET")]
+    [InlineData("EVAL", "return redis.call('set', KEYS[1], ARGV[1])", "1")]
+    public async Task Writers_go_on_while_a_cache_shrinks_to_a_lowered_quota(params string[] write)
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
+        using var client = await cluster.RedisToAsync(0);
+        await cluster.SetQuotaAsync("cache/", 1 << 30, evicts: true);
+        await Task.WhenAll(Enumerable.Range(0, 20).Select(part => cluster[0].Gateway.WriteKeysAsync(1000, "v", $"cache/{part}/")));
+        cluster[0].Host.DiskTime = TimeSpan.FromMilliseconds(100);
+
+        var lowering = cluster.SetQuotaAsync("cache/", 20_000, evicts: true);
+        for (var i = 0; i < 30; i++)
+        {
+            Assert.Equal("+OK", await client.AskAsync([.. write, $"cache/new/{i}", Value]).Within(TimeSpan.FromSeconds(0.6)));
+        }
+
+        await lowering;
+        Assert.InRange((await cluster.QuotaAsync("cache/")).Bytes, 17_000, 20_000);
+    }
 }

@@ -25,7 +25,7 @@ internal static class CacheRoom
 
     /// <summary>
     /// Fits the checkpoints of a node with caches to its disk. Returns the most bytes for each replica of a cache, so the largest ones
-    /// shrink first; 0 if all quotas fit.
+    /// shrink first; 0 for no limit.
     /// </summary>
     public static long Follow(LocalReplicas node)
     {
@@ -42,6 +42,10 @@ internal static class CacheRoom
         var capacity = Math.Max(space / 2, space - IRecordDisk.MergeBytes);
         node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, (capacity - node.Records.Stores.LiveBytes) / Checkpoints);
         node.Records.CompactIfShortOfRoom();
+        if (node.Disk.IsFull)
+        {
+            return 0; // It would not store the evictions either, so they would empty the caches of the other nodes in vain.
+        }
 
         var cached = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
         var stored = caches.Sum(static cache => RecordMemory.Of(cache.Use?.Bytes ?? 0, cache.Use?.Keys ?? 0));

@@ -12,6 +12,8 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     /// <summary>Writes under way, and scripts that begin by removing, may fill a quota up to this.</summary>
     private const int OverfullPercent = 110;
 
+    private (QuotaTable Table, Ceiling[] All) _ceilings = (QuotaTable.Empty, []);
+
     public QuotaCounts Counts => Machine.Store.Quotas;
 
     public QuotaTable Table => Counts.Table;
@@ -33,10 +35,10 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 
     /// <summary>The bytes that a quota has left. Until its records are counted, it has no limit.</summary>
     public long RoomOf(int quota) =>
-        IsDiskShort && Table.All[quota].Evicts ? 0 : LimitOf(quota) - Counts.UseOf(quota)?.Bytes ?? long.MaxValue;
+        IsDiskShort && Table.All[quota].Evicts ? 0 : CeilingOf(quota) - Counts.UseOf(quota)?.Bytes ?? long.MaxValue;
 
     /// <summary>Whether a quota is far beyond its limit.</summary>
-    public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= LimitOf(quota) * OverfullPercent;
+    public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= CeilingOf(quota) * OverfullPercent;
 
     /// <summary>Whether a quota that has no room will get some by itself.</summary>
     public bool MakesRoom(int quota) => MakesRoom(Table.All[quota]);
@@ -96,6 +98,21 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
             : "Nothing was written. Delete records, or raise it with flotilla quota set";
         var text = $"the quota for {Quota.NameOf(prefix)} is full ({ByteSize.Text(maxBytes)}{limit}). {remedy}";
         return CommandResult.Of(new Reason.OverQuota(text));
+    }
+
+    private long CeilingOf(int quota)
+    {
+        if (!Table.All[quota].Evicts || Counts.UseOf(quota) is not { } use)
+        {
+            return LimitOf(quota);
+        }
+
+        if (_ceilings.Table != Table)
+        {
+            _ceilings = (Table, [.. Table.All.Select(static _ => new Ceiling())]);
+        }
+
+        return _ceilings.All[quota].Follow(LimitOf(quota), use.Bytes);
     }
 
     private bool MakesRoom(Quota? quota) => quota is { Evicts: true } && !IsEvictionStuck && !WithoutVictims.Contains(quota);

@@ -187,6 +187,9 @@ internal static partial class NodeLog
         Message = "Shard {Shard}: this node is {Role} in term {Term}, leader {Leader}.")]
     public static partial void RoleChanged(this ILogger log, ShardId shard, Role role, ulong term, NodeId leader);
 
+    [LoggerMessage(EventId = 2216, Level = LogLevel.Warning, Message = "Shard {Shard}: this node stops leading, because {Reason}.")]
+    public static partial void SteppedDown(this ILogger log, ShardId shard, string reason);
+
     [LoggerMessage(
         EventId = 2202, Level = LogLevel.Information,
         Message = "Shard {Shard}: leadership goes to node {Node}, because {Reason}.")]

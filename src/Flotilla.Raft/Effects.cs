@@ -109,7 +109,20 @@ public abstract record Effect
     public sealed record ConfigurationChanged(Membership.Configuration Configuration) : Effect;
 
     /// <summary>Role, term or known leader changed. <paramref name="Leader"/> is none while unknown.</summary>
-    public sealed record RoleChanged(Role Role, Term Term, NodeId Leader) : Effect;
+    public sealed record RoleChanged(Role Role, Term Term, NodeId Leader, StepDownCause StepDown) : Effect;
+}
+
+/// <summary>The fault for which a leader has stepped down by itself.</summary>
+public enum StepDownCause
+{
+    /// <summary>No leader has stepped down for a fault.</summary>
+    None = 0,
+
+    /// <summary>No majority of the voters has answered for an election timeout.</summary>
+    NoMajorityAnswers = 1,
+
+    /// <summary>Its disk acknowledges nothing, and no other voter has taken over.</summary>
+    DiskStalls = 2,
 }
 
 /// <summary>The role of a replica (Raft paper, section 5.1).</summary>

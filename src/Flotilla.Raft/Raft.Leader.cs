@@ -18,6 +18,8 @@ public sealed partial class Raft
     private long _uncommittedBytes;
     private Instant _heartbeatAt;
     private Instant _checkQuorumAt;
+    private Instant _unansweredSince;
+    private StepDownCause _stepDownCause;
 
     private Instant LeaderDeadline
     {
@@ -124,7 +126,7 @@ public sealed partial class Raft
         _transfer = null;
         IsBusy();
         _heartbeatAt = _now.PlusMs(_options.HeartbeatMs);
-        _checkQuorumAt = _now.PlusMs(ElectionTimeoutMs);
+        RestartCheckQuorum();
         _termStart = Log.LastIndex.Next;
         AppendAsLeader(new Entry(_termStart, Term, EntryKind.NoOp, default));
     }
@@ -140,6 +142,32 @@ public sealed partial class Raft
         FailLeaderReads();
     }
 
+    private void StepDown(StepDownCause cause)
+    {
+        _stepDownCause = cause;
+        BecomeFollower(Term, default);
+    }
+
+    private void RestartCheckQuorum()
+    {
+        _unansweredSince = _now;
+        _checkQuorumAt = _now.PlusMs(_options.HeartbeatMs);
+    }
+
+    /// <summary>
+    /// Whether a majority has answered within an election timeout (dissertation, 6.2). The time by which a check comes late does not
+    /// count: the leader's own process has paused, and has asked nobody.
+    /// </summary>
+    private bool CheckQuorum()
+    {
+        var heard = HeardFrom(Configuration.Voters);
+        heard = Configuration.IsJoint ? Instant.Min(heard, HeardFrom(Configuration.OldVoters)) : heard;
+        var pausedMs = _now.MsSince(_checkQuorumAt);
+        _unansweredSince = Instant.Min(_now, Instant.Max(heard, _unansweredSince).PlusMs(pausedMs));
+        _checkQuorumAt = _now.PlusMs(_options.HeartbeatMs);
+        return _now.MsSince(_unansweredSince) <= ElectionTimeoutMs;
+    }
+
     private void TickLeader()
     {
         if (IsQuiet)
@@ -147,16 +175,10 @@ public sealed partial class Raft
             return;
         }
 
-        if (_now >= _checkQuorumAt)
+        if (_now >= _checkQuorumAt && !CheckQuorum())
         {
-            _checkQuorumAt = _now.PlusMs(_options.HeartbeatMs);
-            var heard = HeardFrom(Configuration.Voters);
-            heard = Configuration.IsJoint ? Instant.Min(heard, HeardFrom(Configuration.OldVoters)) : heard;
-            if (_now.MsSince(heard) > ElectionTimeoutMs)
-            {
-                BecomeFollower(Term, default);
-                return;
-            }
+            StepDown(StepDownCause.NoMajorityAnswers);
+            return;
         }
 
         if (!TickTransfer())

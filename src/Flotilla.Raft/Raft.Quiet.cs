@@ -132,6 +132,8 @@ public sealed partial class Raft
         // commit index would refuse for ever.
         if (!MayAskToBeQuiet || _now.MsSince(_busyAt) < Math.Max(_options.QuietAfterMs, 2 * _options.HeartbeatMs))
         {
+            // The heartbeats wake the followers that have agreed, so a late reply must not complete that request.
+            _askedToBeQuietAt = Instant.Never;
             return false;
         }
 
@@ -240,7 +242,7 @@ public sealed partial class Raft
         {
             IsBusy();
             _heartbeatAt = _now;
-            _checkQuorumAt = _now.PlusMs(ElectionTimeoutMs);
+            RestartCheckQuorum();
         }
         else
         {

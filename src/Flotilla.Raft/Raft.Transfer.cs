@@ -84,7 +84,7 @@ public sealed partial class Raft
             }
             else if (transfer.BecauseDiskStalls && DiskIsStalled)
             {
-                BecomeFollower(Term, default);
+                StepDown(StepDownCause.DiskStalls);
                 return false;
             }
         }

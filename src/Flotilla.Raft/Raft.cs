@@ -423,7 +423,8 @@ public sealed partial class Raft
         if (_announced != (Role, Term, Leader))
         {
             _announced = (Role, Term, Leader);
-            _taken.Add(new Effect.RoleChanged(Role, Term, Leader));
+            _taken.Add(new Effect.RoleChanged(Role, Term, Leader, _stepDownCause));
+            _stepDownCause = StepDownCause.None;
         }
 
         _effects.Clear();

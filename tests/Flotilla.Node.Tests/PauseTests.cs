@@ -3,11 +3,12 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>A node says when it has paused, and a leader on an overloaded machine outlasts its pauses.</summary>
+/// <summary>A node says when it has paused, and a leader outlasts a pause in which nobody has replaced it.</summary>
 public sealed class PauseTests
 {
     private const int Paused = 2014;
     private const int RoleChanged = 2200;
+    private const int SteppedDown = 2216;
 
     private static readonly ShardId Shard = new(1);
 
@@ -22,6 +23,16 @@ public sealed class PauseTests
         await PauseAsync(leader, ms: 890);
         Assert.Equal(1, cluster.Log.Count(Paused));
         Assert.True(cluster.Log.Has(Paused, "has paused for 8"));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_pause_that_can_cost_the_leadership_is_logged_right_after_a_shorter_one()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster[cluster.LeaderOf(Shard)];
+        await PauseAsync(leader, ms: 255);
+        await PauseAsync(leader, ms: 390);
+        Assert.Equal(2, cluster.Log.Count(Paused));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -52,6 +63,36 @@ public sealed class PauseTests
         var changes = cluster.Log.Count(RoleChanged);
         await PauseAsync(leader, ms: 700);
         Assert.Equal(changes, cluster.Log.Count(RoleChanged));
+    }
+
+    [SimulatedFact]
+    public async Task A_leader_does_not_take_its_own_pause_for_the_silence_of_its_only_follower()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster.LeaderOf(Shard);
+        cluster.CutOff((leader + 1) % 3);
+        await Claim.PassAsync(1);
+
+        await PauseAsync(cluster[leader], ms: 400);
+        Assert.Equal(0, cluster.Log.Count(SteppedDown));
+
+        cluster.CutOff((leader + 2) % 3);
+        await Claim.PassAsync(1);
+        Assert.True(cluster.Log.Has(SteppedDown, "because no majority answers it"));
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_leader_names_its_disk_if_that_hangs_and_nobody_can_take_over()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var redis = await cluster.RedisToAsync(cluster.LeaderOf(Shard));
+        foreach (var node in cluster.Nodes())
+        {
+            node.Host.DiskHangs = true;
+        }
+
+        _ = await redis.AskAsync("SET", "k", "v");
+        Assert.True(cluster.Log.Has(SteppedDown, "because its disk does not answer"));
     }
 
     private static async Task WriteAsync(SimulatedCluster cluster, int times)

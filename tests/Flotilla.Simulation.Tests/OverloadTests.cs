@@ -29,6 +29,22 @@ public sealed class OverloadTests
     [InlineData(2)]
     [InlineData(3)]
     [InlineData(4)]
+    public void A_slow_follower_causes_no_election_in_idle_groups(ulong seed)
+    {
+        var world = Begin(seed, static node => node.Number == 0, nodes: 5);
+        world.Scheduler.RunUntil(10 * SecondUs);
+        Assert.All(world.Shards, shard => Assert.NotNull(world.LeaderOf(shard.Shard)));
+
+        var elections = world.Elections.Elections;
+        world.Scheduler.RunUntil(60 * SecondUs);
+        Assert.Equal(elections, world.Elections.Elections);
+    }
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(2)]
+    [InlineData(3)]
+    [InlineData(4)]
     public void A_slow_node_does_not_delay_the_others_when_they_replace_a_silent_leader(ulong seed) =>
         ReplaceSilentLeader(seed, nodes: 5, withinUs: SecondUs);
 

@@ -293,6 +293,11 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             return;
         }
 
+        if (hosted.Output.Effects.OfType<Effect.RoleChanged>().FirstOrDefault() is { StepDown: var cause and not StepDownCause.None })
+        {
+            _log.SteppedDown(view.Shard, cause == StepDownCause.DiskStalls ? "its disk does not answer" : "no majority answers it");
+        }
+
         _log.RoleChanged(view.Shard, view.Role, view.Term.Value, view.Leader);
         if (view.Role == Role.Leader)
         {

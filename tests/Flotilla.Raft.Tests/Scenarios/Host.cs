@@ -137,6 +137,16 @@ internal sealed class Host(NodeId id, IReadOnlyList<NodeId> voters, ScenarioWorl
         Raft?.Tick(Now);
     }
 
+    /// <summary>Advances the clock in steps of 50 ms, and carries out the effects of each.</summary>
+    public void Wait(double ms)
+    {
+        for (; ms > 0; ms -= 50)
+        {
+            Advance(Math.Min(ms, 50));
+            Pump();
+        }
+    }
+
     /// <summary>Carries out all effects. Syncs at once unless the disk is held.</summary>
     public void Pump()
     {

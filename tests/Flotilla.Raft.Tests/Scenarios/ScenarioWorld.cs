@@ -96,6 +96,9 @@ internal sealed class ScenarioWorld : StoryWorld
                 At(words[1]).Advance(Number(words[2]));
                 At(words[1]).Pump();
                 break;
+            case "wait":
+                At(words[1]).Wait(Number(words[2]));
+                break;
             case "pass":
                 Pass(Number(words[1]));
                 break;

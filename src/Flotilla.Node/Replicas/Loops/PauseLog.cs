@@ -11,7 +11,7 @@ internal sealed class PauseLog(ILogger log)
     /// <summary>With the 50 ms between two heartbeats, such a pause comes near the election timeout of 300 ms.</summary>
     private const int LongMs = 200;
 
-    /// <summary>For this time after a line, only a pause of twice the length is logged. All loops notice the same pause.</summary>
+    /// <summary>For this time after a line, only a pause that is a quarter longer is logged. All loops notice the same pause.</summary>
     private const int QuietMs = 10_000;
 
     private readonly Machine _machine = Machine.Current;
@@ -23,7 +23,7 @@ internal sealed class PauseLog(ILogger log)
     public void Note(double ms, Instant now)
     {
         var collected = _machine.CollectionPauses;
-        if (ms >= (now < _quietUntil ? 2 * _loggedMs : LongMs))
+        if (ms >= (now < _quietUntil ? 1.25 * _loggedMs : LongMs))
         {
             // A collection may also have run before the pause, while the loop had nothing to do.
             var pauseMs = (long)ms;

@@ -121,7 +121,7 @@ public enum StepDownCause
     /// <summary>No majority of the voters has answered for an election timeout.</summary>
     NoMajorityAnswers = 1,
 
-    /// <summary>Its disk acknowledges nothing, and no other voter has taken over.</summary>
+    /// <summary>The disk of the leader acknowledges nothing, and no other voter has taken over.</summary>
     DiskStalls = 2,
 }
 

@@ -6,6 +6,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 log=artifacts/install.log
+unpacked=artifacts/tools
 acceptance="installed kv-on-raft-library manual object-store security unified workers"
 
 # Debian's package | Fedora's package | a command that succeeds where the tool is there | the suites that use it
@@ -40,6 +41,37 @@ install() {
     fi
 } < /dev/null >> "$log" 2>&1
 
+update_lists() {
+    [ "$manager" = dnf ] || as_root apt-get update -qq
+} < /dev/null >> "$log" 2>&1
+
+install_missing() {
+    if ! command -v "$manager" > /dev/null; then
+        echo "Some tests will be skipped. For all, install: ${missing[*]}"
+    elif ! as_root true 2> /dev/null; then
+        echo "Some tests will be skipped. For all, run as root: $manager install ${missing[*]}"
+    else
+        echo "installing ${missing[*]}"
+        : > "$log"
+        update_lists
+
+        # One package that this system lacks would keep out all others.
+        install "${missing[@]}" || for package in "${missing[@]}"; do
+            install "$package" || echo "could not install $package ($log)"
+        done
+    fi
+}
+
+# Debian's package would also start a server, so this takes only the tool from it.
+unpack_promtool() {
+    local folder
+    folder=$(mktemp -d)
+    update_lists
+    (cd "$folder" && apt-get download -qq prometheus && dpkg-deb --extract ./*.deb .) < /dev/null >> "$log" 2>&1 &&
+        mkdir -p "$unpacked" && mv "$folder/usr/bin/promtool" "$unpacked" || echo "could not fetch promtool ($log)"
+    rm -rf "$folder"
+}
+
 manager=apt-get
 command -v apt-get > /dev/null || manager=dnf
 missing=()
@@ -54,20 +86,6 @@ for tool in "${tools[@]}"; do
     done
 done
 
-if [ ${#missing[@]} -eq 0 ]; then
-    exit 0
-elif ! command -v "$manager" > /dev/null; then
-    echo "Some tests will be skipped. For all, install: ${missing[*]}"
-elif ! as_root true 2> /dev/null; then
-    echo "Some tests will be skipped. For all, run as root: $manager install ${missing[*]}"
-else
-    echo "installing ${missing[*]}"
-    mkdir -p artifacts
-    : > "$log"
-    [ "$manager" = dnf ] || as_root apt-get update -qq < /dev/null >> "$log" 2>&1
-
-    # One package that this system lacks would keep out all others.
-    install "${missing[@]}" || for package in "${missing[@]}"; do
-        install "$package" || echo "could not install $package ($log)"
-    done
-fi
+mkdir -p artifacts
+[ ${#missing[@]} -eq 0 ] || install_missing
+[[ " $* " != *" alerts "* ]] || PATH=$PATH:$unpacked command -v promtool > /dev/null || unpack_promtool

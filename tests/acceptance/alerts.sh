@@ -5,6 +5,7 @@
 set -euo pipefail
 cd "$(dirname -- "${BASH_SOURCE[0]}")/../.."
 . scripts/shared/needs.sh
+PATH=$PATH:artifacts/tools # Where scripts/test.sh puts the tool.
 needs promtool:prometheus
 
 promtool check rules deploy/prometheus-alerts.yaml

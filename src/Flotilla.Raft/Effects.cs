@@ -112,7 +112,7 @@ public abstract record Effect
     public sealed record RoleChanged(Role Role, Term Term, NodeId Leader, StepDownCause StepDown) : Effect;
 }
 
-/// <summary>The fault for which a leader has stepped down by itself.</summary>
+/// <summary>The fault for which a leader has stepped down or handed over by itself.</summary>
 public enum StepDownCause
 {
     /// <summary>No leader has stepped down for a fault.</summary>
@@ -121,7 +121,7 @@ public enum StepDownCause
     /// <summary>No majority of the voters has answered for an election timeout.</summary>
     NoMajorityAnswers = 1,
 
-    /// <summary>The disk of the leader acknowledges nothing, and no other voter has taken over.</summary>
+    /// <summary>The disk of the leader acknowledges nothing.</summary>
     DiskStalls = 2,
 }
 

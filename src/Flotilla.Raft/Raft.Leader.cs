@@ -137,6 +137,7 @@ public sealed partial class Raft
         KeepAcknowledgements();
         _followers.Clear();
         _farewells.Clear();
+        _stepDownCause = _transfer is { BecauseDiskStalls: true } ? StepDownCause.DiskStalls : StepDownCause.None;
         _transfer = null;
         Files.DropUnused();
         FailLeaderReads();
@@ -144,8 +145,8 @@ public sealed partial class Raft
 
     private void StepDown(StepDownCause cause)
     {
-        _stepDownCause = cause;
         BecomeFollower(Term, default);
+        _stepDownCause = cause;
     }
 
     private void RestartCheckQuorum()

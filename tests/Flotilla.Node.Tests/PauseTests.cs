@@ -81,6 +81,20 @@ public sealed class PauseTests
         Assert.True(cluster.Log.Has(SteppedDown, "because no majority answers it"));
     }
 
+    [SimulatedFact]
+    public async Task A_leader_names_its_disk_if_it_hands_over_because_that_hangs()
+    {
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var leader = cluster.LeaderOf(Shard);
+        cluster[leader].Host.DiskHangs = true;
+
+        await WriteAsync(cluster, times: 1);
+        await Claim.PassAsync(2);
+        Assert.NotEqual(leader, cluster.LeaderOf(Shard));
+        Assert.Equal(1, cluster.Log.Count(SteppedDown));
+        Assert.True(cluster.Log.Has(SteppedDown, "because its disk does not answer"));
+    }
+
     [SimulatedFact(Seeds = "1")]
     public async Task A_leader_names_its_disk_if_that_hangs_and_nobody_can_take_over()
     {

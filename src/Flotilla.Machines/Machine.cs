@@ -103,9 +103,6 @@ public abstract class Machine : TimeProvider
     /// <summary>Starts a thread for work that waits for the disk. Once it is disposed, it ends after the work that waits.</summary>
     public abstract Executor StartThread(string name);
 
-    /// <summary>As <see cref="StartThread"/>, for work that would crowd the loops off the processors.</summary>
-    public virtual Executor StartLowPriorityThread(string name) => StartThread(name);
-
     /// <summary>Calls a function for all items on all processors, and waits. Throws the first exception as it is.</summary>
     public abstract TResult[] Map<T, TResult>(IEnumerable<T> items, Func<T, TResult> map);
 

@@ -44,7 +44,6 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
 
     private void Watch()
     {
-        Niceness.LowerOwnPriority();
         while (true)
         {
             Thread.Sleep(PauseMs);

@@ -67,13 +67,6 @@ internal sealed class RealMachine : Machine
 
     public override Executor StartThread(string name) => new OwnThread(name);
 
-    public override Executor StartLowPriorityThread(string name)
-    {
-        var thread = new OwnThread(name);
-        thread.Post(Niceness.LowerOwnPriority);
-        return thread;
-    }
-
     public override TResult[] Map<T, TResult>(IEnumerable<T> items, Func<T, TResult> map)
     {
         try

@@ -108,7 +108,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
 
             if (_idle.Count == 0 && _threads.Count < MaxThreads && !_hasEnded)
             {
-                _threads.Add(Machine.Current.StartLowPriorityThread("record-reader"));
+                _threads.Add(Machine.Current.StartThread("record-reader"));
                 _idle.Push(_threads[^1]);
             }
 

@@ -86,7 +86,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
 
     private static async Task AsideAsync(Action work)
     {
-        using var thread = Machine.Current.StartLowPriorityThread("record-upkeep");
+        using var thread = Machine.Current.StartThread("record-upkeep");
         await thread.Run(work);
     }
 

@@ -50,8 +50,8 @@ public sealed class LatenessMeter
     /// <summary>The highest value that another process may tell. Milliseconds.</summary>
     public const int LongestMs = 8192;
 
-    /// <summary>Shorter delays are normal, and count as none. Milliseconds.</summary>
-    private const int NormalMs = 64;
+    /// <summary>Shorter delays count as none, since they would not stretch the default election timeout. Milliseconds.</summary>
+    private const int NormalMs = 32;
 
     /// <summary>
     /// A longer delay is a frozen process, and counts as none. No election timeout bridges it, so a longer one would only delay the next

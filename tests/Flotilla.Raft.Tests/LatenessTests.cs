@@ -44,7 +44,19 @@ public sealed class LatenessTests
         var meter = new LatenessMeter();
         for (var ms = 0; ms < 5000; ms += 100)
         {
-            Assert.False(meter.Note(60, At(ms)));
+            Assert.False(meter.Note(30, At(ms)));
+        }
+    }
+
+    [Fact]
+    public void The_election_timeout_is_at_least_eight_times_a_delay_that_repeats()
+    {
+        for (var delayMs = 1; delayMs <= 375; delayMs++)
+        {
+            var meter = new LatenessMeter();
+            meter.Note(delayMs, At(1000));
+            meter.Note(delayMs, At(2000));
+            Assert.InRange(TimeoutWith(new RaftOptions(), meter.Ms, meter.Ms, meter.Ms), 8 * delayMs, 3000);
         }
     }
 

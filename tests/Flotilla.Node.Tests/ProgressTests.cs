@@ -1,5 +1,6 @@
 using System.Net;
 using Flotilla.Contracts.Http;
+using Flotilla.Machines.Disk;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Primitives;
 using Flotilla.Raft;
@@ -118,7 +119,7 @@ public sealed class ProgressTests
     public async Task Slow_merges_and_a_full_disk_are_no_stall(bool isFull)
     {
         var node = (await StartAsync(1))[0];
-        node.Host.Records!.IsBehind = !isFull;
+        node.Host.Records!.Backlog = isFull ? MergeBacklog.Usual : MergeBacklog.Full;
         await node.Gateway.WriteKeysAsync(10, Long);
         node.Host.Disk.FreeBytes = isFull ? 0 : 1L << 30;
         await Claim.PassAsync(1.1);
@@ -129,7 +130,7 @@ public sealed class ProgressTests
     private static void Inject(WholeNode node, Fault fault)
     {
         var records = node.Host.Records!;
-        records.IsBehind = fault is Fault.MergesFail or Fault.MergesHang;
+        records.Backlog = fault is Fault.MergesFail or Fault.MergesHang ? MergeBacklog.High : MergeBacklog.Usual;
         records.MergesHang = fault == Fault.MergesHang;
         records.MergeFailure = fault == Fault.MergesFail ? new IOException("Input/output error") : null;
         node.Host.Disk.IsDenied = fault == Fault.LogCannotGrow;
@@ -156,7 +157,7 @@ public sealed class ProgressTests
 
     private static void Heal(WholeNode node)
     {
-        node.Host.Records!.IsBehind = false;
+        node.Host.Records!.Backlog = MergeBacklog.Usual;
         node.Host.Records.MergeFailure = null;
         node.Host.Records.OnRead = null;
         node.Host.Disk.Observer = null;

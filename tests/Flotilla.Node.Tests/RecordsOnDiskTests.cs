@@ -101,7 +101,7 @@ public sealed class RecordsOnDiskTests
     public async Task Writes_wait_for_checkpoints_that_lag_and_reads_go_on()
     {
         var node = await SmallHeapAsync();
-        node.Host.Records!.IsBehind = true;
+        node.Host.Records!.Backlog = MergeBacklog.Full;
         var written = 0;
         while ((await node.Gateway.PutAsync($"k{written}", Long)).Result.Code is var code && code != ResultCode.Overloaded)
         {
@@ -111,7 +111,7 @@ public sealed class RecordsOnDiskTests
         Assert.True(await node.Gateway.HasKeysAsync(written, Long));
         await Claim.WithinAsync(1.1, () => node.Warns("the checkpoints of node n1 lag"), "it says why");
         var waiting = node.Gateway.WriteAsync("k", "v");
-        node.Host.Records.IsBehind = false;
+        node.Host.Records.Backlog = MergeBacklog.Usual;
         await waiting.TakesAtMost(0.05);
     }
 
@@ -121,7 +121,7 @@ public sealed class RecordsOnDiskTests
         var node = SimulatedCluster.Make(1, shards: 1)[0];
         node.Host.HeapBytes = 512 << 20;
         await node.StartAsync();
-        node.Host.Records!.IsBehind = true;
+        node.Host.Records!.Backlog = MergeBacklog.Full;
         var merge = Claim.PassAsync(15);
         for (var key = 0; !merge.IsCompleted; key++)
         {
@@ -130,7 +130,24 @@ public sealed class RecordsOnDiskTests
         }
 
         Assert.True(node.Warns("the checkpoints of node n1 lag"));
-        node.Host.Records.IsBehind = false;
+        node.Host.Records.Backlog = MergeBacklog.Usual;
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_minute_with_a_high_backlog_of_merges_refuses_no_write_and_adds_few_files()
+    {
+        var node = await SmallHeapAsync();
+        var files = 0;
+        node.Host.Disk.Observer = (operation, name) =>
+            files += operation == DiskOperation.Rename && name.Contains("records/", StringComparison.Ordinal) ? 1 : 0;
+        node.Host.Records!.Backlog = MergeBacklog.High;
+        var minute = Claim.PassAsync(60);
+        for (var key = 0; !minute.IsCompleted; key++)
+        {
+            await node.Gateway.WriteAsync($"k{key}", Long).TakesAtMost(4.5);
+        }
+
+        Assert.InRange(files, 10, 15);
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -139,7 +156,7 @@ public sealed class RecordsOnDiskTests
         var node = SimulatedCluster.Make(1, shards: 8)[0];
         node.Host.HeapBytes = 512 << 20;
         await node.StartAsync();
-        node.Host.Records!.IsBehind = true;
+        node.Host.Records!.Backlog = MergeBacklog.Full;
         await WriteLongAsync(node, 115);
         Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
 
@@ -149,7 +166,7 @@ public sealed class RecordsOnDiskTests
         }
 
         Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
-        node.Host.Records.IsBehind = false;
+        node.Host.Records.Backlog = MergeBacklog.Usual;
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "14")]
@@ -348,9 +365,9 @@ public sealed class RecordsOnDiskTests
         var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
         var (leader, away, _) = cluster.Roles();
         await LeaveBehindAsync(cluster, away);
-        away.Host.Records!.IsBehind = true;
+        away.Host.Records!.Backlog = MergeBacklog.Full;
         await Claim.WithinAsync(1, () => away.Host.Disk.Folder("snapshots").List() is [[.., 'p']], "the snapshot has arrived");
-        (away.Host.Disk.FreeBytes, away.Host.Records.IsBehind) = (100_000, false);
+        (away.Host.Disk.FreeBytes, away.Host.Records.Backlog) = (100_000, MergeBacklog.Usual);
         await Claim.WithinAsync(0.6, () => !HasSnapshot(away), "it is deleted");
         await away.KillAsync();
         await away.StartAsync();
@@ -392,7 +409,7 @@ public sealed class RecordsOnDiskTests
 
         // After its second part of three, the import waits for merges.
         var records = away.Host.Records!;
-        away.Host.Disk.Observer = (_, _) => records.IsBehind = records.Bytes > 6 * Long.Length;
+        away.Host.Disk.Observer = (_, _) => records.Backlog = records.Bytes > 6 * Long.Length ? MergeBacklog.Full : MergeBacklog.Usual;
         await Claim.WithinAsync(1, () => records.Bytes > 12 * Long.Length, "most of the snapshot is imported");
         await away.KillAsync();
         Assert.True(HasSnapshot(away));

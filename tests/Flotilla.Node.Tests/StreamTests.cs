@@ -244,25 +244,26 @@ public sealed class StreamTests
         await LeaveBehindAsync();
         await _away.StartAsync();
         var records = _away.Host.Records!;
-        _away.Host.Disk.Observer = (_, _) => records.IsBehind = records.Bytes > ShardBytes / 3;
-        await Claim.WithinAsync(2, () => records.IsBehind, "a part of the stream is imported");
+        _away.Host.Disk.Observer = (_, _) => records.Backlog = records.Bytes > ShardBytes / 3 ? MergeBacklog.Full : MergeBacklog.Usual;
+        await Claim.WithinAsync(2, () => records.Backlog == MergeBacklog.Full, "a part of the stream is imported");
     }
 
     private void Continue()
     {
         _away.Host.Disk.Observer = null;
-        _away.Host.Records!.IsBehind = false;
+        _away.Host.Records!.Backlog = MergeBacklog.Usual;
     }
 
     /// <summary>The import writes five files a second, until it has ended.</summary>
     private async Task SlowDownAsync()
     {
         var records = _away.Host.Records!;
-        _away.Host.Disk.Observer = (_, name) => records.IsBehind |= name.StartsWith("records", StringComparison.Ordinal);
+        _away.Host.Disk.Observer = (_, name) =>
+            records.Backlog = name.StartsWith("records", StringComparison.Ordinal) ? MergeBacklog.Full : records.Backlog;
         while (records.Bytes < ShardBytes)
         {
             await Claim.PassAsync(0.2);
-            records.IsBehind = false;
+            records.Backlog = MergeBacklog.Usual;
         }
 
         Continue();

@@ -15,8 +15,8 @@ public interface IRecordDisk : IDiskView
     /// <summary>The size of the files that merges read at present. They write no more than that. It does not block.</summary>
     long MergingBytes { get; }
 
-    /// <summary>Too many files wait to be merged. Commits should wait, since each one makes reads slower.</summary>
-    bool IsBehind { get; }
+    /// <summary>How many files wait to be merged. Each commit adds one, which makes reads slower.</summary>
+    MergeBacklog Backlog { get; }
 
     /// <summary>Why merges of files fail at present, or null. They are repeated. It does not block.</summary>
     IOException? MergeFailure { get; }
@@ -39,6 +39,19 @@ public interface IRecordDisk : IDiskView
     /// keys. If it fails, it has freed less.
     /// </summary>
     void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation);
+}
+
+/// <summary>What the files that wait to be merged mean for commits.</summary>
+public enum MergeBacklog
+{
+    /// <summary>Commits need not wait.</summary>
+    Usual,
+
+    /// <summary>Commits should be rare.</summary>
+    High,
+
+    /// <summary>Commits should stop.</summary>
+    Full,
 }
 
 /// <summary>Reads an <see cref="IRecordDisk"/>.</summary>

@@ -9,7 +9,7 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>Only a folder without sorted files gets a new database.</item>
 /// <item>No file is opened for writing twice. Ingestion links it, so a leftover of a crash may be another name of live data.</item>
 /// <item>A <c>MANIFEST</c> that was cut looks like a crash, and opens at an earlier commit. The caller must check the age.</item>
-/// <item>Ingestion ignores RocksDB's write stop. The caller must heed <see cref="IsBehind"/>.</item>
+/// <item>Ingestion ignores RocksDB's write stalls. The caller must heed <see cref="Backlog"/>.</item>
 /// <item>If the <c>MANIFEST</c> fails, RocksDB deletes the ingested file, although the entry for it may be on disk. So the file stays
 /// under its first name, no commit follows, and the next start puts it back if RocksDB misses it.</item>
 /// <item>A merge deletes what only a snapshot at sequence number 0 sees. So the first ingestion is made to raise that number.
@@ -30,7 +30,7 @@ public sealed partial class RocksDisk : IRecordDisk
 
     private const string Settings =
         "compression=kNoCompression;level0_file_num_compaction_trigger=8;max_background_jobs=2;"
-        + "level0_slowdown_writes_trigger=24;level0_stop_writes_trigger=24;target_file_size_base=16777216;max_compaction_bytes=268435456;"
+        + "level0_slowdown_writes_trigger=24;level0_stop_writes_trigger=48;target_file_size_base=16777216;max_compaction_bytes=268435456;"
         + "max_file_opening_threads=1;skip_stats_update_on_db_open=true;stats_dump_period_sec=0;stats_persist_period_sec=0;"
         + "info_log_level=WARN_LEVEL;max_log_file_size=1048576;keep_log_file_num=2;allow_fallocate=false;write_buffer_size=1048576";
 
@@ -85,7 +85,11 @@ public sealed partial class RocksDisk : IRecordDisk
     public long MergingBytes => _merges.InputBytes;
 
     /// <inheritdoc/>
-    public bool IsBehind => !_background.IsStopped && Property("rocksdb.is-write-stopped") != 0; // If stopped, a commit says why.
+    public MergeBacklog Backlog =>
+        _background.IsStopped ? MergeBacklog.Usual // A commit says why.
+        : Property("rocksdb.is-write-stopped") != 0 ? MergeBacklog.Full
+        : Property("rocksdb.actual-delayed-write-rate") != 0 ? MergeBacklog.High
+        : MergeBacklog.Usual;
 
     /// <inheritdoc/>
     public IOException? MergeFailure => _background.OfCompaction;

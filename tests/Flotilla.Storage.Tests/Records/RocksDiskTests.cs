@@ -174,8 +174,17 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         }
 
         await Eventually.IsTrueAsync(() => disk.MergeFailure is not null, "a merge has filled the disk");
+        List<MergeBacklog> backlogs = [];
+        for (var file = 0; file < 50; file++)
+        {
+            backlogs.Add(disk.Backlog);
+            await CommitOnceThereIsRoomAsync(disk, static batch => batch.Put([1, 1], [1]));
+        }
+
+        Assert.Equal([MergeBacklog.Usual, MergeBacklog.High, MergeBacklog.Full], backlogs.Distinct());
+        Assert.Equal(24, backlogs.Count(static backlog => backlog == MergeBacklog.High));
         small.Free();
-        await Eventually.IsTrueAsync(() => disk.MergeFailure is null, "the merge has succeeded");
+        await Eventually.IsTrueAsync(() => disk is { MergeFailure: null, Backlog: MergeBacklog.Usual }, "the merges have succeeded");
     }
 
     [Fact]

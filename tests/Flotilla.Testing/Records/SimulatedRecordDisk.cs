@@ -44,7 +44,7 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     public long MergingBytes { get; set; }
 
     /// <inheritdoc/>
-    public bool IsBehind { get; set; }
+    public MergeBacklog Backlog { get; set; }
 
     /// <inheritdoc/>
     public IOException? MergeFailure { get; set; }

@@ -5,12 +5,19 @@ using Flotilla.Node.Replicas.Progress;
 namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>Holds up the commits of one lane while too many files wait for merges, and tells slow merges from stalled ones.</summary>
+/// <remarks>
+/// The backlog may stay high for a minute, since a compaction of all files keeps the new ones from being merged. Clients do not wait so
+/// long. So a commit goes ahead after a few seconds if some merge advances, until the backlog is full.
+/// </remarks>
 internal sealed class MergeWait
 {
     /// <summary>The merges, to begin a sentence with.</summary>
     public const string What = "the compaction of the records";
 
     private const double CheckEveryMs = 1000;
+
+    /// <summary>Less than the usual deadline of a write.</summary>
+    private const double GoesAheadAfterMs = 4000;
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(20);
 
@@ -29,7 +36,7 @@ internal sealed class MergeWait
         var checkedAt = beganAt;
         var advancedAt = beganAt;
         var bytes = 0L;
-        while (disk.IsBehind)
+        while (disk.Backlog != MergeBacklog.Usual)
         {
             await lane.PauseAsync(Pause);
             WaitedMs = NodeClock.Now.MsSince(beganAt);
@@ -44,6 +51,10 @@ internal sealed class MergeWait
             if (bytes != before)
             {
                 advancedAt = checkedAt;
+                if (WaitedMs >= GoesAheadAfterMs && disk.Backlog == MergeBacklog.High)
+                {
+                    break;
+                }
             }
 
             _stall = StallOf(failure, checkedAt.MsSince(advancedAt));

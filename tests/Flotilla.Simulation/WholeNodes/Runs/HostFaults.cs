@@ -1,4 +1,5 @@
 using Flotilla.Machines;
+using Flotilla.Machines.Disk;
 using Flotilla.Testing;
 using Flotilla.Testing.Machines;
 using Flotilla.Topology;
@@ -31,7 +32,7 @@ internal sealed class HostFaults(WholeRun run)
         ("full disk", node => DiskErrorAsync(node, (disk, on) => disk.CapacityBytes = on ? disk.UsedBytes : 100L << 30)),
         ("failed sync", node => DiskErrorAsync(node, (disk, on) => disk.Fail(DiskOperation.Sync, times: on ? 1 : 0))),
         ("failed reads", node => WhileAsync(on => node.Host.Records?.OnRead = on && node.Runs ? () => throw new IOException("EIO") : null)),
-        ("slow merges", node => WhileAsync(on => node.Host.Records?.IsBehind = on)),
+        ("slow merges", node => WhileAsync(on => node.Host.Records?.Backlog = on ? MergeBacklog.Full : MergeBacklog.Usual)),
         ("overload", node => WhileAsync(on => node.Host.Lateness = TimeSpan.FromMilliseconds(on ? 30 : 0.05))),
         ("clock jump", node => WhileAsync(on => node.Host.ClockOffset = RunSettings.ClockError * (on ? run.Random.Next(-1, 2) : 0))),
     ];

@@ -367,7 +367,8 @@ public sealed class RecordsOnDiskTests
         await LeaveBehindAsync(cluster, away);
         away.Host.Records!.Backlog = MergeBacklog.Full;
         await Claim.WithinAsync(1, () => away.Host.Disk.Folder("snapshots").List() is [[.., 'p']], "the snapshot has arrived");
-        (away.Host.Disk.FreeBytes, away.Host.Records.Backlog) = (100_000, MergeBacklog.Usual);
+        away.Host.Disk.FreeBytes = 100_000;
+        away.Host.Records.Backlog = MergeBacklog.Usual;
         await Claim.WithinAsync(0.6, () => !HasSnapshot(away), "it is deleted");
         await away.KillAsync();
         await away.StartAsync();

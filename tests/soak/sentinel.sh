@@ -45,12 +45,12 @@ start_node() {
 
 count() { wc -l < "$work/$1"; }
 
-# goes_on EVENT: waits until the library adds jobs and does them again. What it had under way does not count.
+# goes_on EVENT [JOBS]: waits until the library has added 100 jobs, and done as many or JOBS. What it had under way does not count.
 goes_on() {
-    local began=$EPOCHREALTIME until=$((SECONDS + patience)) accepted finished
+    local began=$EPOCHREALTIME until=$((SECONDS + patience)) to_do=${2:-100} accepted finished
     sleep 0.5
     accepted=$(count accepted) finished=$(count "done")
-    until (($(count accepted) > accepted + 100 && $(count "done") > finished + 100)); do
+    until (($(count accepted) >= accepted + 100 && $(count "done") >= finished + to_do)); do
         ((SECONDS < until)) || fail "$1: it does not go on within $patience s"
         sleep 0.1
     done
@@ -91,8 +91,14 @@ goes_on "that node has returned"
 
 start_app
 kill -STOP "${pids[2]}"
-goes_on "its node is frozen"
+if [ "$1" = celery ]; then
+    # An idle worker waits for the answer to BRPOP without a timeout, at a frozen Redis too. So only the producer is sure to go on.
+    goes_on "its node is frozen" 0
+else
+    goes_on "its node is frozen"
+fi
 kill -CONT "${pids[2]}"
+goes_on "that node runs again"
 
 start_app
 kill -HUP "$links"

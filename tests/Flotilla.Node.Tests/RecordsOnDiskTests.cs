@@ -115,60 +115,6 @@ public sealed class RecordsOnDiskTests
         await waiting.TakesAtMost(0.05);
     }
 
-    [SimulatedFact(Seeds = "1")]
-    public async Task A_merge_that_outlasts_the_deadlines_slows_writes_down_and_refuses_none()
-    {
-        var node = SimulatedCluster.Make(1, shards: 1)[0];
-        node.Host.HeapBytes = 512 << 20;
-        await node.StartAsync();
-        node.Host.Records!.Backlog = MergeBacklog.Full;
-        var merge = Claim.PassAsync(15);
-        for (var key = 0; !merge.IsCompleted; key++)
-        {
-            await node.Gateway.WriteAsync($"k{key}", Long).TakesAtMost(1.5);
-            await Claim.PassAsync(0.002);
-        }
-
-        Assert.True(node.Warns("the checkpoints of node n1 lag"));
-        node.Host.Records.Backlog = MergeBacklog.Usual;
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task A_minute_with_a_high_backlog_of_merges_refuses_no_write_and_adds_few_files()
-    {
-        var node = await SmallHeapAsync();
-        var files = 0;
-        node.Host.Disk.Observer = (operation, name) =>
-            files += operation == DiskOperation.Rename && name.Contains("records/", StringComparison.Ordinal) ? 1 : 0;
-        node.Host.Records!.Backlog = MergeBacklog.High;
-        var minute = Claim.PassAsync(60);
-        for (var key = 0; !minute.IsCompleted; key++)
-        {
-            await node.Gateway.WriteAsync($"k{key}", Long).TakesAtMost(4.5);
-        }
-
-        Assert.InRange(files, 10, 15);
-    }
-
-    [SimulatedFact(Seeds = "1")]
-    public async Task Shards_that_are_slowed_down_for_merges_add_no_files_to_them()
-    {
-        var node = SimulatedCluster.Make(1, shards: 8)[0];
-        node.Host.HeapBytes = 512 << 20;
-        await node.StartAsync();
-        node.Host.Records!.Backlog = MergeBacklog.Full;
-        await WriteLongAsync(node, 115);
-        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
-
-        for (var key = 0; key < 60; key++)
-        {
-            await node.Gateway.WriteAsync($"other{key}", Long).TakesAtMost(1.5);
-        }
-
-        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
-        node.Host.Records.Backlog = MergeBacklog.Usual;
-    }
-
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "14")]
     public async Task The_power_may_fail_at_every_step_of_a_checkpoint()
     {

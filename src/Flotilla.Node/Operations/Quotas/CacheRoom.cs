@@ -20,7 +20,7 @@ internal static class CacheRoom
     /// <summary>Caches get this part of what other records leave. The rest is for evicted records, until a merge.</summary>
     private const double ForCaches = 2.0 / 3;
 
-    /// <summary>How many checkpoints should fit into that rest. Writes wait for merges before there are as many.</summary>
+    /// <summary>How many checkpoints should fit into that rest. Writes slow down for merges before there are as many.</summary>
     private const int Checkpoints = 32;
 
     /// <summary>
@@ -40,7 +40,8 @@ internal static class CacheRoom
         // Beside the files, a disk keeps room to merge them.
         var space = node.Disk.RecordSpace - node.LogGrowthBytes;
         var capacity = Math.Max(space / 2, space - IRecordDisk.MergeBytes);
-        node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, (capacity - node.Records.Stores.LiveBytes) / Checkpoints);
+        var fileBytes = Math.Max(LeastBytes, (capacity - node.Records.Stores.LiveBytes) / Checkpoints);
+        node.Records.MaxCheckpointBytes = fileBytes / node.Host.Loops.Count; // Their checkpoints may become one file.
         node.Records.CompactIfShortOfRoom();
         if (node.Disk.IsFull)
         {

@@ -320,7 +320,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         {
             await PaceAsync(_imports, import.Bytes - paid);
             paid = import.Bytes;
-            await _merges.WaitAsync(Records.Stores.Disk, _imports);
+            await _merges.WaitAsync(Records.Stores.Disk, Records.Space, _imports, NodeClock.Now);
             hosted.Progress.SnapshotImport.Continue();
             _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));
             _imports.Stopping.ThrowIfCancellationRequested();

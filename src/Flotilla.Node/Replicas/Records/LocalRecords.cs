@@ -14,7 +14,6 @@ internal sealed class LocalRecords : IAsyncDisposable
     private readonly Obstacles _obstacles;
     private readonly Action<Exception> _fatal;
     private readonly RecordUpkeep _upkeep;
-    private readonly DiskWatch _disk;
 
     /// <param name="stores">The records.</param>
     /// <param name="disk">The state of their disk.</param>
@@ -23,13 +22,15 @@ internal sealed class LocalRecords : IAsyncDisposable
     public LocalRecords(RecordStores stores, DiskWatch disk, Obstacles obstacles, Action<Exception> fatal)
     {
         (Stores, _obstacles, _fatal) = (stores, obstacles, fatal);
-        _disk = disk;
+        Space = disk;
         Readers = new RecordReaders(stores, obstacles, Fail);
-        Writer = new RecordWriter(stores, disk.IsInPlace, obstacles, Fail);
+        Writer = new RecordWriter(stores, disk, obstacles, Fail);
         _upkeep = new RecordUpkeep(stores, Writer, disk, Fail);
     }
 
     public RecordStores Stores { get; }
+
+    public DiskWatch Space { get; }
 
     public RecordReaders Readers { get; }
 
@@ -48,12 +49,12 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <exception cref="IOException">The disk has no room now, or its free space can't be read.</exception>
     public void RequireRoom(long bytes)
     {
-        if (_disk.HasRoomFor(bytes))
+        if (Space.HasRoomFor(bytes))
         {
             return;
         }
 
-        if (_disk.HasRoomFor(bytes - (Stores.Disk.Bytes - Stores.LiveBytes)))
+        if (Space.HasRoomFor(bytes - (Stores.Disk.Bytes - Stores.LiveBytes)))
         {
             _upkeep.AskForCompaction();
         }
@@ -65,7 +66,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <summary>Frees the space of evicted records before the disk is low, if they take a tenth of the files.</summary>
     public void CompactIfShortOfRoom()
     {
-        if (_disk.IsShort && Stores.LiveBytes < _disk.RecordBytes / 10 * 9)
+        if (Space.IsShort && Stores.LiveBytes < Space.RecordBytes / 10 * 9)
         {
             _upkeep.AskForCompaction();
             _upkeep.Wake();

@@ -1,13 +1,14 @@
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Progress;
+using Flotilla.Raft;
 
 namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>Holds up the commits of one lane while too many files wait for merges, and tells slow merges from stalled ones.</summary>
 /// <remarks>
 /// The backlog may stay high for a minute, since a compaction of all files keeps the new ones from being merged. Clients do not wait so
-/// long. So a commit goes ahead after a few seconds if some merge advances, until the backlog is full.
+/// long. So a commit goes ahead after a few seconds if some merge advances, until the backlog is full or the disk is nearly low.
 /// </remarks>
 internal sealed class MergeWait
 {
@@ -30,7 +31,11 @@ internal sealed class MergeWait
     public double WaitedMs { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
 
     /// <summary>Returns once a commit may follow. Call it in a work item of the lane.</summary>
-    public async Task WaitAsync(IRecordDisk disk, WorkLane lane)
+    /// <param name="disk">The records.</param>
+    /// <param name="space">The room on their disk.</param>
+    /// <param name="lane">The lane.</param>
+    /// <param name="queuedAt">Since when the commit waits, also behind others.</param>
+    public async Task WaitAsync(IRecordDisk disk, DiskWatch space, WorkLane lane, Instant queuedAt)
     {
         var beganAt = NodeClock.Now;
         var checkedAt = beganAt;
@@ -51,7 +56,7 @@ internal sealed class MergeWait
             if (bytes != before)
             {
                 advancedAt = checkedAt;
-                if (WaitedMs >= GoesAheadAfterMs && disk.Backlog == MergeBacklog.High)
+                if (checkedAt.MsSince(queuedAt) >= GoesAheadAfterMs && disk.Backlog == MergeBacklog.High && !space.IsShort)
                 {
                     break;
                 }

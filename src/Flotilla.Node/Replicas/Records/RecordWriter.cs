@@ -17,17 +17,23 @@ namespace Flotilla.Node.Replicas.Records;
 /// <item>A replica hears of its checkpoint only after the commit has returned. So its log is released only behind durable state.</item>
 /// <item>After a lack of room the replica takes another checkpoint. Any other failure ends the node, as one of the log does.</item>
 /// <item>A view that a loop asks for has none of that loop's later checkpoints.</item>
+/// <item>Checkpoints that wait directly behind each other become one commit. So more loops add no more files to a backlog.</item>
 /// </list>
 /// </remarks>
-internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Obstacles obstacles, Action<Exception> failed)
-    : IAsyncDisposable
+internal sealed class RecordWriter(RecordStores stores, DiskWatch disk, Obstacles obstacles, Action<Exception> failed) : IAsyncDisposable
 {
     private const string Writing = "writing records to the disk";
 
+    /// <summary>How long the lag is reported after a checkpoint went ahead of merges. It bridges the time to the next one.</summary>
+    private const double LagsOnForMs = 10_000;
+
+    private readonly Lock _gate = new();
     private readonly WorkLane _lane = new("record-writer", failed);
     private readonly ArrayBufferWriter<byte> _buffer = new();
     private readonly MergeWait _merges = new();
+    private List<(HostedReplica, StateCheckpoint)>? _lastBatch; // The end of the queue, if checkpoints can still join it.
     private long _changes;
+    private long _lagsUntilUs = long.MinValue;
     private int _waitingCheckpoints;
 
     /// <summary>Makes releases below a format level refuse the directory, before a head needs it. False if it has failed.</summary>
@@ -45,30 +51,44 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     /// <summary>How long the next checkpoint or import has been waiting for merges; 0 if it does not.</summary>
     public double WaitedForMergesMs => _merges.WaitedMs;
 
-    /// <summary>The wait for merges has lasted several seconds, and holds up a checkpoint.</summary>
-    public bool LagsLong => WaitedForMergesMs > CacheGauge.LongLagMs && Volatile.Read(ref _waitingCheckpoints) > 0;
+    /// <summary>A wait of several seconds for merges holds up a checkpoint, or did so just now.</summary>
+    public bool LagsLong =>
+        (WaitedForMergesMs > CacheGauge.LongLagMs && Volatile.Read(ref _waitingCheckpoints) > 0)
+        || NodeClock.Now.Microseconds < Volatile.Read(ref _lagsUntilUs);
 
-    /// <summary>Writes checkpoints as one commit, and tells their replicas.</summary>
+    /// <summary>Writes checkpoints in one commit, and tells their replicas.</summary>
     public void Write(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
     {
-        Interlocked.Increment(ref _waitingCheckpoints);
-        _lane.Add(() => WriteAsync(batch));
+        lock (_gate)
+        {
+            if (_lastBatch is not null)
+            {
+                _lastBatch.AddRange(batch);
+                return;
+            }
+
+            var queuedAt = NodeClock.Now;
+            var joined = _lastBatch = [.. batch];
+            Interlocked.Increment(ref _waitingCheckpoints);
+            _lane.Add(() => WriteAsync(joined, queuedAt));
+        }
     }
 
     /// <summary>Writes a part of an import, of about so many bytes. Returns why the disk had no room for it, or null.</summary>
     public Task<IOException?> WriteAsync(ReplicaCheckpoint part, long bytes)
     {
         var ended = new TaskCompletionSource<IOException?>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _lane.Add(async () =>
+        var queuedAt = NodeClock.Now;
+        Add(async () =>
         {
-            await _merges.WaitAsync(stores.Disk, _lane);
+            await _merges.WaitAsync(stores.Disk, disk, _lane, queuedAt);
             _lane.BeginStep(bytes);
             try
             {
                 stores.Commit(part);
                 ended.SetResult(null);
             }
-            catch (IOException e) when (NoRoom.IsCauseOf(e) || !isInPlace())
+            catch (IOException e) when (NoRoom.IsCauseOf(e) || !disk.IsInPlace())
             {
                 ended.SetResult(e);
             }
@@ -102,7 +122,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     }
 
     /// <summary>Makes the records of a checkpoint that was just taken readable, and hands over their view on the writer's thread.</summary>
-    public void Open(StoreCheckpoint changes, Action<IDisposable> opened) => _lane.Add(() =>
+    public void Open(StoreCheckpoint changes, Action<IDisposable> opened) => Add(() =>
     {
         var view = stores.Disk.TakeView();
         _ = changes.Records.Over(stores.RecordsOf(changes.Store.Records, view));
@@ -110,14 +130,14 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     });
 
     /// <summary>No replica uses a store any more.</summary>
-    public void Abandon(CachedStore store) => _lane.Add(() =>
+    public void Abandon(CachedStore store) => Add(() =>
     {
         stores.Abandon(store.Number);
         _ = TryCommit([]);
     });
 
     /// <summary>Deletes the stores that were given up.</summary>
-    public void Tidy() => _lane.Add(() => TryCommit([]));
+    public void Tidy() => Add(() => TryCommit([]));
 
     /// <summary>
     /// Deletes the records of a replica that is gone, and its store if that is known. False if the disk has no room for it.
@@ -125,7 +145,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     public Task<bool> TryRemoveAsync(GroupId group, uint? store)
     {
         var removed = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _lane.Add(() =>
+        Add(() =>
         {
             stores.Remove(group);
             if (store is { } number)
@@ -145,10 +165,39 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
         Views.CloseAll();
     }
 
-    private async Task WriteAsync(IReadOnlyList<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch)
+    private void Add(Action work) => Add(() =>
+    {
+        work();
+        return Task.CompletedTask;
+    });
+
+    /// <summary>Queues work that no later checkpoint may overtake.</summary>
+    private void Add(Func<Task> work)
+    {
+        lock (_gate)
+        {
+            _lastBatch = null;
+            _lane.Add(work);
+        }
+    }
+
+    private async Task WriteAsync(List<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch, Instant queuedAt)
     {
         var start = Machine.Current.GetTimestamp();
-        await _merges.WaitAsync(stores.Disk, _lane);
+        await _merges.WaitAsync(stores.Disk, disk, _lane, queuedAt);
+        lock (_gate)
+        {
+            if (_lastBatch == batch)
+            {
+                _lastBatch = null;
+            }
+        }
+
+        if (stores.Disk.Backlog != MergeBacklog.Usual)
+        {
+            Volatile.Write(ref _lagsUntilUs, NodeClock.Now.PlusMs(LagsOnForMs).Microseconds);
+        }
+
         Interlocked.Decrement(ref _waitingCheckpoints);
         _lane.BeginStep(batch.Sum(static one => one.Hosted.Cache.CheckpointBytes));
         var isWritten = TryCommit(batch);
@@ -163,7 +212,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
     {
         try
         {
-            if (!isInPlace())
+            if (!disk.IsInPlace())
             {
                 return false; // The open files stay readable, so that an operator can take a backup.
             }
@@ -184,7 +233,7 @@ internal sealed class RecordWriter(RecordStores stores, Func<bool> isInPlace, Ob
 
             return true;
         }
-        catch (IOException e) when (NoRoom.IsCauseOf(e) || !isInPlace())
+        catch (IOException e) when (NoRoom.IsCauseOf(e) || !disk.IsInPlace())
         {
             NoteFailure(batch, e);
             return false;

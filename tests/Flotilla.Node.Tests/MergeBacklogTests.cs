@@ -1,0 +1,153 @@
+using Flotilla.Machines.Disk;
+using Flotilla.Node.Tests.Clusters;
+using Flotilla.Testing;
+using Flotilla.Topology;
+
+namespace Flotilla.Node.Tests;
+
+/// <summary>Whole nodes whose clients write faster than the files of the records are merged (docs/internals/storage.md).</summary>
+public sealed class MergeBacklogTests
+{
+    private const string Lag = "the checkpoints of node n1 lag";
+
+    private static readonly string Long = new('v', 200_000);
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_merge_that_outlasts_the_deadlines_slows_writes_down_and_refuses_none()
+    {
+        var node = await StartAsync(shards: 1, heapMiB: 512);
+        node.Host.Records!.Backlog = MergeBacklog.Full;
+        var merge = Claim.PassAsync(15);
+        for (var key = 0; !merge.IsCompleted; key++)
+        {
+            await node.Gateway.WriteAsync($"k{key}", Long).TakesAtMost(1.5);
+            await Claim.PassAsync(0.002);
+        }
+
+        Assert.True(node.Warns(Lag));
+        node.Host.Records.Backlog = MergeBacklog.Usual;
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task Shards_that_are_slowed_down_for_merges_add_no_files_to_them()
+    {
+        var node = await StartAsync(shards: 8, heapMiB: 512);
+        node.Host.Records!.Backlog = MergeBacklog.Full;
+        for (var key = 0; key < 115; key++)
+        {
+            await node.Gateway.WriteAsync($"{{k}}{key}", Long);
+        }
+
+        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
+
+        for (var key = 0; key < 60; key++)
+        {
+            await node.Gateway.WriteAsync($"other{key}", Long).TakesAtMost(1.5);
+        }
+
+        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
+        node.Host.Records.Backlog = MergeBacklog.Usual;
+    }
+
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData(1), InlineData(4)]
+    public async Task A_minute_with_a_high_backlog_refuses_no_write_and_adds_few_files_however_many_loops_write(int loops)
+    {
+        var node = await StartAsync(shards: loops, heapMiB: 32, loops);
+        var files = 0;
+        node.Host.Disk.Observer = (operation, name) =>
+            files += operation == DiskOperation.Rename && name.Contains("records/", StringComparison.Ordinal) ? 1 : 0;
+        node.Host.Records!.Backlog = MergeBacklog.High;
+        var written = await WriteUntilAsync(node, Claim.PassAsync(60));
+        Assert.InRange(files, 10, 15);
+
+        await node.KillAsync(losesPower: true);
+        await node.StartAsync();
+        for (var key = 0; key < written; key++)
+        {
+            Assert.Equal(Long, await node.Gateway.ReadAsync($"k{key}"));
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_checkpoint_behind_a_backup_neither_overtakes_it_nor_waits_twice_as_long()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 2);
+        var node = cluster[0];
+        await node.Gateway.WriteKeysAsync(10, "v", "~early");
+        node.Host.Records!.Backlog = MergeBacklog.High;
+        await BeginCheckpointAsync(shard: 1);
+        using var http = cluster.HttpTo(0);
+        var backup = http.GetStringAsync("/backup?shard=2");
+        await Claim.PassAsync(0.1);
+        await node.Gateway.WriteKeysAsync(10, "v", "~late");
+        await BeginCheckpointAsync(shard: 2);
+        Assert.All(node.Replicas, static replica => Assert.True(replica.Saves.WritesCheckpoint));
+
+        await Claim.WithinAsync(5, () => !node.Replicas.Any(static replica => replica.Saves.WritesCheckpoint), "both are written");
+        Assert.Contains("~early", await backup, StringComparison.Ordinal);
+        Assert.DoesNotContain("~late", await backup, StringComparison.Ordinal);
+
+        Task BeginCheckpointAsync(int shard)
+        {
+            _ = node.Changes.SnapshotAsync(ShardChoice.One(new ShardId(shard)), TimeSpan.FromSeconds(5));
+            return Claim.PassAsync(0.1);
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_node_warns_as_long_as_a_high_backlog_slows_writes_down()
+    {
+        var node = await StartAsync(shards: 1, heapMiB: 512);
+        node.Host.Records!.Backlog = MergeBacklog.High;
+        var warning = WarnsAsync();
+        await WriteUntilAsync(node, warning);
+        await warning;
+
+        node.Host.Records.Backlog = MergeBacklog.Usual;
+        await Claim.WithinAsync(11.1, () => !node.Warns(Lag), "the warning ends");
+
+        async Task WarnsAsync()
+        {
+            await Claim.WithinAsync(7, () => node.Warns(Lag), "it says why writes are slow");
+            await Claim.ThroughoutAsync(11, () => node.Warns(Lag), "the warning stays");
+        }
+    }
+
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_disk_that_is_nearly_low_gets_no_file_during_a_high_backlog()
+    {
+        var node = await StartAsync(shards: 1, heapMiB: 32);
+        node.Host.Records!.Backlog = MergeBacklog.High;
+        await node.Gateway.WriteKeysAsync(10, Long);
+        var replica = node.Replicas.Single();
+        Assert.True(replica.Saves.WritesCheckpoint);
+
+        // The disk reserves room for the changes, and the same again to merge them.
+        node.Host.Disk.FreeBytes = node.Options.DiskReserveBytes + (2 * replica.Cache!.UnwrittenBytes) + 100_000;
+        await Claim.ThroughoutAsync(10, () => replica.Saves.WritesCheckpoint && !node.Warns("nearly full"), "the checkpoint waits");
+
+        node.Host.Disk.FreeBytes = 1L << 30;
+        await Claim.WithinAsync(2.1, () => !replica.Saves.WritesCheckpoint, "it goes ahead");
+    }
+
+    private static async Task<WholeNode> StartAsync(int shards, int heapMiB, int loops = 1)
+    {
+        var node = SimulatedCluster.Make(1, shards, change: options => options with { Loops = loops })[0];
+        (node.Host.HeapBytes, node.Host.OtherBytes) = (heapMiB << 20, 0);
+        await node.StartAsync();
+        return node;
+    }
+
+    /// <summary>Returns how many keys were written.</summary>
+    private static async Task<int> WriteUntilAsync(WholeNode node, Task end)
+    {
+        var key = 0;
+        for (; !end.IsCompleted; key++)
+        {
+            await node.Gateway.WriteAsync($"k{key}", Long).TakesAtMost(4.5);
+        }
+
+        return key;
+    }
+}

@@ -38,14 +38,14 @@ public sealed class MergeBacklogTests
             await node.Gateway.WriteAsync($"{{k}}{key}", Long);
         }
 
-        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
+        Assert.Equal(1, WaitingCheckpoints(node));
 
         for (var key = 0; key < 60; key++)
         {
             await node.Gateway.WriteAsync($"other{key}", Long).TakesAtMost(1.5);
         }
 
-        Assert.Single(node.Replicas, static replica => replica.Saves.WritesCheckpoint);
+        Assert.Equal(1, WaitingCheckpoints(node));
         node.Host.Records.Backlog = MergeBacklog.Usual;
     }
 
@@ -55,8 +55,7 @@ public sealed class MergeBacklogTests
     {
         var node = await StartAsync(shards: loops, heapMiB: 32, loops);
         var files = 0;
-        node.Host.Disk.Observer = (operation, name) =>
-            files += operation == DiskOperation.Rename && name.Contains("records/", StringComparison.Ordinal) ? 1 : 0;
+        node.Host.Disk.Observer = (operation, name) => files += AddsFile(operation, name) ? 1 : 0;
         node.Host.Records!.Backlog = MergeBacklog.High;
         var written = await WriteUntilAsync(node, Claim.PassAsync(60));
         Assert.InRange(files, 10, 15);
@@ -73,26 +72,24 @@ public sealed class MergeBacklogTests
     public async Task A_checkpoint_behind_a_backup_neither_overtakes_it_nor_waits_twice_as_long()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 2);
-        var node = cluster[0];
-        await node.Gateway.WriteKeysAsync(10, "v", "~early");
-        node.Host.Records!.Backlog = MergeBacklog.High;
-        await BeginCheckpointAsync(shard: 1);
         using var http = cluster.HttpTo(0);
-        var backup = http.GetStringAsync("/backup?shard=2");
-        await Claim.PassAsync(0.1);
-        await node.Gateway.WriteKeysAsync(10, "v", "~late");
-        await BeginCheckpointAsync(shard: 2);
-        Assert.All(node.Replicas, static replica => Assert.True(replica.Saves.WritesCheckpoint));
-
-        await Claim.WithinAsync(5, () => !node.Replicas.Any(static replica => replica.Saves.WritesCheckpoint), "both are written");
+        var backup = await QueueBackupBetweenCheckpointsAsync(cluster[0], http);
+        await Claim.WithinAsync(5, () => WaitingCheckpoints(cluster[0]) == 0, "both are written");
         Assert.Contains("~early", await backup, StringComparison.Ordinal);
         Assert.DoesNotContain("~late", await backup, StringComparison.Ordinal);
+    }
 
-        Task BeginCheckpointAsync(int shard)
-        {
-            _ = node.Changes.SnapshotAsync(ShardChoice.One(new ShardId(shard)), TimeSpan.FromSeconds(5));
-            return Claim.PassAsync(0.1);
-        }
+    [SimulatedFact(Seeds = "1")]
+    public async Task A_checkpoint_that_was_queued_for_long_does_not_go_ahead_of_merges_that_hang()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 2);
+        var node = cluster[0];
+        using var http = cluster.HttpTo(0);
+        var backup = await QueueBackupBetweenCheckpointsAsync(node, http);
+        node.Host.Disk.Observer = (operation, name) => node.Host.Records!.MergesHang |= AddsFile(operation, name);
+        await backup;
+        await Claim.ThroughoutAsync(5, () => WaitingCheckpoints(node) == 1, "the second one waits");
+        node.Host.Records!.Backlog = MergeBacklog.Usual;
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -137,6 +134,31 @@ public sealed class MergeBacklogTests
         (node.Host.HeapBytes, node.Host.OtherBytes) = (heapMiB << 20, 0);
         await node.StartAsync();
         return node;
+    }
+
+    private static bool AddsFile(DiskOperation operation, string name) =>
+        operation == DiskOperation.Rename && name.Contains("records/", StringComparison.Ordinal);
+
+    private static int WaitingCheckpoints(WholeNode node) => node.Replicas.Count(static replica => replica.Saves.WritesCheckpoint);
+
+    /// <summary>Returns the backup of shard 2. It was asked for after the keys <c>~early</c>, and before <c>~late</c>.</summary>
+    private static async Task<Task<string>> QueueBackupBetweenCheckpointsAsync(WholeNode node, HttpClient http)
+    {
+        await node.Gateway.WriteKeysAsync(10, "v", "~early");
+        node.Host.Records!.Backlog = MergeBacklog.High;
+        await BeginCheckpointAsync(shard: 1);
+        var backup = http.GetStringAsync("/backup?shard=2");
+        await Claim.PassAsync(0.1);
+        await node.Gateway.WriteKeysAsync(10, "v", "~late");
+        await BeginCheckpointAsync(shard: 2);
+        Assert.Equal(2, WaitingCheckpoints(node));
+        return backup;
+
+        Task BeginCheckpointAsync(int shard)
+        {
+            _ = node.Changes.SnapshotAsync(ShardChoice.One(new ShardId(shard)), TimeSpan.FromSeconds(5));
+            return Claim.PassAsync(0.1);
+        }
     }
 
     /// <summary>Returns how many keys were written.</summary>

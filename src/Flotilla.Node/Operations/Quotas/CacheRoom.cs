@@ -40,8 +40,8 @@ internal static class CacheRoom
         // Beside the files, a disk keeps room to merge them.
         var space = node.Disk.RecordSpace - node.LogGrowthBytes;
         var capacity = Math.Max(space / 2, space - IRecordDisk.MergeBytes);
-        var fileBytes = Math.Max(LeastBytes, (capacity - node.Records.Stores.LiveBytes) / Checkpoints);
-        node.Records.MaxCheckpointBytes = fileBytes / node.Host.Loops.Count; // Their checkpoints may become one file.
+        var fileBytes = (capacity - node.Records.Stores.LiveBytes) / Checkpoints;
+        node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, fileBytes / node.Host.Loops.Count); // The loops may share a file.
         node.Records.CompactIfShortOfRoom();
         if (node.Disk.IsFull)
         {

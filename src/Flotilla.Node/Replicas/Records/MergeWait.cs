@@ -37,10 +37,16 @@ internal sealed class MergeWait
     /// <param name="queuedAt">Since when the commit waits, also behind others.</param>
     public async Task WaitAsync(IRecordDisk disk, DiskWatch space, WorkLane lane, Instant queuedAt)
     {
+        if (disk.Backlog == MergeBacklog.Usual)
+        {
+            return;
+        }
+
         var beganAt = NodeClock.Now;
         var checkedAt = beganAt;
         var advancedAt = beganAt;
         var bytes = 0L;
+        _ = TryMeasure(disk, ref bytes); // Merges advance if this changes.
         while (disk.Backlog != MergeBacklog.Usual)
         {
             await lane.PauseAsync(Pause);

@@ -24,7 +24,7 @@ public sealed class MergeBacklogTests
             await Claim.PassAsync(0.002);
         }
 
-        Assert.True(node.Warns(Lag));
+        Assert.True(node.Warns($"{Lag}, so writes wait for them. Write less"));
         node.Host.Records.Backlog = MergeBacklog.Usual;
     }
 
@@ -89,7 +89,10 @@ public sealed class MergeBacklogTests
         node.Host.Disk.Observer = (operation, name) => node.Host.Records!.MergesHang |= AddsFile(operation, name);
         await backup;
         await Claim.ThroughoutAsync(5, () => WaitingCheckpoints(node) == 1, "the second one waits");
-        node.Host.Records!.Backlog = MergeBacklog.Usual;
+
+        node.Host.Records!.MergesHang = false;
+        await Claim.WithinAsync(1.1, () => WaitingCheckpoints(node) == 0, "it is written once the merges go on");
+        node.Host.Records.Backlog = MergeBacklog.Usual;
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -123,6 +126,7 @@ public sealed class MergeBacklogTests
         // The disk reserves room for the changes, and the same again to merge them.
         node.Host.Disk.FreeBytes = node.Options.DiskReserveBytes + (2 * replica.Cache!.UnwrittenBytes) + 100_000;
         await Claim.ThroughoutAsync(10, () => replica.Saves.WritesCheckpoint && !node.Warns("nearly full"), "the checkpoint waits");
+        Assert.True(node.Warns($"{Lag}, so writes wait for them. Free space"));
 
         node.Host.Disk.FreeBytes = 1L << 30;
         await Claim.WithinAsync(2.1, () => !replica.Saves.WritesCheckpoint, "it goes ahead");
@@ -131,7 +135,8 @@ public sealed class MergeBacklogTests
     private static async Task<WholeNode> StartAsync(int shards, int heapMiB, int loops = 1)
     {
         var node = SimulatedCluster.Make(1, shards, change: options => options with { Loops = loops })[0];
-        (node.Host.HeapBytes, node.Host.OtherBytes) = (heapMiB << 20, 0);
+        node.Host.HeapBytes = heapMiB << 20;
+        node.Host.OtherBytes = 0;
         await node.StartAsync();
         return node;
     }

@@ -356,9 +356,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
         else if (Host.Replicas.Any(static hosted => hosted.Cache.LagsLong) || Records.Writer.LagsLong)
         {
-            yield return new(
-                StatusProblem.Warning,
-                $"the checkpoints of node {_options.NodeId} lag, so writes wait for them. Write less, or get a faster disk");
+            var remedy = _disk.IsShort ? "Free space on its disk, which has little left" : "Write less, or get a faster disk";
+            yield return new(StatusProblem.Warning, $"the checkpoints of node {_options.NodeId} lag, so writes wait for them. {remedy}");
         }
 
         // The refusal also answers a request, and a warning has none.

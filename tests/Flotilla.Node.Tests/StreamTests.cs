@@ -22,7 +22,7 @@ public sealed class StreamTests
 
     private long SentBytes => SentToAwayBy(_leader);
 
-    [SimulatedFact(Seeds = "1")]
+    [SimulatedFact(Seeds = "1,5")]
     public async Task The_sender_needs_no_room_and_the_receiver_only_that_of_the_records()
     {
         await LeaveBehindAsync();
@@ -281,7 +281,9 @@ public sealed class StreamTests
 
     private async Task HasArrivedAsync(double seconds)
     {
-        await Claim.WithinAsync(seconds, () => _away.Applied().SequenceEqual(_leader.Applied()), "it has caught up");
+        // The stream's thread writes to the log a moment after the loop has installed the state.
+        await Claim.WithinAsync(
+            seconds, () => _away.Applied().SequenceEqual(_leader.Applied()) && _cluster.Log.Count(Installed) > 0, "it has caught up");
         Assert.True(await _away.Gateway.HasKeysAsync(Keys, Value, options: Steps.OwnReplica));
         Assert.Equal(1, _cluster.Log.Count(Installed));
     }

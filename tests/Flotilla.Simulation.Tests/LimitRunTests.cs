@@ -19,7 +19,7 @@ public sealed class LimitRunTests
 
     private static readonly string[] RareEvents =
     [
-        "limit of a transaction's steps", "limit of a listed database", "limit of a reply", "FLUSHDB", "MULTI with WRONGTYPE",
+        "limit of a transaction's steps", "limit of a reply", "FLUSHDB", "MULTI with WRONGTYPE",
         "put Ok in mode async", "writes wait for a checkpoint", "backup failed", "restore repeats a request",
         "Restore gives an earlier state", "Recovery gives an earlier state", "limit of a prepared part",
     ];
@@ -32,5 +32,8 @@ public sealed class LimitRunTests
         var totals = SimulationTests.RunFrom(WholeRun.FirstLimitSeed, Soak.IsOn ? 100UL : 8);
         string[] events = Soak.IsOn ? [.. FrequentEvents, .. RareEvents] : FrequentEvents;
         Assert.All(events, what => Assert.True(totals.GetValueOrDefault(what) >= 1, $"{what} never happened"));
+
+        // A transaction that lists too much for one entry runs as a script instead.
+        Assert.Equal(0, totals.GetValueOrDefault("limit of a listed database"));
     }
 }

@@ -3,19 +3,23 @@ using System.Net;
 using System.Net.Sockets;
 using System.Text;
 using Flotilla.Cluster.Tests.Harness;
+using Flotilla.Machines.Memory;
 
 namespace Flotilla.Cluster.Tests;
 
 /// <summary>
-/// Redis clients that stop sending or reading would need gigabytes. A real node with 256 MiB stays within them, serves others meanwhile,
+/// Redis clients that stop sending or reading would need gigabytes. A real node with 256 MiB keeps to its plan, serves others meanwhile,
 /// and has its memory back afterwards.
 /// </summary>
 public sealed class RedisMemoryTests(ITestOutputHelper output)
 {
     private const int MemoryMiB = 256;
 
-    /// <summary>The other records in the long run: half of what fits.</summary>
+    /// <summary>The other records in the long run: more than the cache holds.</summary>
     private const int BallastMiB = 48;
+
+    /// <summary>The long run fills the heap. Then the part of the program that a small node does not count shows too.</summary>
+    private static readonly long MaxPeakMiB = Soak.IsOn ? new MemoryPlan(MemoryMiB << 20).MaxResident >> 20 : MemoryMiB;
 
     private static readonly string Long = new('x', 1 << 20);
 
@@ -126,7 +130,7 @@ public sealed class RedisMemoryTests(ITestOutputHelper output)
             await Eventually.IsTrueAsync(async () => await other.AskAsync("GETEX", "long") == $"${Long}", "long values are served again");
             Assert.All(cluster.Nodes, static node => Assert.DoesNotContain("OutOfMemory", node.Said, StringComparison.Ordinal));
             output.WriteLine($"the most memory of each node: {string.Join(", ", cluster.Nodes.Select(PeakMiB))} MiB");
-            Assert.All(cluster.Nodes, static node => Assert.InRange(PeakMiB(node), 1, MemoryMiB));
+            Assert.All(cluster.Nodes, static node => Assert.InRange(PeakMiB(node), 1, MaxPeakMiB));
         }
         finally
         {

@@ -9,7 +9,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 failed=()
 echo "== tests"
-FLOTILLA_SOAK=1 scripts/test.sh Simulation Shards Cluster Acceptance || failed+=(tests)
+FLOTILLA_SOAK=1 scripts/test.sh Simulation Shards Storage Wire Cli Client Extensions Orleans Cluster Acceptance || failed+=(tests)
 FLOTILLA_SOAK=1 FLOTILLA_SEEDS=1..10 scripts/test.sh Node || failed+=(stories)
 for long in full-memory upgrade turn-on-security; do
     echo "== scripts/$long.sh"

@@ -79,7 +79,22 @@ run() {
     for project in "${projects[@]}"; do
         cp "$scratch/tree/src/$project/bin/Release/net10.0/$project".{dll,pdb} "$bin/patched"
     done
-    (cd "$scratch/tree" && DOTNET_TieredCompilation=0 dotnet exec "$bin/patched/$1.dll" "${@:2}" < /dev/null > "$log" 2>&1)
+    : > "$log"
+    (cd "$scratch/tree" && DOTNET_TieredCompilation=0 exec timeout --foreground 1800 dotnet exec "$bin/patched/$1.dll" "${@:2}") \
+        < /dev/null > "$log" 2>&1 &
+    until_first_failure $!
+}
+
+# until_first_failure PID: a suite would wait for its other running tests, and the bug may keep one of them in a loop for ever.
+until_first_failure() {
+    local pid=$1
+    trap 'kill "$pid" 2> /dev/null; exit 130' INT TERM
+    if grep -qaF '[FAIL]' < <(tail --pid="$pid" --sleep-interval=0.2 -n +1 -f "$log"); then
+        sleep 1 # The reason follows that line.
+        kill "$pid" 2> /dev/null
+    fi
+    trap - INT TERM
+    wait "$pid"
 }
 
 # find_with_suite SUITE ARGUMENT…
@@ -117,8 +132,8 @@ find_bug() {
     local only=()
     [ -n "$suite" ] || { find_with_seeds; return; }
 
-    # The stories take minutes, so only those of the bug's hazard run.
-    [ "$suite" != Flotilla.Node.Tests ] || only=(-trait "Hazard=$((10#${name%%-*}))")
+    # These suites take minutes, so only the tests of the bug's hazard run.
+    [[ $suite != Flotilla.@(Node|Extensions).Tests ]] || only=(-trait "Hazard=$((10#${name%%-*}))")
     find_with_suite "$suite" "${only[@]}" || { echo "$name: NOT FOUND by $suite"; return 1; }
 }
 

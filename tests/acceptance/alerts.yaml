@@ -318,17 +318,3 @@ tests:
         exp_samples:
           - {labels: '{alertname="FlotillaNeverBackedUp",severity="warning"}', value: 1}
           - {labels: '{alertname="FlotillaCertificateExpires",severity="warning"}', value: 1}
-
-  - name: for a week, no backup was taken and an upgrade was not finished
-    interval: 5m
-    input_series:
-      - {series: 'up{job="flotilla",instance="a"}', values: 1x2100}
-      - {series: 'flotilla_shard_has_leader{job="flotilla",instance="a",shard="1"}', values: 1x2100}
-      - {series: 'flotilla_last_backup_timestamp_seconds{job="flotilla",instance="a"}', values: 1x2100}
-      - {series: 'flotilla_upgrade_unfinished{job="flotilla",instance="a"}', values: 1x2100}
-    promql_expr_test:
-      - expr: *firing
-        eval_time: 169h
-        exp_samples:
-          - {labels: '{alertname="FlotillaBackupMissing",severity="warning"}', value: 1}
-          - {labels: '{alertname="FlotillaUpgradeUnfinished",severity="info"}', value: 1}

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using System.Text.Json.Serialization;
 
 namespace Flotilla.Client;
 
@@ -9,6 +10,15 @@ namespace Flotilla.Client;
 public sealed class AtomicBatch
 {
     private readonly List<AtomicStep> _steps = [];
+
+    /// <summary>Creates an empty batch.</summary>
+    public AtomicBatch()
+    {
+    }
+
+    /// <summary>Creates a batch that begins with these steps.</summary>
+    [JsonConstructor]
+    public AtomicBatch(IReadOnlyList<AtomicStep> steps) => _steps.AddRange(steps);
 
     /// <summary>The steps so far: at most 1,000, with 1 MiB of keys and values.</summary>
     public IReadOnlyList<AtomicStep> Steps => _steps;
@@ -38,13 +48,6 @@ public sealed class AtomicBatch
     public AtomicBatch Increment(FlotillaBytes key, long delta, TimeSpan? timeToLive) =>
         Add(new AtomicStep.Increment(key, delta) { TimeToLive = timeToLive });
 
-    internal static AtomicBatch Of(IEnumerable<AtomicStep> steps)
-    {
-        var batch = new AtomicBatch();
-        batch._steps.AddRange(steps);
-        return batch;
-    }
-
     private AtomicBatch Add(AtomicStep step)
     {
         _steps.Add(step);
@@ -53,6 +56,8 @@ public sealed class AtomicBatch
 }
 
 /// <summary>A step of an <see cref="AtomicBatch"/>.</summary>
+[JsonDerivedType(typeof(Check), "check"), JsonDerivedType(typeof(Put), "put")]
+[JsonDerivedType(typeof(Delete), "delete"), JsonDerivedType(typeof(Increment), "increment")]
 public abstract record AtomicStep
 {
     private AtomicStep()

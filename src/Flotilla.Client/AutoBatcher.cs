@@ -1,8 +1,10 @@
+using System.Collections.Concurrent;
+
 namespace Flotilla.Client;
 
 /// <summary>
-/// Sends concurrent calls together (<see cref="FlotillaClientOptions.AutoBatch"/>). A call is sent at once if no other is under
-/// way. Calls made before that one is answered are sent as one batch, or earlier if they are many. Thread-safe.
+/// Sends concurrent calls together (<see cref="FlotillaClientOptions.AutoBatch"/>). A call is sent at once if no other of its shard is
+/// under way. Calls made before that one is answered are sent as one batch, or earlier if they are many. Thread-safe.
 /// </summary>
 internal sealed class AutoBatcher : IDisposable
 {
@@ -10,19 +12,14 @@ internal sealed class AutoBatcher : IDisposable
     private const int LongestCommand = 16 << 10;
 
     // Reads are batched separately, because a batch with writes waits for the disk.
-    private readonly WaitingCalls _reads;
-    private readonly WaitingCalls _writes;
+    private readonly ConcurrentDictionary<(int Shard, bool IsRead), WaitingCalls> _queues = new();
     private readonly FlotillaClient _client;
     private readonly RequestSender _sender;
     private readonly FlotillaClientOptions _options;
 
     /// <summary>Creates a batcher for one client.</summary>
-    public AutoBatcher(FlotillaClient client, RequestSender sender, FlotillaClientOptions options)
-    {
+    public AutoBatcher(FlotillaClient client, RequestSender sender, FlotillaClientOptions options) =>
         (_client, _sender, _options) = (client, sender, options);
-        _reads = new WaitingCalls(options.TimeProvider, Send);
-        _writes = new WaitingCalls(options.TimeProvider, Send);
-    }
 
     /// <summary>Sends one call, alone or in a batch.</summary>
     public ValueTask<BatchResult> SendAsync(in BatchCommand command, CancellationToken cancel)
@@ -38,8 +35,11 @@ internal sealed class AutoBatcher : IDisposable
             return ValueTask.FromException<BatchResult>(new OperationCanceledException(cancel));
         }
 
-        var waiting = command.Op == BatchOp.Get ? _reads : _writes;
-        if (waiting.Add(command, started, out var turn) is not { } call)
+        var waiting = _queues.GetOrAdd(
+            (_sender.Nodes.Routing.ShardOf(KeySlot.Of(command.Key.Span)), command.Op == BatchOp.Get),
+            static (_, batcher) => new WaitingCalls(batcher._options.TimeProvider, batcher.Send),
+            this);
+        if (waiting.Add(command, started, out var turn, cancel) is not { } call)
         {
             return SendAtOnceAsync(command, waiting, turn, started, cancel);
         }
@@ -50,13 +50,15 @@ internal sealed class AutoBatcher : IDisposable
     /// <inheritdoc/>
     public void Dispose()
     {
-        _reads.Dispose();
-        _writes.Dispose();
+        foreach (var queue in _queues.Values)
+        {
+            queue.Dispose();
+        }
     }
 
     private static async ValueTask<BatchResult> WaitAsync(WaitingCall call, CancellationToken cancel)
     {
-        using var registration = cancel.UnsafeRegister(static (call, cancel) => ((WaitingCall)call!).Interrupt(cancel), call);
+        using var registration = cancel.UnsafeRegister(static call => ((WaitingCall)call!).Interrupt(), call);
         return await call.Task;
     }
 
@@ -79,11 +81,12 @@ internal sealed class AutoBatcher : IDisposable
     /// <summary>Sends calls as one batch, and ends their turn when all have been answered.</summary>
     private async Task SendAsync(WaitingCalls waiting, int turn, WaitingCall[] calls)
     {
+        using var abandoned = AbandonedBatch.Watch(calls);
         try
         {
             var commands = Array.ConvertAll(calls, static call => call.Command);
             var unended = calls.Length;
-            _ = await new BatchCall(_client, _sender, _options, commands, stale: false, CancellationToken.None)
+            _ = await new BatchCall(_client, _sender, _options, commands, stale: false, abandoned?.Token ?? default)
             {
                 Started = calls[0].Started,
                 OnEnded = (index, result) =>
@@ -123,7 +126,7 @@ internal sealed class AutoBatcher : IDisposable
         {
             if (!call.Task.IsCompleted)
             {
-                call.End(await _client.SendAsync(call.Command, stale: false, call.Started, CancellationToken.None));
+                call.End(await _client.SendAsync(call.Command, stale: false, call.Started, call.Caller));
             }
         }
         catch (Exception failure)

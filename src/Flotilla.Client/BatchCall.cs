@@ -31,6 +31,7 @@ internal sealed class BatchCall(
     private static readonly TimeSpan ShortestAttempt = TimeSpan.FromMilliseconds(100);
 
     private readonly BatchResult[] _results = new BatchResult[commands.Count];
+    private readonly int[] _slots = [.. commands.Select(static command => KeySlot.Of(command.Key.Span))];
 
     /// <summary>When the call began, as a timestamp of the client's clock.</summary>
     public long Started { get; init; } = options.TimeProvider.GetTimestamp();
@@ -46,7 +47,8 @@ internal sealed class BatchCall(
     {
         cancel.ThrowIfCancellationRequested();
         var all = Enumerable.Range(0, commands.Count).ToArray();
-        await Task.WhenAll((await ByLeaderAsync(all)).Select(indexes => SendAsync(indexes, options.DirectRouting)));
+        var requests = all.Length < 2 ? [all] : OnEnded is null ? await ByLeaderAsync(all) : await ByShardAsync(all);
+        await Task.WhenAll(requests.Select(indexes => SendAsync(indexes, options.DirectRouting)));
         if (OnEnded is null && Array.Exists(all, GoesSingly))
         {
             await SendSinglyAsync(all);
@@ -57,19 +59,28 @@ internal sealed class BatchCall(
 
     private TimeSpan Left => options.Timeout - options.TimeProvider.GetElapsedTime(Started);
 
+    // A node answers a batch when its slowest shard has, and independent callers must not wait for that.
+    private async ValueTask<IEnumerable<int[]>> ByShardAsync(int[] all)
+    {
+        await sender.Nodes.LearnShardsAsync();
+        var routing = sender.Nodes.Routing;
+        return all.GroupBy(index => routing.ShardOf(_slots[index])).Select(static indexes => indexes.ToArray());
+    }
+
     private async ValueTask<IEnumerable<int[]>> ByLeaderAsync(int[] all)
     {
-        if (!options.DirectRouting || all.Length < 2)
+        if (!options.DirectRouting)
         {
             return [all];
         }
 
-        var routing = await sender.LearnRoutingAsync(cancel);
+        await sender.Nodes.LearnLeadersAsync().WaitAsync(cancel);
+        var routing = sender.Nodes.Routing;
         var ofShard = new Dictionary<int, List<int>>();
         var ofLeader = new Dictionary<string, List<int>>(StringComparer.Ordinal);
         foreach (var index in all)
         {
-            var slot = KeySlot.Of(commands[index].Key.Span);
+            var slot = _slots[index];
             var shard = routing.ShardOf(slot);
             if (!ofShard.TryGetValue(shard, out var indexes))
             {
@@ -93,6 +104,8 @@ internal sealed class BatchCall(
                 Method = "POST",
                 Path = "/batch",
                 Key = direct && round == 0 ? commands[indexes[0]].Key : default,
+                Slots = Array.ConvertAll(indexes, index => _slots[index]),
+                IsBatch = true,
                 ContentType = KvRequest.Json,
                 Stale = stale,
                 IsRepeatable = Array.TrueForAll(indexes, index => commands[index].Op == BatchOp.Get),
@@ -118,7 +131,7 @@ internal sealed class BatchCall(
 
             if (direct && Array.Exists(indexes, index => _results[index].Error?.Code is "not_leader"))
             {
-                sender.Refresh();
+                sender.Nodes.Refresh();
             }
 
             indexes = Unended(indexes, CallOutcome.Unavailable);

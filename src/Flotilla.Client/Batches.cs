@@ -1,3 +1,5 @@
+using System.Runtime.Serialization;
+
 namespace Flotilla.Client;
 
 /// <summary>
@@ -74,13 +76,28 @@ internal enum BatchOp
 /// caller.</param>
 /// <param name="Version">The record's version. For a mismatch the present version, if the server returned it. Else null.</param>
 /// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
-public readonly record struct BatchResult(CallOutcome Outcome, ReadOnlyMemory<byte> Value, string? Version, CallError? Error)
+[DataContract]
+public readonly record struct BatchResult(
+    [property: DataMember] CallOutcome Outcome,
+    ReadOnlyMemory<byte> Value,
+    [property: DataMember] string? Version,
+    [property: DataMember] CallError? Error)
 {
     /// <summary>For a get the type of the value, as <see cref="GetResult.Type"/>; null for a string.</summary>
+    [DataMember]
     public string? Type { get; init; }
 
     /// <summary>For a get, when the record expires, by the cluster's clock; null for never.</summary>
+    [DataMember]
     public DateTimeOffset? ExpiresAt { get; init; }
+
+    // Newtonsoft.Json would write only the length of the memory.
+    [DataMember(Name = nameof(Value))]
+    private byte[] ValueBytes
+    {
+        get => Value.ToArray();
+        init => Value = value;
+    }
 }
 
 /// <summary>The result of an atomic batch.</summary>

@@ -12,6 +12,12 @@ internal sealed class BlockingConnection(HostPort to, Credentials? credentials, 
 {
     private Stream? _stream;
 
+    /// <summary>The address of the server.</summary>
+    public HostPort Endpoint => to;
+
+    /// <summary>The time limit of each step.</summary>
+    public TimeSpan Timeout => timeout;
+
     /// <summary>Connects if need be, and returns the answer. The time limit is that of each step.</summary>
     public Http1ResponseParser Send(KvRequest request)
     {

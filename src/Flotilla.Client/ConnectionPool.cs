@@ -11,8 +11,7 @@ namespace Flotilla.Client;
 /// Returns the id of the client's cluster, or null if no node tells it. Given only for a learned address, which came from the
 /// cluster and not from the options of the client.
 /// </param>
-internal sealed class ConnectionPool(
-    HostPort endpoint, FlotillaClientOptions options, Func<CancellationToken, ValueTask<string?>>? cluster) : IDisposable
+internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions options, Func<ValueTask<string?>>? cluster) : IDisposable
 {
     private static readonly TimeSpan BeyondReachPause = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan ProbePause = TimeSpan.FromMilliseconds(500);
@@ -84,9 +83,8 @@ internal sealed class ConnectionPool(
     /// </summary>
     /// <param name="connectTimeout">The time to connect.</param>
     /// <param name="answerTimeout">The time for the first answer of an endpoint that has never answered.</param>
-    /// <param name="cancel">Gives up.</param>
     /// <exception cref="Http1Exception">There is none. Nothing of the caller's request was sent.</exception>
-    public ValueTask<Http1Connection> RentAsync(TimeSpan connectTimeout, TimeSpan answerTimeout, CancellationToken cancel)
+    public ValueTask<Http1Connection> RentAsync(TimeSpan connectTimeout, TimeSpan answerTimeout)
     {
         while (true)
         {
@@ -94,7 +92,7 @@ internal sealed class ConnectionPool(
             bool mustAnswer;
             lock (_gate)
             {
-                ObjectDisposedException.ThrowIf(_disposed, this);
+                ObjectDisposedException.ThrowIf(_disposed, typeof(FlotillaClient));
                 _ = _idle.TryTake(NowMs, out idle, out mustAnswer);
             }
 
@@ -103,14 +101,14 @@ internal sealed class ConnectionPool(
                 // A stopped process still accepts connections. If there is another endpoint to go to, a second is enough to find out.
                 // TLS begins with an answer anyway.
                 return options.Endpoints.Count > 1 && options.Credentials is null && !IsSuspect
-                    ? ProvenAsync(ConnectAsync(connectTimeout, cancel), connectTimeout, cancel)
-                    : _isLearned || Volatile.Read(ref _speaksHttp) ? ConnectAsync(connectTimeout, cancel)
-                    : ConnectFirstAsync(connectTimeout, answerTimeout, cancel);
+                    ? ProvenAsync(ConnectAsync(connectTimeout), connectTimeout)
+                    : _isLearned || Volatile.Read(ref _speaksHttp) ? ConnectAsync(connectTimeout)
+                    : ConnectFirstAsync(connectTimeout, answerTimeout);
             }
 
             if (idle.IsFresh() && ReferenceEquals(idle.Certificates, options.Credentials?.Recent))
             {
-                return mustAnswer ? ProvenAsync(ValueTask.FromResult(idle), connectTimeout, cancel) : ValueTask.FromResult(idle);
+                return mustAnswer ? ProvenAsync(ValueTask.FromResult(idle), connectTimeout) : ValueTask.FromResult(idle);
             }
 
             idle.Dispose();
@@ -190,7 +188,7 @@ internal sealed class ConnectionPool(
     {
         try
         {
-            Return(await ProvenAsync(ConnectAsync(options.ConnectTimeout, default), options.ConnectTimeout, default));
+            Return(await ProvenAsync(ConnectAsync(options.ConnectTimeout), options.ConnectTimeout));
             Trust();
         }
         catch (Exception)
@@ -206,12 +204,11 @@ internal sealed class ConnectionPool(
     /// <summary>
     /// Returns the connection once the server has answered on it, whatever the answer is. Takes at most a quarter of a call's time.
     /// </summary>
-    private async ValueTask<Http1Connection> ProvenAsync(
-        ValueTask<Http1Connection> connecting, TimeSpan timeout, CancellationToken cancel)
+    private async ValueTask<Http1Connection> ProvenAsync(ValueTask<Http1Connection> connecting, TimeSpan timeout)
     {
         var connection = await connecting;
         timeout = timeout < options.Timeout / 4 ? timeout : options.Timeout / 4;
-        await CheckPortAsync(connection, timeout, cancel);
+        await CheckPortAsync(connection, timeout);
         if (connection.IsReusable)
         {
             return connection;
@@ -224,24 +221,24 @@ internal sealed class ConnectionPool(
     /// <summary>
     /// Connects to an endpoint that has never answered. A write sent to a port of another protocol would get no answer, and stay in doubt.
     /// </summary>
-    private async ValueTask<Http1Connection> ConnectFirstAsync(TimeSpan connectTimeout, TimeSpan answerTimeout, CancellationToken cancel)
+    private async ValueTask<Http1Connection> ConnectFirstAsync(TimeSpan connectTimeout, TimeSpan answerTimeout)
     {
-        var connection = await ConnectAsync(connectTimeout, cancel);
-        await CheckPortAsync(connection, answerTimeout, cancel);
+        var connection = await ConnectAsync(connectTimeout);
+        await CheckPortAsync(connection, answerTimeout);
         if (connection.IsReusable)
         {
             return connection;
         }
 
         connection.Dispose(); // Some proxies close each connection after one answer.
-        return await ConnectAsync(connectTimeout, cancel);
+        return await ConnectAsync(connectTimeout);
     }
 
     /// <summary>Waits for any answer in HTTP.</summary>
     /// <exception cref="Http1Exception">There is none, and the connection is closed.</exception>
-    private async ValueTask CheckPortAsync(Http1Connection connection, TimeSpan timeout, CancellationToken cancel)
+    private async ValueTask CheckPortAsync(Http1Connection connection, TimeSpan timeout)
     {
-        var answer = await AskFirstAsync(connection, KvRequest.ProbePath, timeout, cancel);
+        var answer = await AskFirstAsync(connection, KvRequest.ProbePath, timeout);
 
         // Only the RPC port of a node refuses the probe like this. It names the right address.
         if (answer.Status == 400 && ProblemAnswer.Of(answer) is { Detail: { } hint })
@@ -254,14 +251,13 @@ internal sealed class ConnectionPool(
     }
 
     /// <summary>Asks something before the caller's request.</summary>
-    private async ValueTask<Http1Response> AskFirstAsync(
-        Http1Connection connection, string path, TimeSpan timeout, CancellationToken cancel)
+    private async ValueTask<Http1Response> AskFirstAsync(Http1Connection connection, string path, TimeSpan timeout)
     {
         try
         {
             connection.Request.ResetWrittenCount();
             new KvRequest { Method = "GET", Path = path }.Encode(connection.Request, Name, null, timeout, options.Credentials?.Token);
-            return await connection.ExchangeAsync(timeout, cancel);
+            return await connection.ExchangeAsync(timeout);
         }
         catch (Http1Exception failure)
         {
@@ -272,14 +268,9 @@ internal sealed class ConnectionPool(
                 : $"{Endpoint} speaks {other}, not HTTP/1.1: give the HTTP address of a node or router. Nothing was done.";
             throw new Http1Exception(Reached.NotSent, failure.TimedOut, message, failure) { IsWrongPort = other is not null };
         }
-        catch (OperationCanceledException)
-        {
-            Return(connection);
-            throw;
-        }
     }
 
-    private async ValueTask<Http1Connection> ConnectAsync(TimeSpan timeout, CancellationToken cancel)
+    private async ValueTask<Http1Connection> ConnectAsync(TimeSpan timeout)
     {
         var isFirst = _isLearned && !Volatile.Read(ref _wasReached);
         if (isFirst)
@@ -287,10 +278,10 @@ internal sealed class ConnectionPool(
             Suspect(timeout); // Only this caller waits for the first connection; the others use another endpoint.
         }
 
-        var connection = await Http1Connection.ConnectAsync(Endpoint, options, timeout, cancel);
+        var connection = await Http1Connection.ConnectAsync(Endpoint, options, timeout);
         if (isFirst)
         {
-            await CheckClusterAsync(connection, timeout, cancel);
+            await CheckClusterAsync(connection, timeout);
             Volatile.Write(ref _wasReached, true);
             Trust();
         }
@@ -303,16 +294,16 @@ internal sealed class ConnectionPool(
     /// tunnel: the nodes' addresses may then belong to other nodes here, such as those of <c>flotilla dev</c>.
     /// </summary>
     /// <exception cref="Http1Exception">Another cluster answers, or none. Nothing of the caller's request was sent.</exception>
-    private async ValueTask CheckClusterAsync(Http1Connection connection, TimeSpan timeout, CancellationToken cancel)
+    private async ValueTask CheckClusterAsync(Http1Connection connection, TimeSpan timeout)
     {
         try
         {
-            if (await cluster!(cancel) is not { } expected)
+            if (await cluster!() is not { } expected)
             {
                 return;
             }
 
-            var answer = await AskFirstAsync(connection, "/status", timeout, cancel);
+            var answer = await AskFirstAsync(connection, "/status", timeout);
             var found = answer.Status == 200
                 ? JsonSerializer.Deserialize(answer.Body.Span, DocumentsJson.Default.StatusDocument)?.ClusterId
                 : null;

@@ -8,7 +8,9 @@ namespace Flotilla.Client;
 /// <summary>Reads a connection string: addresses and <c>name=value</c> options, separated by commas (docs/dotnet/client.md).</summary>
 internal static partial class ConnectionString
 {
-    private const string Names = "timeout, connectTimeout, ca, certificate, token, tokenFile, directRouting, autoBatch, exactlyOnce, name";
+    private const string Names =
+        "timeout, connectTimeout, maxConnections, ca, certificate, token, tokenFile, directRouting, autoBatch, exactlyOnce, name";
+
     private const string Commas = "separate addresses and options by commas, as in kv1:8001,kv2:8001,timeout=5s";
     private const string SignIn = "use token, tokenFile or certificate, which also name the user";
     private const string HttpPort = "name the HTTP port of a node, as in 127.0.0.1:8001";
@@ -44,6 +46,7 @@ internal static partial class ConnectionString
             {
                 case "timeout": options = options with { Timeout = Time(name, value) }; break;
                 case "connecttimeout": options = options with { ConnectTimeout = Time(name, value) }; break;
+                case "maxconnections": options = options with { MaxConnections = Connections(name, value) }; break;
                 case "directrouting": options = options with { DirectRouting = Switch(name, value) }; break;
                 case "autobatch": options = options with { AutoBatch = Switch(name, value) }; break;
                 case "exactlyonce": options = options with { ExactlyOnce = Switch(name, value) }; break;
@@ -117,6 +120,11 @@ internal static partial class ConnectionString
             ? TimeSpan.FromMilliseconds(count * unitMs)
             : throw Wrong($"{name} is '{value}', and must be a time from 1ms to 60m, such as 500ms or 5s");
     }
+
+    private static int Connections(string name, string value) =>
+        int.TryParse(value, NumberStyles.None, CultureInfo.InvariantCulture, out var count) && count is >= 2 and <= 20_000
+            ? count
+            : throw Wrong($"{name} is '{value}', and must be a number from 2 to 20000");
 
     private static bool Switch(string name, string value) =>
         bool.TryParse(value, out var isOn) ? isOn : throw Wrong($"{name} is '{value}', and must be true or false");

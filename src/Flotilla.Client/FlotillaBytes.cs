@@ -1,7 +1,9 @@
+using System.ComponentModel;
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using System.Text;
 using System.Text.Json;
+using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
 
 namespace Flotilla.Client;
@@ -11,6 +13,8 @@ namespace Flotilla.Client;
 /// change them until the call has ended.
 /// </summary>
 /// <param name="memory">The bytes.</param>
+[TypeConverter(typeof(FlotillaBytesTextConverter))]
+[method: JsonConstructor]
 public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<FlotillaBytes>
 {
     // The default encoding replaces half a surrogate pair, so that two strings would name one record.

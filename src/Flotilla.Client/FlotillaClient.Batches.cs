@@ -44,6 +44,7 @@ public sealed partial class FlotillaClient
                 Method = "POST",
                 Path = "/batch",
                 Key = commands.Count > 0 ? commands[0].Key : default,
+                Slots = [.. commands.Select(static command => KeySlot.Of(command.Key.Span))],
                 Body = body.Written,
                 ContentType = KvRequest.Json,
             },

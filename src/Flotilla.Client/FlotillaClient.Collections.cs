@@ -12,7 +12,12 @@ public sealed partial class FlotillaClient
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<ElementsResponse>> ElementsAsync(
         ReadOnlyMemory<byte> key, int limit, string? cursor = null, CancellationToken cancel = default) => DocumentAsync(
-        $"/elements?key={KvRequest.EscapeQuery(key.Span)}&limit={limit}&cursor={Uri.EscapeDataString(cursor ?? "")}",
+        new KvRequest
+        {
+            Method = "GET",
+            Path = $"/elements?key={KvRequest.EscapeQuery(key.Span)}&limit={limit}&cursor={Uri.EscapeDataString(cursor ?? "")}",
+            Slots = [KeySlot.Of(key.Span)],
+        },
         DocumentsJson.Default.ElementsResponse,
         cancel);
 

@@ -28,6 +28,7 @@ public sealed partial class FlotillaClient : IDisposable
     private readonly RequestSender _sender;
     private readonly FlotillaClientOptions _options;
     private readonly AutoBatcher? _batcher;
+    private readonly LeaseRenewer _renewer;
 
     /// <summary>Creates a client. It connects at the first call.</summary>
     public FlotillaClient(FlotillaClientOptions options)
@@ -35,11 +36,15 @@ public sealed partial class FlotillaClient : IDisposable
         ArgumentNullException.ThrowIfNull(options);
         _options = options;
         _sender = new RequestSender(options);
+        _renewer = new LeaseRenewer(options);
         _batcher = options.AutoBatch ? new AutoBatcher(this, _sender, options) : null;
     }
 
     /// <summary>The options with which the client was created.</summary>
     public FlotillaClientOptions Options => _options;
+
+    /// <summary>The limit of this client's connections.</summary>
+    internal ConnectionLimit Limit => _sender.Limit;
 
     /// <summary>Writes a value, if the conditions in <paramref name="options"/> hold.</summary>
     public ValueTask<WriteResult> PutAsync(
@@ -137,8 +142,14 @@ public sealed partial class FlotillaClient : IDisposable
         ReadOnlyMemory<byte> prefix, int limit, string? cursor = null, CancellationToken cancel = default)
     {
         var path = $"/kv?prefix={KvRequest.EscapeQuery(prefix.Span)}&limit={limit}";
-        var page = await DocumentAsync(
-            cursor is null ? path : $"{path}&cursor={Uri.EscapeDataString(cursor)}", DocumentsJson.Default.ListResponse, cancel);
+        var request = new KvRequest
+        {
+            Method = "GET",
+            Path = cursor is null ? path : $"{path}&cursor={Uri.EscapeDataString(cursor)}",
+            Slots = [KeySlot.Of(prefix.Span)],
+            NeedsAllShards = KeySlot.TagOf(prefix.Span).IsEmpty,
+        };
+        var page = await DocumentAsync(request, DocumentsJson.Default.ListResponse, cancel);
         return page.Document is { Items: null }
             ? new DocumentResult<ListResponse>(
                 CallOutcome.Failed, null, new CallError("bad_answer", "the page has no items: is this a Flotilla node?", 200))
@@ -152,10 +163,18 @@ public sealed partial class FlotillaClient : IDisposable
     /// <param name="stale">Reads states that may be old, and of another moment for each shard.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<TogetherResponse>> GetManyAsync(
-        IReadOnlyList<ReadOnlyMemory<byte>> keys, bool stale = false, CancellationToken cancel = default) => DocumentAsync(
-        $"/kv?keys={string.Join(',', keys.Select(static key => KvRequest.EscapeQuery(key.Span)))}{(stale ? "&consistency=stale" : "")}",
-        DocumentsJson.Default.TogetherResponse,
-        cancel);
+        IReadOnlyList<ReadOnlyMemory<byte>> keys, bool stale = false, CancellationToken cancel = default)
+    {
+        var query = string.Join(',', keys.Select(static key => KvRequest.EscapeQuery(key.Span)));
+        var request = new KvRequest
+        {
+            Method = "GET",
+            Path = $"/kv?keys={query}",
+            Stale = stale,
+            Slots = [.. keys.Select(static key => KeySlot.Of(key.Span))],
+        };
+        return DocumentAsync(request, DocumentsJson.Default.TogetherResponse, cancel);
+    }
 
     /// <summary>Reads all pages, one after the other. Ends after the first page that failed.</summary>
     public async IAsyncEnumerable<DocumentResult<ListResponse>> ScanAsync(
@@ -216,6 +235,18 @@ public sealed partial class FlotillaClient : IDisposable
         return WriteAsync(new KvRequest { Method = "PATCH", Key = key, Body = body, ContentType = KvRequest.Json }, started, cancel);
     }
 
+    /// <summary>
+    /// Gives a record a new time to live if it still has this value. This is for leases: it blocks, needs no thread of the pool, and
+    /// also works after <see cref="Dispose"/>. It has a connection of its own, and tries each endpoint once.
+    /// </summary>
+    /// <param name="key">The key.</param>
+    /// <param name="value">The value that the record must have.</param>
+    /// <param name="timeToLive">The record's life from now on.</param>
+    /// <param name="timeout">How long to wait for each connection and each answer.</param>
+    /// <returns>False if the record has another value or is gone, or if no node has confirmed the write.</returns>
+    public bool TryRenew(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, TimeSpan timeToLive, TimeSpan timeout) =>
+        _renewer.TryRenew(key, value, timeToLive, timeout);
+
     /// <inheritdoc/>
     public void Dispose()
     {
@@ -223,7 +254,7 @@ public sealed partial class FlotillaClient : IDisposable
         _sender.Dispose();
     }
 
-    private static KvRequest PutOf(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options)
+    internal static KvRequest PutOf(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options)
     {
         var request = new KvRequest
         {

@@ -10,6 +10,8 @@ public sealed record FlotillaClientOptions
 
     private readonly TimeSpan? _writeAttemptTimeout;
     private readonly TimeSpan? _readAttemptTimeout;
+    private readonly int? _maxConnections;
+    private readonly int? _maxIdleConnections;
 
     /// <summary>HTTP addresses of nodes or routers, in order of preference; at least one.</summary>
     public required IReadOnlyList<HostPort> Endpoints { get; init; }
@@ -79,9 +81,9 @@ public sealed record FlotillaClientOptions
     public bool DirectRouting { get; init; }
 
     /// <summary>
-    /// Sends calls that are made while others are under way as one batch. This at least doubles the throughput if many callers
-    /// share one client. A single call is sent at once, and no call waits longer than 50 ms. Default false: each call is a
-    /// request of its own.
+    /// Sends calls that are made while others are under way as one batch for each shard. This at least doubles the throughput if many
+    /// callers share one client. A single call is sent at once, and no call waits longer than 50 ms for its batch. Default false: each
+    /// call is a request of its own.
     /// </summary>
     public bool AutoBatch { get; init; }
 
@@ -94,7 +96,24 @@ public sealed record FlotillaClientOptions
     public bool Spread { get; init; }
 
     /// <summary>Idle connections kept per endpoint. Each one is closed after a minute without a request. Default 256.</summary>
-    public int MaxIdleConnections { get; init; } = 256;
+    public int MaxIdleConnections
+    {
+        get => _maxIdleConnections ?? 256;
+        init => _maxIdleConnections = value;
+    }
+
+    /// <summary>
+    /// The most connections that calls use at a time; at least 2. Further calls wait. One kind of call for one shard gets at most half of
+    /// them. A running watch has a connection of its own. Default 128, or twice a <see cref="MaxIdleConnections"/> that you have set, if
+    /// that is more.
+    /// </summary>
+    public int MaxConnections
+    {
+        get => _maxConnections ?? int.CreateSaturating(Math.Max(128, 2L * (_maxIdleConnections ?? 0)));
+        init => _maxConnections = value >= 2
+            ? value
+            : throw new ArgumentOutOfRangeException(nameof(value), value, "A client needs at least 2 connections.");
+    }
 
     /// <summary>
     /// The clock of all timeouts, pauses and expiry times of this client, and of the locks and caches that use it. Default

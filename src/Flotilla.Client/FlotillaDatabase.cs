@@ -16,6 +16,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     private const int MaxQueryLength = 65_000;
 
     private readonly CancellationTokenSource _closed = new();
+    private readonly Lazy<HttpClient> _watching = new(() => FlotillaWatch.NewHttpClient(options));
 
     /// <summary>The client below, which returns outcomes instead of throwing. It also has large batches and administration.</summary>
     public FlotillaClient Client { get; } = new(options);
@@ -191,7 +192,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     {
         options ??= new FlotillaWatchOptions();
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token);
-        using var watch = FlotillaWatch.Prefix(Client.Options, prefix.Memory.Span, options);
+        var watch = FlotillaWatch.Prefix(Client, _watching.Value, prefix.Memory.Span, options);
         var events = watch.ReadWithHeartbeatsAsync(ended.Token).GetAsyncEnumerator(ended.Token);
         await using var end = events.ConfigureAwait(false);
         while (await NextAsync(events, cancel).ConfigureAwait(false))
@@ -209,11 +210,15 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         }
     }
 
-    /// <summary>Closes the connections. Watches end with <see cref="ObjectDisposedException"/>.</summary>
+    /// <summary>Closes the connections. Watches and unfinished calls may end with <see cref="ObjectDisposedException"/>.</summary>
     public void Dispose()
     {
         _closed.Cancel();
         Client.Dispose();
+        if (_watching.IsValueCreated)
+        {
+            _watching.Value.Dispose();
+        }
     }
 
     /// <summary>As <see cref="GetManyAsync"/> for distinct keys, but at one moment. Null if one request can't read them.</summary>
@@ -230,7 +235,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         var got = await Client.GetManyAsync([.. keys.Select(static key => key.Memory)], stale: false, cancel);
         if (got.Outcome == CallOutcome.Failed)
         {
-            call?.End(got.Error);
+            call?.End(got.Error!);
             return null;
         }
 
@@ -253,11 +258,11 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     {
         if (outcome is CallOutcome.Ok or CallOutcome.NotFound or CallOutcome.VersionMismatch)
         {
-            call?.End(failure: null);
+            call?.End(outcome);
             return outcome == CallOutcome.Ok;
         }
 
-        call?.End(error);
+        call?.End(error!);
         var failure = FlotillaException.Of(outcome, error!);
         throw error!.Code is "interrupted" ? new OperationCanceledException(failure.Message, failure, cancel) : failure;
     }

@@ -23,6 +23,9 @@ public sealed class FlotillaException : Exception
     /// <summary>The stable code, such as <c>no_quorum</c> or <c>too_large</c>: see <see cref="CallError.Code"/>.</summary>
     public string Code => Data[nameof(Code)] as string ?? "";
 
+    /// <summary>For the code <c>version_mismatch</c> of a transaction: the check that did not hold. Else null.</summary>
+    public AtomicStep.Check? FailedCheck { get; init; }
+
     internal static FlotillaException Of(CallOutcome outcome, CallError error) => new(
         outcome, error.Code, $"{error.Code}: {error.Message}{(outcome == CallOutcome.Unknown ? " (the write may have happened)" : "")}");
 }

@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Text.Json.Serialization.Metadata;
 
 namespace Flotilla.Client;
@@ -7,7 +8,7 @@ namespace Flotilla.Client;
 /// until the function has ended. A key that is read again gives the same record, or what this run has written. Thread-safe.
 /// </summary>
 /// <remarks>
-/// Keys read and writes may be 1,000 together, with 1 MiB of keys and written values. Beyond that, a method throws a
+/// Keys read, checks and writes may be 1,000 together, with 1 MiB of keys and written values. Beyond that, a method throws a
 /// <see cref="FlotillaException"/> with the code <c>too_large</c>.
 /// </remarks>
 public sealed class FlotillaTransaction
@@ -19,6 +20,10 @@ public sealed class FlotillaTransaction
     private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _read = [];
     private readonly Dictionary<FlotillaBytes, FlotillaRecord?> _written = [];
     private readonly List<AtomicStep> _writes = [];
+    private readonly List<AtomicStep.Check> _required = [];
+
+    // Increments that no read has seen yet. Only a read needs the counter's value, and only a read can conflict.
+    private readonly Dictionary<FlotillaBytes, Int128> _added = [];
     private readonly IFlotillaDatabase _database;
     private readonly ReadAhead _ahead;
     private readonly CancellationToken _cancel;
@@ -34,6 +39,9 @@ public sealed class FlotillaTransaction
     /// <summary>The conditions that nothing read has changed.</summary>
     internal IEnumerable<AtomicStep> Checks =>
         _read.Select(static read => new AtomicStep.Check(read.Key, read.Value?.Version ?? RecordVersion.None));
+
+    /// <summary>The conditions that the function has stated.</summary>
+    internal IReadOnlyList<AtomicStep.Check> Required => _required;
 
     internal IReadOnlyList<AtomicStep> Writes => _writes;
 
@@ -84,6 +92,41 @@ public sealed class FlotillaTransaction
         Write(delete.Key, record: null, delete);
     }
 
+    /// <summary>
+    /// Adds to a decimal 64-bit integer at the commit. A missing record counts as 0. Other writers of the counter cause no conflict,
+    /// unless the function also reads it.
+    /// </summary>
+    /// <param name="key">The key.</param>
+    /// <param name="delta">The number to add.</param>
+    /// <param name="timeToLive">The life of a counter that has no expiry yet.</param>
+    public void Increment(FlotillaBytes key, long delta = 1, TimeSpan? timeToLive = null)
+    {
+        var increment = new AtomicStep.Increment(key.ToArray(), delta) { TimeToLive = timeToLive };
+        lock (_gate)
+        {
+            CountStep(key.Memory.Length);
+            _writes.Add(increment);
+            _added[increment.Key] = _added.GetValueOrDefault(key) + delta;
+        }
+    }
+
+    /// <summary>
+    /// Requires that the record has this version at the commit, before the transaction's own writes. <see cref="RecordVersion.None"/>
+    /// requires that there is no record. Otherwise nothing is written, the function does not run again, and <c>TransactAsync</c> throws a
+    /// <see cref="FlotillaException"/> with the code <c>version_mismatch</c>.
+    /// </summary>
+    public void Check(FlotillaBytes key, RecordVersion version)
+    {
+        lock (_gate)
+        {
+            CountStep(key.Memory.Length);
+            _required.Add(new AtomicStep.Check(key.ToArray(), version));
+        }
+    }
+
+    /// <summary>Requires that there is no record at the commit. Otherwise like <see cref="Check"/>.</summary>
+    public void CheckAbsent(FlotillaBytes key) => Check(key, RecordVersion.None);
+
     /// <summary>Refuses further reads and writes, which the commit would miss.</summary>
     internal void End()
     {
@@ -120,6 +163,18 @@ public sealed class FlotillaTransaction
         "too_large",
         $"too_large: A transaction has at most {MaxSteps} reads and writes together, and {MaxBytes} bytes of keys and written values.");
 
+    private static string Sum(FlotillaRecord? counter, Int128 delta)
+    {
+        var value = 0L;
+        var isNumber = counter is null
+            || long.TryParse(counter.PlainValue().Memory.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out value);
+        var sum = value + delta;
+        return isNumber && sum >= long.MinValue && sum <= long.MaxValue
+            ? sum.ToString(CultureInfo.InvariantCulture)
+            : throw new FlotillaException(
+                CallOutcome.Failed, "bad_request", "bad_request: An increment needs a decimal 64-bit integer, and its sum must be one.");
+    }
+
     private bool IsKnown(FlotillaBytes key)
     {
         lock (_gate)
@@ -134,13 +189,21 @@ public sealed class FlotillaTransaction
     {
         lock (_gate)
         {
-            if (_written.TryGetValue(key, out var record) || _read.TryGetValue(key, out record))
+            if (!_written.TryGetValue(key, out var record) && !_read.TryGetValue(key, out record))
             {
-                return record;
+                CountStep(key.Memory.Length);
+                record = _ahead.Records.GetValueOrDefault(key, fetched);
+                _read[key.ToArray()] = record;
             }
 
-            CountStep(key.Memory.Length);
-            return _read[key.ToArray()] = _ahead.Records.GetValueOrDefault(key, fetched);
+            if (_added.TryGetValue(key, out var delta))
+            {
+                record = new FlotillaRecord(key.ToArray(), Sum(record, delta), RecordVersion.None);
+                _written[record.Key] = record;
+                _added.Remove(key);
+            }
+
+            return record;
         }
     }
 
@@ -151,13 +214,14 @@ public sealed class FlotillaTransaction
             CountStep(key.Memory.Length + (record?.Value.Memory.Length ?? 0));
             _writes.Add(step);
             _written[key] = record;
+            _added.Remove(key);
         }
     }
 
     private void CountStep(int bytes)
     {
         ThrowIfEnded();
-        _bytes += _read.Count + _writes.Count < MaxSteps && bytes <= MaxBytes - _bytes ? bytes : throw TooLarge();
+        _bytes += _read.Count + _required.Count + _writes.Count < MaxSteps && bytes <= MaxBytes - _bytes ? bytes : throw TooLarge();
     }
 
     private void ThrowIfEnded()

@@ -2,6 +2,7 @@
 // 1. A run's writes go into one batch with a check for each key read. So the run takes effect at the moment of that batch.
 // 2. The caller gets a result or an exception of the function only if its reads held at one moment during the call.
 // 3. The function runs again only if it is certain that the last run wrote nothing.
+// 4. The function's own checks are in the same batch. One that fails ends the call only if the reads held: it may come from them.
 using Flotilla.Contracts;
 
 namespace Flotilla.Client;
@@ -21,8 +22,8 @@ public static class FlotillaTransactions
     /// caller unless the reads were out of date. Each run begins in the caller's context.</param>
     /// <param name="cancel">Cancels the reads and the commit. A commit that is under way may still happen.</param>
     /// <exception cref="FlotillaException">A read or the commit failed. The code is <c>conflict</c> if other writers were faster for as
-    /// long as <see cref="FlotillaClientOptions.Timeout"/>, and <c>wrong_type</c> if the function would turn a hash or collection that it
-    /// has read into a string.</exception>
+    /// long as <see cref="FlotillaClientOptions.Timeout"/>, <c>version_mismatch</c> if a <see cref="FlotillaTransaction.Check"/> did not
+    /// hold, and <c>wrong_type</c> if the function would turn a hash or collection that it has read into a string.</exception>
     public static Task TransactAsync(
         this IFlotillaDatabase database, Func<FlotillaTransaction, Task> function, CancellationToken cancel = default)
     {
@@ -44,6 +45,22 @@ public static class FlotillaTransactions
         ArgumentNullException.ThrowIfNull(database);
         ArgumentNullException.ThrowIfNull(function);
         var options = (database as FlotillaDatabase)?.Client.Options ?? Defaults;
+        using var measured = new MeasuredTransaction(options.TimeProvider);
+        try
+        {
+            return await RunUntilCommittedAsync(database, function, options, measured, cancel);
+        }
+        catch (Exception failure)
+        {
+            measured.Fail(failure);
+            throw;
+        }
+    }
+
+    private static async Task<T> RunUntilCommittedAsync<T>(
+        IFlotillaDatabase database, Func<FlotillaTransaction, Task<T>> function, FlotillaClientOptions options,
+        MeasuredTransaction measured, CancellationToken cancel)
+    {
         var (time, ahead) = (options.TimeProvider, ReadAhead.None);
         long? firstConflict = null;
         for (var runs = 1; ; runs++)
@@ -51,14 +68,15 @@ public static class FlotillaTransactions
             cancel.ThrowIfCancellationRequested();
             var transaction = new FlotillaTransaction(database, ahead, cancel);
             var run = RunAsync(function, transaction);
-            var writes = await ReturnsAsync(run) && transaction.Writes.Count > 0;
+            var commits = await ReturnsAsync(run) && transaction.Writes.Count + transaction.Required.Count > 0;
             cancel.ThrowIfCancellationRequested();
             var sent = time.GetTimestamp();
-            if (await (writes ? TryCommitAsync(database, transaction, cancel) : ReadsHoldAsync(database, transaction, cancel)))
+            if (await (commits ? TryCommitAsync(database, transaction, cancel) : ReadsHoldAsync(database, transaction, cancel)))
             {
                 return await run;
             }
 
+            measured.Conflict();
             if (time.GetElapsedTime(firstConflict ??= time.GetTimestamp()) >= options.Timeout)
             {
                 throw new FlotillaException(
@@ -113,13 +131,18 @@ public static class FlotillaTransactions
     {
         try
         {
-            var batch = AtomicBatch.Of(transaction.Checks.Concat(transaction.Writes));
-            return (await database.CommitAsync(batch, cancel).ConfigureAwait(false)).Committed;
+            var batch = new AtomicBatch([.. transaction.Checks, .. transaction.Required, .. transaction.Writes]);
+            var result = await database.CommitAsync(batch, cancel).ConfigureAwait(false);
+            return result.FailedCheck is { } failed && transaction.Required.Contains(failed) ? throw Mismatch(failed) : result.Committed;
+        }
+        catch (FlotillaException lost) when (lost.Outcome == CallOutcome.Unknown && transaction.Writes.Count == 0)
+        {
+            throw Unchecked(lost);
         }
         catch (FlotillaException refusal) when (refusal.Outcome == CallOutcome.Failed)
         {
-            // A bad key or time to live may also come from reads that did not fit together.
-            if (await ReadsHoldAsync(database, transaction, cancel).ConfigureAwait(false))
+            // A failed check, a bad key or a bad time to live may also come from reads that were out of date.
+            if (transaction.ReadKeys.Count == 0 || await CheckReadsAsync(database, transaction, cancel).ConfigureAwait(false))
             {
                 throw;
             }
@@ -128,17 +151,29 @@ public static class FlotillaTransactions
         }
     }
 
-    private static async Task<bool> ReadsHoldAsync(IFlotillaDatabase database, FlotillaTransaction transaction, CancellationToken cancel)
+    /// <summary>Whether all reads held at one moment.</summary>
+    private static async Task<bool> ReadsHoldAsync(IFlotillaDatabase database, FlotillaTransaction transaction, CancellationToken cancel) =>
+        transaction.SawOneMoment || await CheckReadsAsync(database, transaction, cancel).ConfigureAwait(false);
+
+    /// <summary>Whether all reads still hold.</summary>
+    private static async Task<bool> CheckReadsAsync(IFlotillaDatabase database, FlotillaTransaction transaction, CancellationToken cancel)
     {
         try
         {
-            return transaction.SawOneMoment
-                || (await database.CommitAsync(AtomicBatch.Of(transaction.Checks), cancel).ConfigureAwait(false)).Committed;
+            return (await database.CommitAsync(new AtomicBatch([.. transaction.Checks]), cancel).ConfigureAwait(false)).Committed;
         }
         catch (FlotillaException lost) when (lost.Outcome == CallOutcome.Unknown)
         {
-            throw new FlotillaException(
-                CallOutcome.Unavailable, lost.Code, $"{lost.Code}: The transaction's reads could not be checked. Nothing was written.");
+            throw Unchecked(lost);
         }
     }
+
+    private static FlotillaException Unchecked(FlotillaException lost) =>
+        new(CallOutcome.Unavailable, lost.Code, $"{lost.Code}: The transaction's reads could not be checked. Nothing was written.");
+
+    private static FlotillaException Mismatch(AtomicStep.Check check) =>
+        new(CallOutcome.Failed, "version_mismatch", $"version_mismatch: The check of {check.Key} did not hold. Nothing was written.")
+        {
+            FailedCheck = check,
+        };
 }

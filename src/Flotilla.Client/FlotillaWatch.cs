@@ -34,20 +34,23 @@ public sealed class WatchEndedException(CallOutcome outcome, CallError error) : 
 /// </summary>
 public sealed class FlotillaWatch : IDisposable
 {
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(100);
+    // No call is in this group, so watches that wait for a leader hold up no call.
+    private static readonly RequestGroup Opening = new(ulong.MaxValue, IsWrite: false, IsSimple: true);
 
     private readonly FlotillaClientOptions _options;
     private readonly string _query;
     private readonly HttpClient _http;
+    private readonly ConnectionLimit? _limit;
     private readonly TimeProvider _time;
     private int _endpoint;
 
-    private FlotillaWatch(FlotillaClientOptions options, string query, string? from)
+    private FlotillaWatch(FlotillaClientOptions options, string query, string? from, HttpClient? http = null, ConnectionLimit? limit = null)
     {
         ArgumentNullException.ThrowIfNull(options);
         (_options, _time, _query) = (options, options.TimeProvider, query);
         Cursor = from;
-        _http = DirectHttp.Client(options.ConnectTimeout, Timeout.InfiniteTimeSpan, options.Credentials, _time);
+        _http = http ?? NewHttpClient(options);
+        _limit = limit;
     }
 
     /// <summary>
@@ -84,14 +87,25 @@ public sealed class FlotillaWatch : IDisposable
     /// <summary>Closes the connection.</summary>
     public void Dispose() => _http.Dispose();
 
-    /// <summary>Watches all keys with a prefix.</summary>
-    internal static FlotillaWatch Prefix(FlotillaClientOptions options, ReadOnlySpan<byte> prefix, FlotillaWatchOptions how)
+    /// <summary>An HTTP client that several watches can share.</summary>
+    internal static HttpClient NewHttpClient(FlotillaClientOptions options) =>
+        DirectHttp.Client(options.ConnectTimeout, Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
+
+    /// <summary>
+    /// Watches all keys with a prefix. The watch counts against the client's connection limit until a node has accepted it, and leaves a
+    /// connection on which it was refused to the other watches. It needs no <see cref="Dispose"/>.
+    /// </summary>
+    internal static FlotillaWatch Prefix(FlotillaClient client, HttpClient http, ReadOnlySpan<byte> prefix, FlotillaWatchOptions how)
     {
+        var options = client.Options;
         var query = $"prefix={Escaped(prefix)}{(how.WithoutValues ? "&values=false" : "")}";
-        return how.Heartbeat is not { } beat ? new(options, query, how.From) : new(
-            options with { WatchSilence = 3 * beat },
-            FormattableString.Invariant($"{query}&heartbeatSeconds={beat.TotalSeconds:0.###}"),
-            how.From);
+        if (how.Heartbeat is { } beat)
+        {
+            options = options with { WatchSilence = TimeSpan.FromSeconds(3 * Math.Min(beat.TotalSeconds, 60)) };
+            query += FormattableString.Invariant($"&heartbeatSeconds={beat.TotalSeconds:0.###}");
+        }
+
+        return new FlotillaWatch(options, query, how.From, http, client.Limit);
     }
 
     /// <summary>As <see cref="ReadAsync"/>. A heartbeat has no change, and says whether all shards have a leader.</summary>
@@ -146,7 +160,7 @@ public sealed class FlotillaWatch : IDisposable
             }
 
             _endpoint++;
-            await Task.Delay(Pause, _time, cancel);
+            await Task.Delay(course.Pause, _time, cancel);
         }
     }
 
@@ -163,7 +177,18 @@ public sealed class FlotillaWatch : IDisposable
         _ => null,
     };
 
-    private static RecordDocument? Record(string data) => JsonSerializer.Deserialize(data, DocumentsJson.Default.RecordDocument);
+    private static RecordDocument? Record(string data)
+    {
+        try
+        {
+            return JsonSerializer.Deserialize(data, DocumentsJson.Default.RecordDocument);
+        }
+        catch (JsonException garbled)
+        {
+            var error = new CallError("bad_answer", $"an event of the watch can't be read: {garbled.Message}", 200);
+            throw new WatchEndedException(CallOutcome.Failed, error);
+        }
+    }
 
     private static string Escaped(ReadOnlySpan<byte> bytes)
     {
@@ -180,14 +205,28 @@ public sealed class FlotillaWatch : IDisposable
     /// <summary>Whether this watch could continue at another endpoint. Meanwhile it goes on where it is.</summary>
     private async Task<bool> ServesAsync(int index, CancellationToken cancel)
     {
-        using var reader = (await ConnectAsync(index, cancel)).Reader;
-        return reader is not null;
+        try
+        {
+            using var reader = (await ConnectAsync(index, cancel)).Reader;
+            return reader is not null;
+        }
+        catch (Exception e) when (e is OperationCanceledException or ObjectDisposedException)
+        {
+            return false; // The watch has ended, so nobody awaits this task.
+        }
     }
 
     private async Task<(StreamReader? Reader, CallError? Error)> ConnectAsync(int index, CancellationToken cancel)
     {
-        var endpoint = _options.Endpoints[index % _options.Endpoints.Count];
+        using var permit = _limit is null ? null : await _limit.AcquireAsync(Opening, _options.Timeout, cancel);
+        cancel.ThrowIfCancellationRequested();
+        return _limit is not null && permit is null
+            ? (null, new CallError("timeout", "the watch waited too long behind other watches that were not accepted yet", 0))
+            : await OpenAsync(_options.Endpoints[index % _options.Endpoints.Count], cancel);
+    }
 
+    private async Task<(StreamReader? Reader, CallError? Error)> OpenAsync(HostPort endpoint, CancellationToken cancel)
+    {
         // As a write, the beginning of a watch needs the leaders.
         using var patience = new TimeLimit(_options.WriteAttemptTimeout, _time, cancel);
         try
@@ -210,8 +249,9 @@ public sealed class FlotillaWatch : IDisposable
                 return (null, ErrorOf((int)answer.StatusCode, await answer.Content.ReadAsByteArrayAsync(patience.Token)));
             }
         }
-        catch (OperationCanceledException) when (!cancel.IsCancellationRequested)
+        catch (Exception e) when (e is OperationCanceledException || (e is ObjectDisposedException && patience.IsCancellationRequested))
         {
+            cancel.ThrowIfCancellationRequested();
             return (null, new CallError("timeout", $"{endpoint} did not answer in time.", 0));
         }
         catch (Exception e) when (e is HttpRequestException or IOException)
@@ -225,18 +265,18 @@ public sealed class FlotillaWatch : IDisposable
             {
                 HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError,
             };
-            return (null, (wasConnected ? await WrongPortAsync(endpoint, cancel) : null)
+            return (null, (wasConnected ? await WrongPortAsync(endpoint).WaitAsync(cancel) : null)
                 ?? new CallError("unreachable", $"{endpoint}: {e.Message}", 0));
         }
     }
 
     /// <summary>The error if the endpoint serves another protocol; else null.</summary>
-    private async Task<CallError?> WrongPortAsync(HostPort endpoint, CancellationToken cancel)
+    private async Task<CallError?> WrongPortAsync(HostPort endpoint)
     {
         using var pool = new ConnectionPool(endpoint, _options, cluster: null);
         try
         {
-            (await pool.RentAsync(_options.ConnectTimeout, _options.ConnectTimeout, cancel)).Dispose();
+            (await pool.RentAsync(_options.ConnectTimeout, _options.ConnectTimeout)).Dispose();
             return null;
         }
         catch (Http1Exception failure)

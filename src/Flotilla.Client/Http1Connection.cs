@@ -68,7 +68,6 @@ internal sealed class Http1Connection : IDisposable
 
     private const long Idle = long.MaxValue;
     private const long TimedOut = -1;
-    private const long Cancelled = -2;
 
     private readonly Socket _socket;
     private readonly SslStream? _tls;
@@ -78,7 +77,7 @@ internal sealed class Http1Connection : IDisposable
     private readonly Lock _timerGate = new();
 
     /// <summary>
-    /// The deadline of the request under way, or one of the three constants above. The thread that replaces the deadline decides
+    /// The deadline of the request under way, or one of the two constants above. The thread that replaces the deadline decides
     /// whether the request ends or is aborted.
     /// </summary>
     private long _deadline = Idle;
@@ -107,21 +106,18 @@ internal sealed class Http1Connection : IDisposable
     /// <summary>When the last answer arrived, or the connection began, in milliseconds of the client's clock.</summary>
     public long AnsweredAt { get; private set; }
 
-    /// <summary>When the request was sent that got no answer. Null if there is none, or if its caller did not wait for it.</summary>
+    /// <summary>When the request was sent that got no answer. Null if there is none.</summary>
     public long? UnansweredSince { get; private set; }
 
-    /// <summary>
-    /// Connects, with TLS if there are credentials. Throws an <see cref="Http1Exception"/> with <see cref="Reached.NotSent"/>, or
-    /// <see cref="OperationCanceledException"/> if <paramref name="cancel"/> was cancelled.
-    /// </summary>
-    public static async ValueTask<Http1Connection> ConnectAsync(
-        HostPort endpoint, FlotillaClientOptions options, TimeSpan timeout, CancellationToken cancel)
+    /// <summary>Connects, with TLS if there are credentials.</summary>
+    /// <exception cref="Http1Exception">There is no connection. The exception has <see cref="Reached.NotSent"/>.</exception>
+    public static async ValueTask<Http1Connection> ConnectAsync(HostPort endpoint, FlotillaClientOptions options, TimeSpan timeout)
     {
         try
         {
             var (credentials, time) = (options.Credentials, options.TimeProvider);
             var certificates = credentials?.Set;
-            var (socket, tls) = await TlsDial.ConnectAsync(endpoint, credentials, SslApplicationProtocol.Http11, timeout, cancel, time);
+            var (socket, tls) = await TlsDial.ConnectAsync(endpoint, credentials, SslApplicationProtocol.Http11, timeout, default, time);
             return new Http1Connection(socket, tls, endpoint, time) { Certificates = certificates };
         }
         catch (HandshakeException failure)
@@ -151,22 +147,16 @@ internal sealed class Http1Connection : IDisposable
         }
     }
 
-    /// <summary>
-    /// Sends <see cref="Request"/> and reads the answer. Each failure throws an <see cref="Http1Exception"/> and ends the
-    /// connection. So does a cancellation, as a timeout, unless nothing was sent yet.
-    /// </summary>
+    /// <summary>Sends <see cref="Request"/> and reads the answer.</summary>
+    /// <exception cref="Http1Exception">There is no answer, and the connection can't be used again.</exception>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    public async ValueTask<Http1Response> ExchangeAsync(TimeSpan timeout, CancellationToken cancel)
+    public async ValueTask<Http1Response> ExchangeAsync(TimeSpan timeout)
     {
-        cancel.ThrowIfCancellationRequested();
         IsReusable = false;
         _askedAt = _time.MonotonicMs();
         var deadline = _askedAt + Math.Max(1, (long)timeout.TotalMilliseconds);
         Volatile.Write(ref _deadline, deadline);
         CheckAt(deadline, _askedAt);
-        var registration = cancel.CanBeCanceled
-            ? cancel.UnsafeRegister(static connection => ((Http1Connection)connection!).Cancel(), this)
-            : default;
         var sent = false;
         try
         {
@@ -199,13 +189,12 @@ internal sealed class Http1Connection : IDisposable
         }
         catch (Exception cause) when (cause is SocketException or ObjectDisposedException or IOException)
         {
-            UnansweredSince = Volatile.Read(ref _deadline) == Cancelled ? null : _askedAt;
+            UnansweredSince = _askedAt;
             throw Explain(cause, sent, timeout);
         }
         finally
         {
             Volatile.Write(ref _deadline, Idle);
-            await registration.DisposeAsync();
         }
     }
 
@@ -257,22 +246,11 @@ internal sealed class Http1Connection : IDisposable
         }
     }
 
-    /// <summary>Aborts the request under way, if there is one.</summary>
-    private void Cancel()
-    {
-        var deadline = Volatile.Read(ref _deadline);
-        if (deadline is >= 0 and not Idle && Interlocked.CompareExchange(ref _deadline, Cancelled, deadline) == deadline)
-        {
-            _socket.Dispose();
-        }
-    }
-
     private Http1Exception Explain(Exception cause, bool sent, TimeSpan timeout) => Volatile.Read(ref _deadline) switch
     {
         // The time may have been over just after the last byte was sent.
         TimedOut =>
             new Http1Exception(Reached.Unclear, timedOut: true, $"{Endpoint} did not answer within {timeout.TotalSeconds:0.###} s", cause),
-        Cancelled => new Http1Exception(Reached.Unclear, timedOut: true, $"interrupted while waiting for {Endpoint}", cause),
         _ when cause is Http1ProtocolException =>
             new Http1Exception(Reached.Unclear, timedOut: false, $"{Endpoint}: {cause.Message}", cause),
 

@@ -16,23 +16,22 @@ public static class KeySlot
     /// </summary>
     public static int Of(ReadOnlySpan<byte> key)
     {
-        var open = key.IndexOf((byte)'{');
-        if (open >= 0)
-        {
-            var length = key[(open + 1)..].IndexOf((byte)'}');
-            if (length > 0)
-            {
-                key = key.Slice(open + 1, length);
-            }
-        }
-
+        var tag = TagOf(key);
         ushort crc = 0;
-        foreach (var b in key)
+        foreach (var b in tag.IsEmpty ? key : tag)
         {
             crc = (ushort)((crc << 8) ^ Table[(crc >> 8) ^ b]);
         }
 
         return crc % Count;
+    }
+
+    /// <summary>The hash tag of a key or a prefix; empty if it has none.</summary>
+    internal static ReadOnlySpan<byte> TagOf(ReadOnlySpan<byte> key)
+    {
+        var open = key.IndexOf((byte)'{');
+        var length = open < 0 ? 0 : key[(open + 1)..].IndexOf((byte)'}');
+        return length > 0 ? key.Slice(open + 1, length) : default;
     }
 
     /// <summary>CRC-16/XMODEM: polynomial 0x1021, start 0, nothing reflected.</summary>

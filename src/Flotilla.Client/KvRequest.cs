@@ -21,6 +21,15 @@ internal sealed record KvRequest
     /// <summary>The key of a <c>/kv/{key}</c> request. If <see cref="Path"/> is set, only its shard matters, for routing.</summary>
     public ReadOnlyMemory<byte> Key { get; init; }
 
+    /// <summary>The slots of the keys in the body or the query, which choose the request's queue for a connection.</summary>
+    public int[] Slots { get; init; } = [];
+
+    /// <summary>The request is a listing whose prefix has no hash tag.</summary>
+    public bool NeedsAllShards { get; init; }
+
+    /// <summary>The request carries commands that do not depend on each other.</summary>
+    public bool IsBatch { get; init; }
+
     /// <summary>The path and query of other requests; null for a <c>/kv/{key}</c> request.</summary>
     public string? Path { get; init; }
 

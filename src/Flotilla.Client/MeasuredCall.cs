@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using System.Diagnostics.Metrics;
 using Flotilla.Contracts;
 
 namespace Flotilla.Client;
@@ -10,15 +9,6 @@ namespace Flotilla.Client;
 /// </summary>
 internal sealed class MeasuredCall : IDisposable
 {
-    private static readonly string? Release = typeof(MeasuredCall).Assembly.GetName().Version?.ToString(3);
-    private static readonly ActivitySource Source = new(FlotillaDatabase.TelemetryName, Release);
-    private static readonly Histogram<double> Durations = new Meter(FlotillaDatabase.TelemetryName, Release).CreateHistogram(
-        "db.client.operation.duration",
-        "s",
-        "Duration of database client operations.",
-        tags: null,
-        new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10] });
-
     private readonly TimeProvider _time;
     private readonly long _started;
     private readonly Activity? _activity;
@@ -35,22 +25,27 @@ internal sealed class MeasuredCall : IDisposable
             { "server.address", server.Host },
             { "server.port", server.Port },
         };
-        _activity = Source.StartActivity(operation, ActivityKind.Client, default(ActivityContext), _tags);
+        _activity = Telemetry.Source.StartActivity(operation, ActivityKind.Client, default(ActivityContext), _tags);
     }
 
     /// <summary>Begins to measure; null if nobody listens.</summary>
     public static MeasuredCall? Begin(string operation, HostPort server, TimeProvider time) =>
-        Source.HasListeners() || Durations.Enabled ? new MeasuredCall(operation, server, time) : null;
+        Telemetry.Source.HasListeners() || Telemetry.Calls.Enabled ? new MeasuredCall(operation, server, time) : null;
 
-    /// <summary>Takes the end of the call; <paramref name="failure"/> is null if it has a result.</summary>
-    public void End(CallError? failure)
+    /// <summary>Takes the result of the call. A condition that did not hold is no error, but must not look like a write.</summary>
+    public void End(CallOutcome outcome)
     {
         _hasEnded = true;
-        if (failure is null)
+        if (outcome == CallOutcome.VersionMismatch)
         {
-            return;
+            Tag("db.response.status_code", "version_mismatch");
         }
+    }
 
+    /// <summary>Takes the failure of the call.</summary>
+    public void End(CallError failure)
+    {
+        _hasEnded = true;
         Tag("error.type", failure.Code);
         if (failure.Status != 0)
         {
@@ -68,7 +63,7 @@ internal sealed class MeasuredCall : IDisposable
             End(new CallError("interrupted", "", 0));
         }
 
-        Durations.Record(_time.GetElapsedTime(_started).TotalSeconds, _tags);
+        Telemetry.Calls.Record(_time.GetElapsedTime(_started).TotalSeconds, _tags);
         _activity?.Dispose();
     }
 

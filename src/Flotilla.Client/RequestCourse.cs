@@ -76,6 +76,19 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
         return options.Timeout - elapsed > LeastForAttempt() || GiveUp();
     }
 
+    /// <summary>Ends the request, because all connections stayed in use for as long as it could wait.</summary>
+    public void FoundNoConnection()
+    {
+        // The failure of an earlier attempt says why the connections are in use.
+        if (Attempts == 0)
+        {
+            var message = $"the call waited too long behind other calls, which share {options.MaxConnections} connections (maxConnections)";
+            _last = new CallError("timeout", message, 0);
+        }
+
+        _ = GiveUp();
+    }
+
     /// <summary>
     /// Takes the answer to a request for a key. Null if the shard issues none for such a write; the write is then sent without
     /// one, to be refused.

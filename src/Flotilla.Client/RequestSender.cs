@@ -1,37 +1,17 @@
-using System.Collections.Concurrent;
-using System.Globalization;
-using System.Runtime.CompilerServices;
 using System.Text.Json;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Calls;
 using Flotilla.Contracts.Http;
-using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
 
 /// <summary>
-/// Sends one request until it ends. Chooses the endpoints, and <see cref="RequestCourse"/> decides about retries (hazard 34).
-/// Thread-safe.
+/// Sends one request until it ends. <see cref="NodeDirectory"/> chooses the endpoints, and <see cref="RequestCourse"/> decides about
+/// retries (hazard 34). Thread-safe.
 /// </summary>
-internal sealed partial class RequestSender : IDisposable
+internal sealed class RequestSender : IDisposable
 {
-    private static readonly TimeSpan NotJoinedPause = TimeSpan.FromSeconds(1);
-
-    // A stopping node closes each connection after its answer for 0.25 s, and then finishes open requests for at most 1 s
-    // (docs/clients/retries.md). A client that kept using it would need a new connection for each request, and lose requests when the node
-    // stops listening.
-    private static readonly TimeSpan LeavingPause = TimeSpan.FromSeconds(1.5);
-
-    // The node's deadline is this much earlier than the client's, so that the node's last answer still arrives.
-    private static readonly TimeSpan AnswerGrace = TimeSpan.FromSeconds(1);
-
-    private const int DirectAttempts = 4;
-    private const string NoRoute = "there is no such route: is this a Flotilla node?";
-
     private readonly FlotillaClientOptions _options;
-    private readonly ConcurrentDictionary<HostPort, ConnectionPool> _pools = new();
-    private readonly ConnectionPool[] _endpoints;
-    private readonly CancellationTokenSource _closed = new();
     private readonly WriteKeys _keys;
     private readonly TimeProvider _time;
     private readonly Func<double> _jitter;
@@ -45,13 +25,16 @@ internal sealed partial class RequestSender : IDisposable
         }
 
         (_options, _time, _jitter) = (options, options.TimeProvider, options.TimeProvider.Jitter);
-        _endpoints =
-        [
-            .. options.Endpoints.Select(
-                endpoint => _pools.GetOrAdd(endpoint, new ConnectionPool(endpoint, options, cluster: null))),
-        ];
         _keys = new WriteKeys(options);
+        Nodes = new NodeDirectory(options);
+        Limit = new ConnectionLimit(options.MaxConnections, _time);
     }
+
+    /// <summary>The endpoints, and what is known of the cluster.</summary>
+    public NodeDirectory Nodes { get; }
+
+    /// <summary>Each attempt needs a permit of this limit.</summary>
+    public ConnectionLimit Limit { get; }
 
     /// <summary>Gives a write an idempotency key if it needs one and has none. For callers that must know the key.</summary>
     public KvRequest Named(KvRequest request) => _keys.WithNew(request);
@@ -84,35 +67,46 @@ internal sealed partial class RequestSender : IDisposable
         }
 
         started = started == 0 ? _time.GetTimestamp() : started;
-        var slot = _options.DirectRouting && (request.Path is null || !request.Key.IsEmpty) ? KeySlot.Of(request.Key.Span) : -1;
-        if (slot >= 0)
+        int? slot = request.Path is null || !request.Key.IsEmpty ? KeySlot.Of(request.Key.Span) : null;
+        var routed = _options.DirectRouting ? slot : null;
+        if (routed is not null)
         {
-            await LearnRoutingAsync(cancel);
+            await Nodes.LearnLeadersAsync().WaitAsync(cancel);
         }
 
         var turn = _options.Spread ? Interlocked.Increment(ref _turn) : 0;
         var course = new RequestCourse(request, _keys, _options, _jitter);
-        while (_time.GetElapsedTime(started) is var elapsed && course.Begins(elapsed))
+        while (course.Begins(_time.GetElapsedTime(started)))
         {
+            var permit = Limit.TryAcquire(GroupOf(request, slot)) ?? await WaitForPermitAsync(request, slot, started, cancel);
+            var elapsed = _time.GetElapsedTime(started);
             if (cancel.IsCancellationRequested)
             {
+                permit?.Dispose();
                 return request.IsWrite && course.Doubt is { } doubt
                     ? fail(CallOutcome.Unknown, Interrupted(doubt), null)
                     : throw new OperationCanceledException(cancel);
             }
 
-            var direct = false;
-            bool? forward = null;
-            if (course.Hint is not { } address || Pool(address) is not { IsBeyondReach: false } pool)
+            if (permit is null)
             {
-                pool = Choose(slot, course.Attempts, turn, out direct);
-                forward = direct ? false : course.Hint is null ? null : true;
+                course.FoundNoConnection();
+                break;
             }
 
+            // The process may have been paused during the wait.
+            if (!course.Begins(elapsed))
+            {
+                permit.Value.Dispose();
+                break;
+            }
+
+            var (pool, forward) = Choose(course, routed, turn);
             var left = _options.Timeout - elapsed;
             if (course.Prepares)
             {
-                var (refusal, issued) = await AttemptAsync(course.Next, pool, forward, left, KeyIn, cancel);
+                var asking = new Attempt<string?>(course.Next, pool, _options, KeyIn) { Forward = forward, Permit = permit, Keys = _keys };
+                var (refusal, issued) = await asking.RunAsync(left, cancel);
                 if (refusal is null)
                 {
                     course.Issued(issued, pool.Endpoint);
@@ -123,7 +117,8 @@ internal sealed partial class RequestSender : IDisposable
             }
             else
             {
-                var (reply, value) = await AttemptAsync(course.Next, pool, forward, left, read, cancel);
+                var attempt = new Attempt<T>(course.Next, pool, _options, read) { Forward = forward, Permit = permit, Keys = _keys };
+                var (reply, value) = await attempt.RunAsync(left, cancel);
                 if (reply is null)
                 {
                     return value!;
@@ -132,18 +127,18 @@ internal sealed partial class RequestSender : IDisposable
                 var goesOn = course.Answered(reply, pool.Endpoint, _time.GetElapsedTime(started));
                 if (goesOn && request.IsWrite && reply.Said == Said.Nothing && course.Doubt is not null && cancel.IsCancellationRequested)
                 {
-                    return fail(CallOutcome.Unknown, reply.Error, null);
+                    return fail(CallOutcome.Unknown, reply.Error with { Code = "interrupted" }, null);
                 }
             }
 
-            if (course.Hint is { } leader)
+            if (course.Hint is { } leader && routed is not null)
             {
-                Learn(slot, leader);
+                Nodes.Learn(routed.Value, leader);
             }
 
-            if (direct && (course.Hint is null || _time.GetElapsedTime(Volatile.Read(ref _refreshedAt)) > LeisurelyRefreshPause))
+            if (forward == false && !cancel.IsCancellationRequested)
             {
-                _ = RefreshInBackgroundAsync();
+                Nodes.Refresh(hasHint: course.Hint is not null);
             }
 
             if (course.End is not null)
@@ -160,189 +155,53 @@ internal sealed partial class RequestSender : IDisposable
     }
 
     /// <inheritdoc/>
-    public void Dispose()
-    {
-        _closed.Cancel();
-        foreach (var pool in _pools.Values)
-        {
-            pool.Dispose();
-        }
-    }
+    public void Dispose() => Nodes.Dispose();
 
     private static string? KeyIn(Http1Response response) =>
         JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.PreparedResponse)?.IdempotencyKey;
 
-    /// <summary>Makes one attempt. If the reply is null, the attempt succeeded and <paramref name="read"/> has created the value.</summary>
-    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private async ValueTask<(Reply? Reply, T? Value)> AttemptAsync<T>(
-        KvRequest request, ConnectionPool pool, bool? forward, TimeSpan left, Func<Http1Response, T> read, CancellationToken cancel)
-    {
-        Http1Connection? connection = null;
-        try
-        {
-            var began = _time.GetTimestamp();
-            var patience = Min(AttemptTimeoutOf(request), left);
-            connection = await pool.RentAsync(Min(_options.ConnectTimeout, left), patience, cancel);
-            connection.Request.ResetWrittenCount();
-            patience = Min(patience, left - _time.GetElapsedTime(began));
-            if (patience <= TimeSpan.Zero)
-            {
-                throw new Http1Exception(Reached.NotSent, timedOut: true, $"{pool.Endpoint} did not answer in time", cause: null);
-            }
-
-            request.Encode(
-                connection.Request, pool.Name, forward, patience - Min(AnswerGrace, patience / 4), _options.Credentials?.Token,
-                _options.Name);
-            var response = await connection.ExchangeAsync(patience, cancel);
-            if (connection.IsReusable)
-            {
-                pool.Trust();
-            }
-            else
-            {
-                pool.Avoid(LeavingPause);
-            }
-
-            _keys.Note(request, response.IsRegisterMode);
-            if (response.Status is >= 200 and < 300)
-            {
-                return Read(request, response, read);
-            }
-
-            var reply = ReplyIn(request, response);
-            if (reply.Error.Code is "not_joined")
-            {
-                // The node belongs to no cluster. Other endpoints may, so they are preferred for a while.
-                pool.Avoid(NotJoinedPause);
-            }
-
-            return (reply, default);
-        }
-        catch (Http1Exception failure)
-        {
-            var interrupted = cancel.IsCancellationRequested;
-            if (!interrupted)
-            {
-                var pause = TimeSpan.FromMilliseconds(failure.TimedOut ? 2000 : failure.Reached == Reached.NotSent ? 500 : 250);
-                if (connection is null)
-                {
-                    pool.SuspectUnreached(pause);
-                }
-                else
-                {
-                    pool.Suspect(pause);
-                }
-            }
-
-            var code = interrupted ? "interrupted"
-                : failure.IsWrongPort ? FinalRefusals.WrongPort
-                : failure.TimedOut ? "timeout"
-                : failure.InnerException is HandshakeException ? FinalRefusals.TlsFailed
-                : failure.Reached == Reached.NotSent ? "unreachable"
-                : "broken_connection";
-            var said = failure.Reached == Reached.Unclear ? Said.Nothing : Said.NotNow;
-            var error = new CallError(code, failure.Message, 0);
-            return (new Reply(said, error) { NobodyThere = failure.Refused, IsUnusable = failure.IsFinal }, default);
-        }
-        catch (OperationCanceledException) when (request.IsRetry)
-        {
-            // Nothing of this attempt was sent, but an earlier one is in doubt.
-            var error = new CallError("interrupted", "interrupted while the outcome of an earlier attempt was being asked for", 0);
-            return (new Reply(Said.Nothing, error), default);
-        }
-        finally
-        {
-            if (connection is not null)
-            {
-                pool.Return(connection);
-            }
-        }
-    }
-
-    private TimeSpan AttemptTimeoutOf(KvRequest request) => request switch
-    {
-        { IsWrite: false } => _options.ReadAttemptTimeout,
-        { IsAdministrative: true } => _options.Timeout, // No other attempt may follow, so a late answer is the only one.
-        _ => _options.WriteAttemptTimeout,
-    };
-
-    private static (Reply? Reply, T? Value) Read<T>(KvRequest request, Http1Response response, Func<Http1Response, T> read)
-    {
-        try
-        {
-            return (null, read(response));
-        }
-        catch (JsonException garbled)
-        {
-            // The request succeeded, but its result can't be read. So a write is in doubt, and a read fails.
-            var error = new CallError("bad_answer", $"the answer is not what it should be: {garbled.Message}", response.Status);
-            return (new Reply(request.IsWrite || request.IsAdministrative ? Said.Nothing : Said.Refused, error), default);
-        }
-    }
-
-    private Reply ReplyIn(KvRequest request, Http1Response response)
-    {
-        var problem = ProblemAnswer.Of(response); // Without one, the status alone decides.
-        var reply = Reply.Of(request, ProblemAnswer.ErrorOf(response, problem), problem);
-        return (response.Status, reply.Error.Code) switch
-        {
-            _ when reply.Said == Said.Nothing => reply, // A proxy may have sent it, and another endpoint may answer at once.
-            // The answer is not about a record but about an unknown route.
-            (404, _) when reply.Said != Said.Result =>
-                new Reply(Said.Refused, new CallError(problem?.Code ?? "bad_answer", problem?.Detail ?? NoRoute, 404)),
-            (412, _) => reply with { Version = reply.Version ?? response.ETag },
-            (503, "not_joined" or "no_quorum") => reply, // The node has already waited.
-            (429, _) => reply with { RetryAfter = response.RetryAfter ?? TimeSpan.FromMilliseconds(100 + (100 * _jitter())) },
-            (503, _) => reply with { RetryAfter = response.RetryAfter },
-            _ => reply,
-        };
-    }
-
     private static CallError Interrupted(CallError doubt) =>
         new("interrupted", $"interrupted while the outcome of an earlier attempt was being asked for: {doubt.Message}", 0);
 
-    private ConnectionPool Choose(int slot, int attempt, uint turn, out bool direct)
+    /// <summary>The endpoint for the next attempt, and whether it may forward the request. A known leader may not.</summary>
+    private (ConnectionPool Pool, bool? Forward) Choose(RequestCourse course, int? slot, uint turn)
     {
-        direct = false;
-        var routing = Routing;
-        if (slot >= 0 && attempt < DirectAttempts && routing.LeaderOf(slot) is { } leader)
+        if (course.Hint is { } address && Nodes.Pool(address) is { IsBeyondReach: false } hinted)
         {
-            var pool = Pool(leader);
-            if (pool.IsPreferred())
-            {
-                direct = true;
-                return pool;
-            }
-
-            _ = RefreshInBackgroundAsync();
+            return (hinted, null);
         }
 
-        var count = _endpoints.Length + routing.Nodes.Length;
-        if (count == 1)
-        {
-            return _endpoints[0];
-        }
-
-        var first = (int)((turn + (uint)attempt) % (uint)_endpoints.Length);
-        for (var i = 0; i < count; i++)
-        {
-            // The client's own endpoints come first, then the nodes that it has learned.
-            var pool = i < _endpoints.Length
-                ? _endpoints[(first + i) % _endpoints.Length]
-                : Pool(routing.Nodes[(i + attempt) % routing.Nodes.Length]);
-            if (pool.IsPreferred())
-            {
-                return pool;
-            }
-        }
-
-        return _endpoints[first];
+        return slot is not null && Nodes.TryLeader(slot.Value, course.Attempts) is { } leader
+            ? (leader, false)
+            : (Nodes.Any(turn, course.Attempts), course.Hint is null ? null : true);
     }
 
-    private ConnectionPool Pool(HostPort endpoint) =>
-        _pools.TryGetValue(endpoint, out var pool)
-            ? pool
-            : _pools.GetOrAdd(endpoint, new ConnectionPool(endpoint, _options, ClusterAsync));
+    private RequestGroup GroupOf(KvRequest request, int? slot)
+    {
+        var routing = Nodes.Routing;
+        var shards = request.NeedsAllShards ? ulong.MaxValue : slot is null ? 0 : BitOf(slot.Value);
+        foreach (var other in request.Slots)
+        {
+            shards |= BitOf(other);
+        }
 
-    private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;
+        return new RequestGroup(shards, request.IsWrite, IsSimple: request.Path is null || request.IsBatch);
+
+        ulong BitOf(int slot) => routing.IsEmpty ? 0 : 1UL << (routing.ShardOf(slot) % 64);
+    }
+
+    /// <summary>
+    /// Gives up while an attempt would still have time for an answer. Otherwise, in a long queue, each attempt would time out, close its
+    /// connection, and leave a write in doubt.
+    /// </summary>
+    private async ValueTask<ConnectionLimit.Permit?> WaitForPermitAsync(
+        KvRequest request, int? slot, long started, CancellationToken cancel)
+    {
+        var began = _time.GetTimestamp();
+        await Nodes.LearnShardsAsync().WaitAsync(cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var timeout = _options.Timeout - _time.GetElapsedTime(started) - RequestCourse.LeastForAnswer(_options);
+        var permit = await Limit.AcquireAsync(GroupOf(request, slot), timeout, cancel);
+        Telemetry.ConnectionWaits.Record(_time.GetElapsedTime(began).TotalSeconds);
+        return permit;
+    }
 }

@@ -1,3 +1,4 @@
+using System.Runtime.Serialization;
 using System.Text;
 using Flotilla.Contracts.Http;
 
@@ -59,13 +60,28 @@ public readonly record struct WriteResult(CallOutcome Outcome, string? Version, 
 /// <param name="Value">The value if the outcome is <see cref="CallOutcome.Ok"/>, else empty. The memory belongs to the caller.</param>
 /// <param name="Version">The record's version, or null.</param>
 /// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
-public readonly record struct GetResult(CallOutcome Outcome, ReadOnlyMemory<byte> Value, string? Version, CallError? Error)
+[DataContract]
+public readonly record struct GetResult(
+    [property: DataMember] CallOutcome Outcome,
+    ReadOnlyMemory<byte> Value,
+    [property: DataMember] string? Version,
+    [property: DataMember] CallError? Error)
 {
     /// <inheritdoc cref="RecordDocument.Type"/>
+    [DataMember]
     public string? Type { get; init; }
 
     /// <summary>When the record expires, by the cluster's clock; null for never.</summary>
+    [DataMember]
     public DateTimeOffset? ExpiresAt { get; init; }
+
+    // Newtonsoft.Json would write only the length of the memory.
+    [DataMember(Name = nameof(Value))]
+    private byte[] ValueBytes
+    {
+        get => Value.ToArray();
+        init => Value = value;
+    }
 }
 
 /// <summary>The result of a call that returns a document.</summary>

@@ -1,7 +1,7 @@
 namespace Flotilla.Client;
 
 /// <summary>A call that waits to be sent in a batch, and then for its result.</summary>
-internal sealed class WaitingCall(BatchCommand command, long started)
+internal sealed class WaitingCall(BatchCommand command, long started, CancellationToken caller)
 {
     private readonly TaskCompletionSource<BatchResult> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private bool _isTaken;
@@ -11,6 +11,9 @@ internal sealed class WaitingCall(BatchCommand command, long started)
 
     /// <summary>When the call began, as a timestamp of the client's clock.</summary>
     public long Started { get; } = started;
+
+    /// <summary>The caller's token.</summary>
+    public CancellationToken Caller => caller;
 
     public Task<BatchResult> Task => _end.Task;
 
@@ -28,8 +31,8 @@ internal sealed class WaitingCall(BatchCommand command, long started)
 
     public void Fail(Exception failure) => _end.TrySetException(failure);
 
-    /// <summary>Cancels the call. A write that was sent still continues with its batch, so its outcome is unknown.</summary>
-    public void Interrupt(CancellationToken cancel)
+    /// <summary>Cancels the call. A write that is in a batch may continue with it, so its outcome is unknown.</summary>
+    public void Interrupt()
     {
         lock (_end)
         {
@@ -41,7 +44,7 @@ internal sealed class WaitingCall(BatchCommand command, long started)
             }
             else
             {
-                _ = _end.TrySetCanceled(cancel);
+                _ = _end.TrySetCanceled(caller);
             }
         }
     }

@@ -38,7 +38,8 @@ internal sealed class WaitingCalls : IDisposable
     /// <param name="command">The command of the call.</param>
     /// <param name="started">When the call began, as a timestamp of the client's clock.</param>
     /// <param name="turn">The turn to end when a call that is sent at once is answered.</param>
-    public WaitingCall? Add(in BatchCommand command, long started, out int turn)
+    /// <param name="caller">The caller's token.</param>
+    public WaitingCall? Add(in BatchCommand command, long started, out int turn, CancellationToken caller)
     {
         WaitingCall call;
         WaitingCall[] batch;
@@ -51,7 +52,7 @@ internal sealed class WaitingCalls : IDisposable
                 return null;
             }
 
-            call = new WaitingCall(command.Copied(), started);
+            call = new WaitingCall(command.Copied(), started, caller);
             _calls.Enqueue(call);
             StartClock();
             (batch, _ahead) = _calls.Count >= FullBatch && _ahead < MostAhead ? (TakeBatch(), _ahead + 1) : ([], _ahead);

@@ -14,6 +14,9 @@ internal sealed class WatchCourse(FlotillaClientOptions options)
     private int _tried;
     private int _unusable;
 
+    /// <summary>The pause before the next attempt. It grows from 0.1 to 1 s while all endpoints refuse.</summary>
+    public TimeSpan Pause => TimeSpan.FromMilliseconds(100 * Math.Clamp(_tried / options.Endpoints.Count, 1, 10));
+
     /// <summary>Takes an event.</summary>
     /// <param name="now">The time.</param>
     /// <param name="isLed">Of a heartbeat: whether all shards have a leader. The others have no news. Null for a change.</param>

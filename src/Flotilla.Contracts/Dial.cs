@@ -179,7 +179,7 @@ internal static class Dial
                 await socket.ConnectAsync(new IPEndPoint(address, to.Port), cancellation).ConfigureAwait(false);
                 return socket;
             }
-            catch (Exception e) when (e is SocketException or OperationCanceledException)
+            catch (Exception e) when (e is SocketException or OperationCanceledException or ObjectDisposedException)
             {
                 return Fail(socket, address, (e as SocketException)?.SocketErrorCode ?? SocketError.TimedOut);
             }

@@ -9,6 +9,8 @@ namespace Flotilla.Contracts;
 /// <param name="time">The clock; null for this machine's.</param>
 internal sealed class PatientStream(Stream from, TimeSpan patience, TimeProvider? time = null) : Stream
 {
+    private volatile bool _isDisposed;
+
     /// <inheritdoc/>
     public override bool CanRead => true;
 
@@ -37,8 +39,11 @@ internal sealed class PatientStream(Stream from, TimeSpan patience, TimeProvider
         {
             return await from.ReadAsync(buffer, life.Token).ConfigureAwait(false);
         }
-        catch (OperationCanceledException silent) when (!cancellationToken.IsCancellationRequested)
+        catch (Exception silent) when (silent is OperationCanceledException || (silent is ObjectDisposedException && !_isDisposed))
         {
+            // A timeout closes the connection. After a pause of the process it can coincide with a read that succeeds, and then the
+            // next read finds the connection disposed of.
+            cancellationToken.ThrowIfCancellationRequested();
             throw new IOException(FormattableString.Invariant($"nothing arrived for {patience.TotalSeconds:0.###} s"), silent);
         }
     }
@@ -69,6 +74,7 @@ internal sealed class PatientStream(Stream from, TimeSpan patience, TimeProvider
     {
         if (disposing)
         {
+            _isDisposed = true;
             from.Dispose();
         }
 

@@ -14,6 +14,15 @@ internal static class Detached
         }
     }
 
+    /// <summary>For a task whose caller may stop waiting: a later failure is not reported as an unobserved exception.</summary>
+    public static T Observed<T>(this T task)
+        where T : Task
+    {
+        _ = task.ContinueWith(
+            static failed => failed.Exception, CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted, TaskScheduler.Default);
+        return task;
+    }
+
     /// <summary>Blocks until the work has ended, for the synchronous methods of interfaces. The work never needs this thread.</summary>
     public static T Wait<T>(Func<Task<T>> work) => Task.Run(work).GetAwaiter().GetResult();
 

@@ -12,6 +12,7 @@ using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Logging;
+using OpenTelemetry.Metrics;
 using ZiggyCreatures.Caching.Fusion;
 
 namespace Flotilla.Extensions;
@@ -60,13 +61,14 @@ public sealed class FlotillaBuilder
 
     /// <summary>
     /// Adds live settings as <see cref="FlotillaServices.AddFlotilla(IConfigurationBuilder, string, string, bool)"/> does, with the
-    /// application's connection, token and prefix. It reads them now.
+    /// application's connection, token and prefix. It reads them now, and again when the host is built if a later setting has changed the
+    /// connection string.
     /// </summary>
     public FlotillaBuilder WithConfiguration(string prefix = "config/", bool optional = false)
     {
         var configuration = _registration.Configuration
             ?? throw new InvalidOperationException("WithConfiguration needs builder.AddFlotilla(), and not services.AddFlotilla().");
-        FlotillaServices.AddSettings(configuration, _registration.Connection, Prefix + prefix, optional, _registration.Token);
+        HostSettings.Add(configuration, _registration, Prefix + prefix, optional);
         _registration.HasReadSettings = true;
         return this;
     }
@@ -99,7 +101,11 @@ public sealed class FlotillaBuilder
         configure?.Invoke(fusion);
         var setup = SetUp(fusion, prefix, isHybrid: true);
         Services.AddSingleton<HybridCache>(provider => new FlotillaHybridCache(
-            provider.GetRequiredService<IFusionCache>(), setup.Serializer!, HybridSettings.Of(provider), Logger<HybridCache>(provider)));
+            provider.GetRequiredService<IFusionCache>(),
+            setup.Serializer!,
+            HybridSettings.Of(provider),
+            new CacheMetrics(Prefix + prefix),
+            Logger<HybridCache>(provider)));
         return this;
     }
 
@@ -164,7 +170,7 @@ public sealed class FlotillaBuilder
         return this;
     }
 
-    internal FlotillaBuilder Beside(IConfigurationBuilder configuration)
+    internal FlotillaBuilder Beside(IConfigurationManager configuration)
     {
         _registration.Configuration = configuration;
         return this;
@@ -175,12 +181,16 @@ public sealed class FlotillaBuilder
     private static ILogger<T> Logger<T>(IServiceProvider provider) => provider.GetRequiredService<ILogger<T>>();
 
     private static FlotillaCache NewCache(IServiceProvider provider, string prefix) =>
-        new(Database(provider), prefix, provider.GetRequiredService<TimeProvider>(), Logger<FlotillaCache>(provider));
+        new(Database(provider), prefix, provider.GetRequiredService<TimeProvider>(), Logger<FlotillaCache>(provider))
+        {
+            Metrics = new CacheMetrics(prefix),
+        };
 
     private FusionSetup SetUp(IFusionCacheBuilder fusion, string prefix, bool isHybrid)
     {
         var setup = new FusionSetup(fusion, isHybrid);
         fusion.WithOptions((provider, options) => _registration.Watches.Enqueue(setup.Apply(provider, options, Prefix + prefix)));
+        Services.ConfigureOpenTelemetryMeterProvider(static metrics => metrics.AddMeter(FusionCacheDiagnostics.MeterName));
         Keeps(prefix).NeedsOrder("the hybrid cache");
         return setup;
     }

@@ -3,59 +3,149 @@ using Flotilla.Client;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
+using Microsoft.Extensions.Options;
 
 namespace Flotilla.Extensions;
 
 /// <summary>
 /// Settings from the records with a prefix. After any change it reads them all again: they are few, and so the settings of one atomic
-/// batch change together. While they can't be read, the last ones stay.
+/// batch change together. The last good settings stay while the new ones can't be read, or would make options invalid.
 /// </summary>
 internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvider, IDisposable
 {
     private static readonly TimeSpan RetryPause = TimeSpan.FromSeconds(1);
 
+    // Refused settings can become valid without a change of their own records, such as by a setting from a file.
+    private static readonly TimeSpan RefusedPause = TimeSpan.FromSeconds(10);
+
     private readonly Source _source;
-    private readonly FlotillaDatabase _database;
     private readonly CancellationTokenSource _closed = new();
-    private readonly SemaphoreSlim _reading = new(1);
     private readonly Channel<bool> _due = Channel.CreateBounded<bool>(1);
+    private readonly ITimer _retry;
+
+    // One read at a time, or an earlier state could replace a later one. It also guards the fields below.
+    private readonly SemaphoreSlim _reading = new(1);
+    private StoredSettings _published = StoredSettings.None;
+    private StoredSettings? _rolledBack;
+    private SettingsValidator? _validator;
+
+    private volatile Connection? _connection;
+    private volatile string? _refusal;
+    private bool _isLoaded;
 
     private FlotillaConfigurationProvider(Source source)
     {
         _source = source;
-        _database = FlotillaDatabase.Connect(source.ConnectionString, source.Token, source.Time);
-        Watch = new EndlessWatch(_database, source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger);
+        _retry = source.Time.CreateTimer(_ => ReadSoon(), state: null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         Detached.Start(FollowAsync);
     }
 
-    /// <summary>The watch of the settings.</summary>
-    public EndlessWatch Watch { get; }
+    /// <summary>Why the application does not have the stored settings; null if it has them, as far as is known.</summary>
+    public string? Problem => _refusal is { } refusal ? $"new settings were refused: {refusal}" : _connection?.Watch.Problem;
 
     /// <summary>Set once the application has loggers.</summary>
     public ILogger Logger { get; set; } = NullLogger.Instance;
+
+    /// <inheritdoc/>
+    public override bool TryGet(string key, out string? value)
+    {
+        if (SettingsPreview.Of(this) is not { } preview)
+        {
+            return base.TryGet(key, out value);
+        }
+
+        preview.NamesRead.Add(key);
+        return preview.Settings.TryGet(key, out value);
+    }
+
+    /// <inheritdoc/>
+    public override IEnumerable<string> GetChildKeys(IEnumerable<string> earlierKeys, string? parentPath) =>
+        SettingsPreview.Of(this)?.Settings.GetChildKeys(earlierKeys, parentPath) ?? base.GetChildKeys(earlierKeys, parentPath);
 
     /// <inheritdoc/>
     public override void Load()
     {
         try
         {
-            _ = Detached.Wait(ReadAsync);
+            Read();
         }
-        catch (FlotillaException) when (_source.IsOptional)
+        catch (Exception failure) when (_source.CanWaitForBuild(failure))
         {
-            ReadSoon();
+            return; // FinishLoading tries again, and throws.
+        }
+    }
+
+    /// <summary>Called when the host is built. A test host has then added its settings, which may name another cluster.</summary>
+    public void FinishLoading()
+    {
+        if (_connection is { } earlier && earlier.Text != ConnectionString())
+        {
+            earlier.Dispose();
+            Exclusively(() => Publish(StoredSettings.None));
+            _connection = null;
+            _isLoaded = false;
         }
 
-        Watch.Start();
+        if (!_isLoaded)
+        {
+            Read();
+            OnReload();
+        }
     }
+
+    /// <summary>Validates the present settings, and from now on each change before it is published.</summary>
+    /// <exception cref="InvalidDataException">A setting makes options invalid.</exception>
+    public void ValidateWith(IReadOnlyList<RegisteredOptions> options) => Exclusively(() =>
+    {
+        _validator = new SettingsValidator(this, options);
+        _validator.Validate(StoredSettings.None, _published);
+    });
 
     /// <inheritdoc/>
     public void Dispose()
     {
         _closed.Cancel();
         _due.Writer.TryComplete();
-        Watch.Dispose();
-        _database.Dispose();
+        _retry.Dispose();
+        _connection?.Dispose();
+    }
+
+    /// <summary>Whether the binder, a validation or the logging has refused a value.</summary>
+    private static bool IsAboutSetting(Exception failure) => failure switch
+    {
+        AggregateException all => all.InnerExceptions.Any(IsAboutSetting),
+        InvalidOperationException { Source: { } source } => source.StartsWith("Microsoft.Extensions.", StringComparison.Ordinal),
+        _ => failure is OptionsValidationException,
+    };
+
+    // The stored settings must not change where they are read from.
+    private string ConnectionString()
+    {
+        using var without = new SettingsPreview(this, StoredSettings.None);
+        return _source.ConnectionString();
+    }
+
+    private Connection Connect()
+    {
+        var text = ConnectionString();
+        var database = FlotillaDatabase.Connect(text, _source.Token, _source.Time);
+        return new Connection(text, database, new EndlessWatch(database, _source.Prefix, _ => ReadSoon(), ReadSoon, () => Logger));
+    }
+
+    private void Read()
+    {
+        var connection = _connection ??= Connect();
+        try
+        {
+            _ = Detached.Wait(() => ReadAsync(connection));
+        }
+        catch (FlotillaException) when (_source.IsOptional)
+        {
+            ReadSoon();
+        }
+
+        _isLoaded = true;
+        connection.Watch.Start();
     }
 
     private void ReadSoon() => _due.Writer.TryWrite(true);
@@ -67,9 +157,9 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         {
             try
             {
-                if (await ReadAsync())
+                if (_connection is { } connection && await ReadAsync(connection) is { } change)
                 {
-                    OnReload();
+                    Announce(change.Before, change.After);
                 }
 
                 loggedCode = null;
@@ -78,7 +168,11 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
             {
                 return;
             }
-            catch (FlotillaException failure)
+            catch (ObjectDisposedException)
+            {
+                continue; // FinishLoading has replaced the connection.
+            }
+            catch (FlotillaException failure) when (failure.Code is not "wrong_type")
             {
                 // The first attempts come before the application has loggers, and an outage may turn into a refusal.
                 if (failure.Code != loggedCode && Logger is not NullLogger)
@@ -92,36 +186,108 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
             }
             catch (Exception failure)
             {
-                LogRefused(Logger, _source.Prefix, failure);
+                Refuse(failure);
+                _retry.Change(RefusedPause, Timeout.InfiniteTimeSpan);
             }
         }
     }
 
-    /// <summary>Returns whether a setting has changed.</summary>
-    private async Task<bool> ReadAsync()
+    /// <summary>Reads, validates and publishes the settings. Returns null if nothing has changed.</summary>
+    private async Task<(StoredSettings Before, StoredSettings After)?> ReadAsync(Connection connection)
     {
-        // One at a time, or an earlier state could replace a later one.
         await _reading.WaitAsync(_closed.Token);
         try
         {
-            var settings = new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase);
-            var keys = new Dictionary<string, string>(StringComparer.OrdinalIgnoreCase);
-            await foreach (var record in _database.ScanAsync(_source.Prefix, _closed.Token))
+            var (before, after) = (_published, await StoredSettings.ReadAsync(connection.Database, _source.Prefix, _closed.Token));
+            if (_rolledBack?.ChangesSince(after).Count == 0)
             {
-                var key = record.Key.ToString();
-                var name = key[_source.Prefix.Length..].Replace('/', ':').TrimStart(':');
-                var value = record.PlainValue().ToString();
-                if (!settings.TryAdd(name, value) && settings[name] != value)
-                {
-                    throw new InvalidDataException($"The records {keys[name]} and {key} are both the setting {name}. Delete one of them.");
-                }
-
-                keys[name] = key;
+                return null;
             }
 
-            var isSame = settings.Count == Data.Count && settings.All(now => Data.TryGetValue(now.Key, out var was) && was == now.Value);
-            Data = settings;
-            return !isSame;
+            _rolledBack = null;
+            var hasChanged = after.ChangesSince(before).Count > 0;
+            if (hasChanged)
+            {
+                _validator?.Validate(before, after);
+                Publish(after);
+            }
+
+            if (Interlocked.Exchange(ref _refusal, null) is not null)
+            {
+                LogAccepted(Logger, _source.Prefix);
+            }
+
+            return hasChanged ? (before, after) : null;
+        }
+        finally
+        {
+            _reading.Release();
+        }
+    }
+
+    /// <summary>
+    /// Calls the listeners, and takes the change back if one of them can't bind it. That covers what validation does not know: the
+    /// application's own listeners, and the options of an application without Flotilla's services.
+    /// </summary>
+    private void Announce(StoredSettings before, StoredSettings after)
+    {
+        if (TryReload() is not { } failure)
+        {
+            return;
+        }
+
+        if (!IsAboutSetting(failure))
+        {
+            LogListenerFailed(Logger, _source.Prefix, failure);
+            return;
+        }
+
+        Exclusively(() =>
+        {
+            if (_published == after)
+            {
+                _rolledBack = after;
+                Publish(before);
+            }
+        });
+        _ = TryReload();
+        var records = after.ChangesSince(before).Take(5).Select(name => after.RecordOf(name) ?? before.RecordOf(name));
+        Refuse(new InvalidDataException($"The setting {string.Join(" or ", records)} can't be bound.", failure));
+    }
+
+    private Exception? TryReload()
+    {
+        try
+        {
+            OnReload();
+            return null;
+        }
+        catch (Exception failure)
+        {
+            return failure;
+        }
+    }
+
+    private void Publish(StoredSettings settings)
+    {
+        _published = settings;
+        Data = settings.Values;
+    }
+
+    private void Refuse(Exception failure)
+    {
+        if (Interlocked.Exchange(ref _refusal, failure.Message) != failure.Message)
+        {
+            LogRefused(Logger, _source.Prefix, failure.Message, failure.InnerException);
+        }
+    }
+
+    private void Exclusively(Action work)
+    {
+        _reading.Wait(_closed.Token);
+        try
+        {
+            work();
         }
         finally
         {
@@ -132,17 +298,35 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
     [LoggerMessage(10, LogLevel.Warning, "The settings under {Prefix} can't be read. The last ones stay until they can: {Reason}")]
     private static partial void LogUnread(ILogger logger, string prefix, string reason);
 
-    [LoggerMessage(11, LogLevel.Error, "The new settings under {Prefix} were refused. Correct the record.")]
-    private static partial void LogRefused(ILogger logger, string prefix, Exception failure);
+    [LoggerMessage(11, LogLevel.Error, "The new settings under {Prefix} were refused, and the last ones stay. Correct this: {Reason}")]
+    private static partial void LogRefused(ILogger logger, string prefix, string reason, Exception? cause);
+
+    [LoggerMessage(12, LogLevel.Information, "The settings under {Prefix} are valid again.")]
+    private static partial void LogAccepted(ILogger logger, string prefix);
+
+    [LoggerMessage(13, LogLevel.Error, "The new settings under {Prefix} are in effect, but a listener of the application has failed.")]
+    private static partial void LogListenerFailed(ILogger logger, string prefix, Exception failure);
 
     /// <summary>Where the settings are.</summary>
-    internal sealed record Source(string ConnectionString, string Prefix, bool IsOptional, TimeProvider Time, Func<string>? Token = null)
-        : IConfigurationSource
+    internal sealed record Source(
+        Func<string> ConnectionString, string Prefix, bool IsOptional, TimeProvider Time, Func<string>? Token = null) : IConfigurationSource
     {
-        /// <summary>Without the connection string, which may contain a token.</summary>
+        /// <summary>Whether a failure of the first read may wait for <see cref="FinishLoading"/>.</summary>
+        public Func<Exception, bool> CanWaitForBuild { get; init; } = static _ => false;
+
+        /// <inheritdoc/>
         public override string ToString() => $"Flotilla {Prefix}";
 
         /// <inheritdoc/>
         public IConfigurationProvider Build(IConfigurationBuilder builder) => new FlotillaConfigurationProvider(this);
+    }
+
+    private sealed record Connection(string Text, FlotillaDatabase Database, EndlessWatch Watch) : IDisposable
+    {
+        public void Dispose()
+        {
+            Watch.Dispose();
+            Database.Dispose();
+        }
     }
 }

@@ -38,7 +38,7 @@ public static partial class FlotillaServices
                     "AddFlotilla was called with two different connections. For a second cluster use FlotillaDatabase.Connect.");
         }
 
-        var registration = new Registration(connection ?? Name);
+        var registration = new Registration(connection ?? Name, services);
         services.AddSingleton(registration).AddLogging().AddHostedService<FlotillaStart>();
         services.TryAddSingleton(TimeProvider.System);
         services.TryAddSingleton(provider => Connect(provider, registration));
@@ -58,18 +58,14 @@ public static partial class FlotillaServices
     /// <param name="prefix">The prefix of the records. If it ends with a letter or a digit, a slash is added.</param>
     /// <param name="optional">Starts without the settings if they can't be read, and adds them later. Default false: throws.</param>
     public static IConfigurationBuilder AddFlotilla(
-        this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false) =>
-        AddSettings(configuration, connection, prefix, optional, token: null);
-
-    internal static IConfigurationBuilder AddSettings(
-        IConfigurationBuilder configuration, string connection, string prefix, bool optional, Func<string>? token)
+        this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false)
     {
         ArgumentException.ThrowIfNullOrWhiteSpace(connection);
 
         // A plain builder has no values until it is built.
         using var built = configuration is IConfiguration ? null : configuration.Build() as ConfigurationRoot;
         var text = ConnectionString(configuration as IConfiguration ?? built, connection);
-        return configuration.Add(new FlotillaConfigurationProvider.Source(text, AsFolder(prefix), optional, TimeProvider.System, token));
+        return configuration.Add(new FlotillaConfigurationProvider.Source(() => text, AsFolder(prefix), optional, TimeProvider.System));
     }
 
     /// <summary>Adds a missing slash. Else config/shop would give the setting ":Title", and take in the records of config/shop2.</summary>
@@ -87,7 +83,7 @@ public static partial class FlotillaServices
     [LoggerMessage(40, LogLevel.Warning, "The earlier token or certificate stays in use: {Reason}")]
     private static partial void LogOldCredentials(ILogger logger, string reason);
 
-    private static string ConnectionString(IConfiguration? configuration, string connection) =>
+    internal static string ConnectionString(IConfiguration? configuration, string connection) =>
         connection.Contains(':', StringComparison.Ordinal) ? connection
         : configuration?.GetConnectionString(connection) is { } text ? text
         : connection.AsSpan().ContainsAny(",=") ? connection // It lacks its ports, as the parser will say without showing a token.

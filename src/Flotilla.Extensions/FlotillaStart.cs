@@ -7,8 +7,25 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions;
 
 /// <summary>Runs when the application starts.</summary>
-internal sealed class FlotillaStart(IServiceProvider services, Registration registration) : IHostedService
+internal sealed class FlotillaStart(IServiceProvider services, Registration registration) : IHostedLifecycleService
 {
+    /// <summary>Validates live settings before any other service starts.</summary>
+    public Task StartingAsync(CancellationToken cancellationToken)
+    {
+        // The configuration is built before there are loggers and options.
+        var root = services.GetService<IConfiguration>() as IConfigurationRoot;
+        List<RegisteredOptions>? options = null;
+        foreach (var provider in root?.Providers.OfType<FlotillaConfigurationProvider>() ?? [])
+        {
+            provider.Logger = services.GetRequiredService<ILogger<FlotillaConfigurationProvider>>();
+            provider.ValidateWith(options ??= RegisteredOptions.FindAll(registration.Services, services));
+            registration.Ordered.Enqueue("live configuration");
+            registration.Settings.Enqueue(provider);
+        }
+
+        return Task.CompletedTask;
+    }
+
     /// <inheritdoc/>
     public Task StartAsync(CancellationToken cancellationToken)
     {
@@ -19,18 +36,18 @@ internal sealed class FlotillaStart(IServiceProvider services, Registration regi
             throw new InvalidOperationException("WithToken can't reach the application's own FlotillaDatabase. Give the token to Connect.");
         }
 
-        // The configuration is built before there are loggers.
-        var root = services.GetService<IConfiguration>() as IConfigurationRoot;
-        foreach (var provider in root?.Providers.OfType<FlotillaConfigurationProvider>() ?? [])
-        {
-            provider.Logger = services.GetRequiredService<ILogger<FlotillaConfigurationProvider>>();
-            registration.Ordered.Enqueue("live configuration");
-            registration.Watches.Enqueue(provider.Watch);
-        }
-
         return Task.CompletedTask;
     }
 
     /// <inheritdoc/>
+    public Task StartedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    /// <inheritdoc/>
+    public Task StoppingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    /// <inheritdoc/>
     public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    /// <inheritdoc/>
+    public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 }

@@ -1,13 +1,17 @@
 using System.Collections.Concurrent;
 using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace Flotilla.Extensions;
 
 /// <summary>An application's connection, and what it is used for. The queues are thread-safe.</summary>
 /// <param name="connection">The connection string or its name.</param>
-internal sealed class Registration(string connection)
+/// <param name="services">The application's services.</param>
+internal sealed class Registration(string connection, IServiceCollection services)
 {
     public string Connection => connection;
+
+    public IServiceCollection Services => services;
 
     /// <summary>Stands before the prefix of each use.</summary>
     public string Prefix { get; set; } = "";
@@ -16,7 +20,7 @@ internal sealed class Registration(string connection)
     public Func<string>? Token { get; set; }
 
     /// <summary>The configuration, if the application was given by its builder.</summary>
-    public IConfigurationBuilder? Configuration { get; set; }
+    public IConfigurationManager? Configuration { get; set; }
 
     /// <summary>Settings were read with <see cref="Prefix"/> and <see cref="Token"/>, so these must stay.</summary>
     public bool HasReadSettings { get; set; }
@@ -29,4 +33,7 @@ internal sealed class Registration(string connection)
 
     /// <summary>The watches that exist so far.</summary>
     public ConcurrentQueue<EndlessWatch> Watches { get; } = [];
+
+    /// <summary>The providers of live settings, once the application has started.</summary>
+    public ConcurrentQueue<FlotillaConfigurationProvider> Settings { get; } = [];
 }

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using Flotilla.Client;
+using Flotilla.Contracts;
 
 namespace Flotilla.Local;
 
@@ -15,9 +16,9 @@ public sealed class FlotillaCluster : IAsyncDisposable
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-");
     private readonly string[] _flags;
 
-    private FlotillaCluster(int nodes, IEnumerable<string> flags)
+    private FlotillaCluster(int nodes, string[] flags)
     {
-        Nodes = [.. Enumerable.Range(1, nodes).Select(static number => new FlotillaNode($"n{number}"))];
+        Nodes = [.. Enumerable.Range(1, nodes).Select(number => new FlotillaNode($"n{number}", RedisFlagIn(flags)))];
         _flags = ["--initial-cluster-token", _folder.Name, "--bootstrap-after", "0s", .. flags];
         Database = FlotillaDatabase.Connect(ConnectionString);
     }
@@ -27,6 +28,9 @@ public sealed class FlotillaCluster : IAsyncDisposable
 
     /// <summary>The present addresses of all nodes, for the application under test.</summary>
     public string ConnectionString => string.Join(',', Nodes.Select(static node => node.Address));
+
+    /// <summary>The Redis addresses of all nodes, for StackExchange.Redis. Each node serves all keys.</summary>
+    public string RedisConnectionString => string.Join(',', Nodes.Select(static node => node.RedisAddress));
 
     /// <summary>A connection for the test itself. It is closed with the cluster.</summary>
     public FlotillaDatabase Database { get; }
@@ -41,7 +45,13 @@ public sealed class FlotillaCluster : IAsyncDisposable
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(nodes, 1);
         ArgumentOutOfRangeException.ThrowIfGreaterThan(nodes, 9);
-        var cluster = new FlotillaCluster(nodes, flags ?? []);
+        string[] given = [.. flags ?? []];
+        if (nodes > 1 && HostPort.TryParse(RedisFlagIn(given), out var redis, out _) && redis.Port != 0)
+        {
+            throw new ArgumentException("Several nodes can't share the address of --resp. Each has its own RedisAddress.", nameof(flags));
+        }
+
+        var cluster = new FlotillaCluster(nodes, given);
         try
         {
             await cluster.RestartAsync(cluster.Nodes, atNewAddresses: false, cancel);
@@ -121,6 +131,10 @@ public sealed class FlotillaCluster : IAsyncDisposable
             _folder.Delete(recursive: true);
         }
     }
+
+    /// <summary>The value of <c>--resp</c>; null if the flags have none.</summary>
+    private static string? RedisFlagIn(string[] flags) =>
+        flags.SelectMany(static flag => flag.Split('=', 2)).SkipWhile(static word => word != "--resp").ElementAtOrDefault(1);
 
     private static FlotillaClient ClientOf(FlotillaNode node) =>
         new(new FlotillaClientOptions { Endpoints = [node.Address], Timeout = TimeSpan.FromMilliseconds(500) });

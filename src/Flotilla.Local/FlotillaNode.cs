@@ -12,23 +12,33 @@ public sealed class FlotillaNode
 {
     private const int KeptLines = 200;
     private const int FirstPort = 20_000;
-    private const int PortPairs = 5_000;
+    private const int PortsPerNode = 3;
+    private const int PortBlocks = 3_000;
 
     // Ports are taken in turn, so that no node gets those of another one that has not started yet.
-    private static int _lastPair = Random.Shared.Next(PortPairs);
+    private static int _lastBlock = Random.Shared.Next(PortBlocks);
 
     private readonly ConcurrentQueue<string> _log = new();
+    private readonly string? _givenRedis;
     private Process? _process;
     private Task _reading = Task.CompletedTask;
     private bool _isPaused;
 
-    internal FlotillaNode(string name) => (Name, Address) = (name, FreeAddress());
+    /// <param name="name">The node's name.</param>
+    /// <param name="givenRedis">The value of <c>--resp</c> in the caller's flags; null if they have none.</param>
+    internal FlotillaNode(string name, string? givenRedis) => (Name, Address, _givenRedis) = (name, FreeAddress(), givenRedis);
 
     /// <summary>The node's name: <c>n1</c>, <c>n2</c> and so on.</summary>
     public string Name { get; }
 
     /// <summary>The address for clients, and of the console.</summary>
     public HostPort Address { get; internal set; }
+
+    /// <summary>The address for Redis clients.</summary>
+    /// <exception cref="InvalidOperationException">The flags have <c>--resp off</c>, or leave the port to the system.</exception>
+    public HostPort RedisAddress => _givenRedis is null ? Address with { Port = Address.Port + 2 }
+        : HostPort.TryParse(_givenRedis, out var given, out _) && given.Port != 0 ? given
+        : throw new InvalidOperationException($"With --resp {_givenRedis} the node has no known Redis port. Leave that flag out.");
 
     /// <summary>Whether the process exists. It may be paused.</summary>
     public bool IsRunning => _process is { HasExited: false };
@@ -40,7 +50,7 @@ public sealed class FlotillaNode
     internal HostPort Rpc => Address with { Port = Address.Port + 1 };
 
     /// <summary>
-    /// Two free ports on a loopback address of their own. They are below those that the system gives to clients, so they stay free while
+    /// Three free ports on a loopback address of their own. They are below those that the system gives to clients, so they stay free while
     /// the node is down. macOS has only one loopback address.
     /// </summary>
     internal static HostPort FreeAddress()
@@ -50,16 +60,17 @@ public sealed class FlotillaNode
             var host = OperatingSystem.IsMacOS()
                 ? IPAddress.Loopback
                 : IPAddress.Parse($"127.{Random.Shared.Next(1, 255)}.{Random.Shared.Next(256)}.{Random.Shared.Next(1, 255)}");
-            var port = FirstPort + (Interlocked.Increment(ref _lastPair) % PortPairs * 2);
+            var port = FirstPort + (Interlocked.Increment(ref _lastBlock) % PortBlocks * PortsPerNode);
             try
             {
-                using TcpListener http = new(host, port), rpc = new(host, port + 1);
+                using TcpListener http = new(host, port), rpc = new(host, port + 1), redis = new(host, port + 2);
                 http.Start();
                 rpc.Start();
+                redis.Start();
                 return new HostPort(host.ToString(), port);
             }
             catch (SocketException busy)
-                when (busy.SocketErrorCode is SocketError.AddressAlreadyInUse or SocketError.AccessDenied && attempt < PortPairs)
+                when (busy.SocketErrorCode is SocketError.AddressAlreadyInUse or SocketError.AccessDenied && attempt < PortBlocks)
             {
                 continue; // Windows denies access to the ranges that it has reserved.
             }
@@ -69,6 +80,7 @@ public sealed class FlotillaNode
     internal void Start(string folder, IEnumerable<string> flags)
     {
         string[] own = ["--node-id", Name, "--http", $"{Address}", "--rpc", $"{Rpc}", "--data-dir", Path.Combine(folder, Name)];
+        own = _givenRedis is null ? [.. own, "--resp", $"{RedisAddress}"] : own;
 
         // The node ends when its input does, so it never outlives a test process that was killed.
         var start = new ProcessStartInfo(LocalProgram.Host, [LocalProgram.Assembly, "node", "--exit-with-input", .. own, .. flags])

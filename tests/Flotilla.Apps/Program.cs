@@ -6,5 +6,6 @@ await (args switch
     ["lock", var connection] => Task.WhenAny(LockHolder.RunAsync(connection), Task.Run(LockHolder.Listen)).Unwrap(),
     ["calls", var connection] => CancellingCaller.RunAsync(connection),
     ["starved", var connection, var prefix] => StarvedHolder.Run(connection, prefix),
+    [['-', ..], ..] => ConfiguredSite.RunAsync(args), // WebApplicationFactory passes only flags.
     _ => throw new InvalidOperationException("usage: lock CONNECTION | calls CONNECTION | starved CONNECTION PREFIX"),
 });

@@ -7,10 +7,10 @@ public sealed class WaitingCallsTests
     {
         var sent = new List<(int Turn, int Calls)>();
         using var calls = new WaitingCalls(new StoppedClock(), (_, turn, batch) => sent.Add((turn, batch.Length)));
-        Assert.Null(calls.Add(default, 0, out var first));
+        Assert.Null(calls.Add(default, 0, out var first, CancellationToken.None));
         for (var i = 0; i < 300; i++)
         {
-            Assert.NotNull(calls.Add(default, 0, out _));
+            Assert.NotNull(calls.Add(default, 0, out _, CancellationToken.None));
         }
 
         calls.EndTurn(sent[0].Turn);

@@ -1,8 +1,10 @@
 using Flotilla.Client;
 using Flotilla.Extensions.Caching;
 using Microsoft.AspNetCore.OutputCaching;
+using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
 using ZiggyCreatures.Caching.Fusion;
 
@@ -14,6 +16,7 @@ public sealed class CacheOutageTests : IDisposable
     private readonly string _own = SharedCluster.NewPrefix();
     private readonly ManualClock _clock = new(Pauses.Slept);
     private readonly MemoryCache _memory = new(new MemoryCacheOptions());
+    private readonly LogLines _log = new();
     private readonly Balancer _balancer;
     private readonly ServiceProvider _cutOff;
     private readonly ServiceProvider _other;
@@ -23,7 +26,8 @@ public sealed class CacheOutageTests : IDisposable
         _balancer = new Balancer(shared.Cluster.Nodes[0].Address);
         _cutOff = shared.App(
             flotilla => flotilla.WithOutputCache(_own).WithHybridCache(
-                fusion => Lasting(fusion.WithMemoryCache(_memory).WithOptions(static options => options.AutoRecoveryMaxItems = 5)), _own),
+                fusion => Lasting(fusion.WithMemoryCache(_memory).WithOptions(static options => options.AutoRecoveryMaxItems = 5)), _own)
+                .Services.AddSingleton<ILoggerProvider>(_log),
             $"{_balancer.Address},directRouting=false",
             _clock);
         _other = shared.App(flotilla => flotilla.WithHybridCache(Lasting, _own));
@@ -33,7 +37,8 @@ public sealed class CacheOutageTests : IDisposable
 
     private IFusionCache Other => _other.GetRequiredService<IFusionCache>();
 
-    public void Dispose() => Array.ForEach<IDisposable>([_cutOff, _other, _balancer, _memory], static part => part.Dispose());
+    public void Dispose() =>
+        Array.ForEach<IDisposable>([_cutOff, _other, _balancer, _memory, _log], static part => part.Dispose());
 
     [Fact]
     public async Task After_a_second_of_silence_no_read_waits_and_fail_safe_has_the_last_value()
@@ -77,6 +82,36 @@ public sealed class CacheOutageTests : IDisposable
         });
         Assert.Equal((value, "old"), (await Cache.GetOrDefaultAsync<string>("a"), await Other.GetOrDefaultAsync<string>("a")));
         _memory.Clear();
+        await EndsWithAsync("a", value);
+    }
+
+    [Fact, Trait("Hazard", "110")]
+    public async Task A_process_that_only_reads_logs_the_outage_once_and_leaves_all_entries_alone()
+    {
+        var keys = Enumerable.Range(0, 50).Select(static number => $"{number}").ToList();
+        await Task.WhenAll(keys.Append("a").Select(key => Other.SetAsync(key, "good").AsTask()));
+        await CutAsync(_balancer.Close);
+        foreach (var key in keys)
+        {
+            await _cutOff.GetRequiredService<HybridCache>().GetOrCreateAsync(key, static _ => ValueTask.FromResult("made"));
+        }
+
+        Assert.InRange(_log.All.Count, 1, 3);
+        Assert.All(_log.All, static line => Assert.Null(line.Failure));
+
+        // Pending writes are repeated together, so this one shows when they are over.
+        await Cache.RemoveAsync("a");
+        await EndsWithAsync("a", null);
+        await Assert.AllAsync(keys, async key => Assert.Equal("good", await Other.GetOrDefaultAsync<string>(key)));
+    }
+
+    [Theory, InlineData(false, "made"), InlineData(true, "newer")]
+    public async Task The_result_of_a_factory_of_FusionCache_replaces_an_older_entry_and_deletes_none(bool isOvertaken, string value)
+    {
+        await Other.SetAsync("a", "older");
+        await CutAsync(_balancer.Close);
+        await Cache.GetOrSetAsync("a", "made");
+        await (isOvertaken ? Other.SetAsync("a", "newer") : default);
         await EndsWithAsync("a", value);
     }
 

@@ -113,7 +113,7 @@ public sealed class HostingTests(SharedCluster shared)
     {
         using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
         IConfigurationBuilder Add(IConfigurationBuilder to, bool isOptional) => to.Add(new FlotillaConfigurationProvider.Source(
-            $"{balancer.Address},directRouting=false", _own, isOptional, new ManualClock(Pauses.Skipped)));
+            () => $"{balancer.Address},directRouting=false", _own, isOptional, new ManualClock(Pauses.Skipped)));
         await shared.Database.PutAsync(_own + "a", "1");
         using ConfigurationManager early = new(), late = new();
         var reloads = new Notifier();
@@ -189,6 +189,20 @@ public sealed class HostingTests(SharedCluster shared)
     {
         var failure = await Assert.ThrowsAsync<InvalidOperationException>(() => FlotillaCluster.StartAsync(1, ["--shards", "many"]));
         Assert.Contains("many", failure.Message, StringComparison.Ordinal);
+    }
+
+    [Fact, Slow]
+    public async Task Each_node_of_a_test_cluster_has_a_Redis_port()
+    {
+        await Assert.ThrowsAsync<ArgumentException>(() => FlotillaCluster.StartAsync(2, ["--resp=127.0.0.1:6379"]));
+        await using var cluster = await FlotillaCluster.StartAsync(nodes: 2, ["--shards", "1"]);
+        await using var redis = await StackExchange.Redis.ConnectionMultiplexer.ConnectAsync(
+            $"{cluster.RedisConnectionString},connectTimeout=300000,asyncTimeout=300000");
+        Assert.True(await redis.GetDatabase().StringSetAsync("a", "1"));
+        foreach (var node in cluster.Nodes)
+        {
+            Assert.Equal("1", $"{await redis.GetServer($"{node.RedisAddress}").ExecuteAsync("GET", "a")}");
+        }
     }
 
     // Past HealthCheckService, whose time limit is real.

@@ -328,6 +328,26 @@ public sealed class LockTests(SharedCluster shared)
         Assert.Null(await locks.HolderOfAsync("a"));
     }
 
+    [Fact]
+    public async Task A_fenced_transaction_writes_nothing_after_another_holder_and_its_leader_stands_again()
+    {
+        using FlotillaLocks first = Locks(), second = Locks();
+        var terms = 0;
+        await first.LeadAsync("a", (handle, cancel) => shared.Database.TransactAsync(
+            async tx =>
+            {
+                handle.Fence(tx);
+                tx.Put(_own + "log", $"{await tx.GetStringAsync(_own + "log")}term {++terms}");
+                if (terms == 1)
+                {
+                    await shared.Database.DeleteAsync($"{_own}{{a}}a/lock", cancel);
+                    await (await second.AcquireAsync("a", cancel: cancel)).DisposeAsync();
+                }
+            },
+            cancel));
+        Assert.Equal("term 2", await shared.Database.GetStringAsync(_own + "log"));
+    }
+
     private FlotillaLocks Locks(IFlotillaDatabase? database = null) =>
         new(database ?? shared.Database, new FlotillaLockOptions { Prefix = _own, Lease = Lease }, logger: null, _clock, 2 * Lease);
 

@@ -198,6 +198,84 @@ public sealed partial class TransactionTests(SharedCluster shared)
         Assert.Equal((2, scheduler), last);
     }
 
+    [Fact]
+    public async Task An_increment_has_no_conflict_unless_the_function_reads_the_counter()
+    {
+        await _database.TransactAsync(async tx =>
+        {
+            _runs++;
+            tx.Increment(_ann, 5, TimeSpan.FromHours(1));
+            await _database.IncrementAsync(_ann);
+        });
+        Assert.True(await _database.GetAsync(_ann) is { ExpiresAt: not null } counter && counter.Value == "6" && _runs == 1);
+
+        var seen = await _database.TransactAsync(async tx =>
+        {
+            tx.Increment(_ann);
+            var first = await tx.GetStringAsync(_ann);
+            await (++_runs == 2 ? _database.IncrementAsync(_ann, 10).AsTask() : Task.CompletedTask);
+            tx.Increment(_ann);
+            tx.Increment(_bob, 100);
+            tx.Put(_bob, "-3");
+            tx.Increment(_bob);
+            return $"{first} {await tx.GetStringAsync(_ann)} {await tx.GetStringAsync(_bob)}";
+        });
+        Assert.Equal("17 18 -2", seen);
+        Assert.Equal(["18", "-2"], (await _database.GetManyAsync([_ann, _bob])).Select(static record => $"{record!.Value}"));
+    }
+
+    [Theory, InlineData("text", false), InlineData("text", true), InlineData("9223372036854775807", true)]
+    public async Task An_increment_of_what_is_no_number_writes_nothing(string value, bool isRead)
+    {
+        await _database.PutAsync(_ann, value);
+        var call = _database.TransactAsync(async tx =>
+        {
+            tx.Put(_bob, "1");
+            tx.Increment(_ann);
+            await (isRead ? tx.GetAsync(_ann) : Task.CompletedTask);
+        });
+        Assert.Equal((CallOutcome.Failed, "bad_request"), await FailureAsync(call));
+        Assert.Null(await _database.GetAsync(_bob));
+    }
+
+    [Theory, InlineData(false), InlineData(true)]
+    public async Task A_check_that_does_not_hold_ends_the_call_after_one_run(bool writes)
+    {
+        var old = await _database.PutAsync(_ann, "1");
+        var present = await _database.PutAsync(_ann, "2");
+        var failure = await Assert.ThrowsAsync<FlotillaException>(() => RunAsync(old));
+        Assert.Equal((CallOutcome.Failed, "version_mismatch", new(_ann, old)), (failure.Outcome, failure.Code, failure.FailedCheck));
+        Assert.Equal((1, null), (_runs, await _database.GetAsync(_bob)));
+        await RunAsync(present);
+        Assert.Equal(writes, await _database.GetAsync(_bob) is not null);
+
+        Task RunAsync(RecordVersion version) => _database.TransactAsync(async tx =>
+        {
+            _runs++;
+            _ = await tx.GetAsync(_bob);
+            if (writes)
+            {
+                tx.Put(_ann, "3");
+                tx.Put(_bob, "written");
+            }
+
+            tx.Check(_ann, version);
+        });
+    }
+
+    [Fact]
+    public async Task A_check_that_comes_from_an_outdated_read_repeats_the_function()
+    {
+        await SetBothAsync("0");
+        await _database.TransactAsync(async tx =>
+        {
+            tx.Check(_ann, (await tx.GetAsync(_ann))!.Version);
+            await (++_runs == 1 ? SetBothAsync("1") : Task.CompletedTask);
+            tx.Put(_bob, "done");
+        });
+        Assert.Equal((2, "done"), (_runs, await _database.GetStringAsync(_bob)));
+    }
+
     private static async Task<(CallOutcome, string)> FailureAsync(Task call)
     {
         var failure = await Assert.ThrowsAsync<FlotillaException>(() => call);

@@ -20,6 +20,7 @@ public sealed partial class PollingTests
         "Extensions.Tests/Contracts/",
         "Extensions.Tests/HybridCacheTests.cs",
         "Extensions.Tests/LockTests.cs",
+        "Extensions.Tests/Stress/",
         "Storage.Tests/Records/RocksDiskTests.cs",
 
         // Kestrel, TLS, the kernel's sockets, and real threads.

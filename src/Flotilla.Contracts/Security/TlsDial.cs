@@ -29,18 +29,18 @@ internal static class TlsDial
         }
 
         var handshake = new ClientHandshake(to, credentials, protocol);
-        var tls = new SslStream(new NetworkStream(socket, ownsSocket: true));
+        var tls = new SslStream(StreamOf(socket));
         using var life = new TimeLimit(patience, time ?? TimeProvider.System, cancellation);
         try
         {
             await tls.AuthenticateAsClientAsync(handshake.Options, life.Token).ConfigureAwait(false);
             return (socket, tls);
         }
-        catch (Exception e) when (e is IOException or AuthenticationException or OperationCanceledException)
+        catch (Exception e) when (e is IOException or AuthenticationException or OperationCanceledException or ObjectDisposedException)
         {
             await tls.DisposeAsync().ConfigureAwait(false);
             cancellation.ThrowIfCancellationRequested();
-            return e is OperationCanceledException
+            return e is OperationCanceledException or ObjectDisposedException
                     ? throw new SocketException((int)SocketError.TimedOut, $"no TLS handshake within {patience.TotalSeconds:0.###} s")
                 : credentials.AlsoPlain && handshake.MayBePlain
                     ? (await Dial.ConnectAsync(to, patience, cancellation, time).ConfigureAwait(false), null)
@@ -56,7 +56,7 @@ internal static class TlsDial
         {
             var to = new HostPort(context.DnsEndPoint.Host, context.DnsEndPoint.Port);
             var (socket, tls) = await ConnectAsync(to, credentials, protocol, patience, cancellation, time).ConfigureAwait(false);
-            return tls ?? (Stream)new NetworkStream(socket, ownsSocket: true);
+            return tls ?? (Stream)StreamOf(socket);
         };
 
     /// <exception cref="HandshakeException">The connection would carry a token to another machine without TLS.</exception>
@@ -65,6 +65,20 @@ internal static class TlsDial
         if (credentials is { IsPlain: true } && !to.IsLoopback)
         {
             throw new HandshakeException($"a token is sent to other machines only with TLS, and not to {to}", isFinal: true);
+        }
+    }
+
+    // A timeout that coincides with a successful connect, as after a pause of the process, closes the socket.
+    private static NetworkStream StreamOf(Socket socket)
+    {
+        try
+        {
+            return new NetworkStream(socket, ownsSocket: true);
+        }
+        catch (Exception e) when (e is IOException or ObjectDisposedException)
+        {
+            socket.Dispose();
+            throw new SocketException((int)SocketError.ConnectionAborted, "the connection was closed as soon as it was open");
         }
     }
 }

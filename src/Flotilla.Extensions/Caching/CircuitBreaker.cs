@@ -15,6 +15,9 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMilliseconds(800);
 
     private readonly TimeProvider _time = database.Clock();
+
+    // With a node that reads fast and writes slowly, the circuit of writes opens again every second.
+    private readonly LogThrottle _throttle = new(database.Clock(), perMinute: 2);
     private readonly Circuit _reads = new("reads and writes");
     private readonly Circuit _writes = new("writes");
 
@@ -23,6 +26,9 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
 
     /// <summary>Returns the application's limit for a call, which counts if it is positive.</summary>
     public Func<TimeSpan>? OwnTimeout { get; init; }
+
+    /// <summary>Counts outages and skipped calls.</summary>
+    public CacheMetrics? Metrics { get; init; }
 
     /// <summary>Whether reads fail at once.</summary>
     public bool IsOpen => _reads.IsOpen;
@@ -37,14 +43,19 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     public async Task<T> CallAsync<T>(string key, bool isWrite, Func<Task<T>> start)
     {
         var circuit = isWrite ? _writes : _reads;
-        var call = _reads.IsOpen || circuit.IsOpen ? throw Unavailable() : start();
+        if (_reads.IsOpen || circuit.IsOpen)
+        {
+            Metrics?.CountSkipped();
+            throw Unavailable();
+        }
+
+        var call = start();
         try
         {
-            return await call.WaitAsync(Timeout, _time, CancellationToken.None);
+            return await call.Observed().WaitAsync(Timeout, _time, CancellationToken.None);
         }
         catch (TimeoutException)
         {
-            Detached.Start(async () => await ((Task)call).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing));
             Open(circuit, key, "no answer in time");
             throw Unavailable();
         }
@@ -59,16 +70,22 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     {
         if (circuit.TryOpen())
         {
-            LogOpen(logger, prefix, circuit.Calls, reason);
+            Metrics?.CountOutage();
+            var isLogged = _throttle.Admits(circuit.Calls);
+            if (isLogged)
+            {
+                LogOpen(logger, prefix, circuit.Calls, reason);
+            }
+
             Detached.Start(async () =>
             {
-                await ProbeAsync(key).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await ProbeAsync(key, isLogged).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 circuit.Close();
             });
         }
     }
 
-    private async Task ProbeAsync(string key)
+    private async Task ProbeAsync(string key, bool isLogged)
     {
         long began;
         do
@@ -77,7 +94,11 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
             began = _time.GetTimestamp();
         }
         while (!await AnswersAsync(key) || _time.GetElapsedTime(began) > Timeout);
-        LogClosed(logger, prefix);
+
+        if (isLogged)
+        {
+            LogClosed(logger, prefix);
+        }
     }
 
     private async Task<bool> AnswersAsync(string key)

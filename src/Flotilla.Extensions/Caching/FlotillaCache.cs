@@ -14,6 +14,10 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
     private const long LongestLifeMs = 3_153_600_000_000;
 
     private readonly ConcurrentDictionary<string, bool> _sliding = new(StringComparer.Ordinal);
+    private readonly LogThrottle _throttle = new(database.Clock());
+
+    /// <summary>Counts hits and misses; null for the shared level of a hybrid cache, which counts them itself.</summary>
+    public CacheMetrics? Metrics { get; init; }
 
     private long NowMs => time.GetUtcNow().ToUnixTimeMilliseconds();
 
@@ -80,7 +84,9 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
 
     private async ValueTask<FlotillaBytes?> ReadAsync(string key, CancellationToken cancel)
     {
-        if (await database.GetAsync(KeyOf(key), cancel) is not { } record)
+        var record = await database.GetAsync(KeyOf(key), cancel);
+        Metrics?.CountRead(isHit: record is not null);
+        if (record is null)
         {
             return null;
         }
@@ -127,7 +133,10 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
         }
         catch (Exception failure)
         {
-            LogNotExtended(logger, failure.Message);
+            if (_throttle.Admits(failure))
+            {
+                LogNotExtended(logger, failure.Message);
+            }
         }
         finally
         {

@@ -15,13 +15,17 @@ internal sealed class FlotillaOutputCache(IFlotillaDatabase database, string pre
 {
     private const int EvictedTogether = 32;
 
-    private readonly CircuitBreaker _breaker = new(database, prefix + "page/", logger, CancellationToken.None);
+    private readonly CircuitBreaker _breaker = new(database, prefix + "page/", logger, CancellationToken.None)
+    {
+        Metrics = new CacheMetrics(prefix),
+    };
 
     /// <inheritdoc/>
     public async ValueTask<byte[]?> GetAsync(string key, CancellationToken cancellationToken)
     {
         var id = IdOf(key);
         var page = await TryAsync(id, isWrite: false, cancel => database.GetAsync(Page(id), cancel), cancellationToken);
+        _breaker.Metrics?.CountRead(isHit: page is not null);
         return page?.PlainValue().ToArray();
     }
 

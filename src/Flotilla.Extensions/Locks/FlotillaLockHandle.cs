@@ -29,11 +29,25 @@ public sealed class FlotillaLockHandle : IDistributedSynchronizationHandle
     /// <summary>Cancelled when the lock is lost, or its lease could not be renewed in time. Releasing does not cancel it.</summary>
     public CancellationToken HandleLostToken => _lease.Lost;
 
+    /// <summary>The check that fails once this holder has lost the lock.</summary>
+    internal AtomicStep.Check FenceCheck => _lease.Fence;
+
     /// <summary>
     /// Begins a batch that commits only if nobody has acquired the lock since, and it has not been released. It may name any keys.
     /// </summary>
     /// <exception cref="InvalidOperationException">This is a read lock.</exception>
-    public AtomicBatch Fenced() => _lease.Fenced();
+    public AtomicBatch Fenced() => new([_lease.Fence]);
+
+    /// <summary>
+    /// Makes a transaction commit only if nobody has acquired the lock since, and it has not been released. Otherwise <c>TransactAsync</c>
+    /// throws a <see cref="FlotillaException"/> with the code <c>version_mismatch</c>. Call it in the transaction's function.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">This is a read lock.</exception>
+    public void Fence(FlotillaTransaction transaction)
+    {
+        ArgumentNullException.ThrowIfNull(transaction);
+        transaction.Check(_lease.Fence.Key, FencingToken);
+    }
 
     /// <summary>Releases the lock. If the cluster can't be reached, this is logged, and the lock is free when its lease ends.</summary>
     public ValueTask DisposeAsync() => _lease.DisposeAsync();

@@ -58,7 +58,7 @@ public sealed partial class FlotillaLocks
 
     /// <summary>
     /// Runs work in one process at a time: the one that holds the lock. A leader that loses the lock has its work cancelled, and
-    /// waits for the lock again. So does a leader whose work throws because the cluster can't serve.
+    /// waits for the lock again. So does a leader whose work throws because the cluster can't serve, or its fence has failed.
     /// </summary>
     /// <param name="name">The name of the lock.</param>
     /// <param name="work">The leader's work. If it ends, or throws anything else, this method does too.</param>
@@ -66,6 +66,7 @@ public sealed partial class FlotillaLocks
     public async Task LeadAsync(string name, Func<FlotillaLockHandle, CancellationToken, Task> work, CancellationToken cancel = default)
     {
         ArgumentNullException.ThrowIfNull(work);
+        var throttle = new LogThrottle(_store.Time);
         while (true)
         {
             try
@@ -77,7 +78,11 @@ public sealed partial class FlotillaLocks
             }
             catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
             {
-                LogNoElection(_store.Logger, name, failure.Message);
+                if (throttle.Admits(failure))
+                {
+                    LogNoElection(_store.Logger, name, failure.Message);
+                }
+
                 await Task.Delay(RetryPause, _store.Time, cancel);
             }
         }
@@ -96,7 +101,7 @@ public sealed partial class FlotillaLocks
     /// <inheritdoc/>
     public IDistributedReaderWriterLock CreateReaderWriterLock(string name) => new NamedReaderWriterLock(
         Named(name, int.MaxValue, Claim.Read, Reader, _store.TryReadAsync),
-        new NamedLock(name, 1, (timeout, cancel) => WriteAsync(_store.FolderOf(name, Reader), timeout, cancel)));
+        Measured(name, 1, Claim.Write, (timeout, cancel) => WriteAsync(_store.FolderOf(name, Reader), timeout, cancel)));
 
     /// <summary>Ends all waits. Locks that are held stay so, unless this is the service of <c>WithLocks</c>.</summary>
     public void Dispose()
@@ -122,8 +127,12 @@ public sealed partial class FlotillaLocks
     private NamedLock Named(string name, int maxCount, Claim claim, string longestPart, Func<string, Task<FlotillaLockHandle?>> take)
     {
         var folder = _store.FolderOf(name, longestPart);
-        return new NamedLock(name, maxCount, (timeout, cancel) => WaitAsync(folder, claim, () => take(folder), timeout, cancel));
+        return Measured(name, maxCount, claim, (timeout, cancel) => WaitAsync(folder, claim, () => take(folder), timeout, cancel));
     }
+
+    private NamedLock Measured(
+        string name, int maxCount, Claim claim, Func<TimeSpan, CancellationToken, Task<FlotillaLockHandle?>> acquire) =>
+        new(name, maxCount, (timeout, cancel) => MeasuredWait.RunAsync(claim.Kind, _store.Time, () => acquire(timeout, cancel)));
 
     /// <summary>Returns false if the lock was lost before the work had ended.</summary>
     private async Task<bool> LeadOnceAsync(string name, Func<FlotillaLockHandle, CancellationToken, Task> work, CancellationToken cancel)
@@ -137,6 +146,10 @@ public sealed partial class FlotillaLocks
             return !lost.IsCancellationRequested;
         }
         catch (OperationCanceledException) when (lost.IsCancellationRequested)
+        {
+            return false;
+        }
+        catch (FlotillaException failure) when (failure.FailedCheck == handle.FenceCheck)
         {
             return false;
         }

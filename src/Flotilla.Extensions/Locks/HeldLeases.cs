@@ -8,6 +8,9 @@ internal sealed class HeldLeases(TimeSpan duration)
 {
     private const double MaxPauseMs = 1000;
 
+    // After a pause of the process, thousands of leases may end at once.
+    private const int MostThreadsForLosses = 16;
+
     private readonly HashSet<Lease> _held = [];
     private bool _isWatched;
     private volatile bool _isExiting;
@@ -79,10 +82,11 @@ internal sealed class HeldLeases(TimeSpan duration)
             }
 
             var overdue = Array.FindAll(All, static lease => lease.IsOverdue);
-            foreach (var ended in overdue.Where(static lease => lease.HasRunOut))
+            var ended = Array.FindAll(overdue, static lease => lease.HasRunOut);
+            Array.ForEach(ended, Remove);
+            foreach (var share in ended.Chunk((ended.Length / MostThreadsForLosses) + 1))
             {
-                Remove(ended);
-                _ = OnNewThread(ended.Lose);
+                _ = OnNewThread(() => Array.ForEach(share, static lease => lease.Lose()));
             }
 
             if (overdue.Length > 0 && renewing.IsCompleted)

@@ -1,3 +1,4 @@
+using System.Diagnostics.Metrics;
 using Flotilla.Client;
 using Microsoft.Extensions.Logging;
 
@@ -11,6 +12,9 @@ internal sealed partial class Lease : IAsyncDisposable
 
     /// <summary>Other threads still run while a process exits.</summary>
     private static readonly TimeSpan ExitTime = TimeSpan.FromSeconds(1);
+
+    private static readonly Counter<long> Losses =
+        Instruments.Meter.CreateCounter<long>("flotilla.lock.losses", "{lock}", "Locks that ended before their holder released them.");
 
     private readonly LockStore _store;
     private readonly Seat _seat;
@@ -46,6 +50,10 @@ internal sealed partial class Lease : IAsyncDisposable
         }
     }
 
+    /// <summary>The check that fails once this holder has lost the lock.</summary>
+    public AtomicStep.Check Fence => new(
+        _seat.Fence ?? throw new InvalidOperationException("A read lock has no fence. Acquire the write lock to write."), FencingToken);
+
     /// <summary>The thread pool has not renewed the lease by its middle.</summary>
     public bool IsOverdue => Age >= _store.Lease / 2;
 
@@ -56,11 +64,9 @@ internal sealed partial class Lease : IAsyncDisposable
 
     private TimeSpan Left => (0.9 * _store.Lease) - Age;
 
-    public AtomicBatch Fenced() => new AtomicBatch().Check(
-        _seat.Fence ?? throw new InvalidOperationException("A read lock has no fence. Acquire the write lock to write."), FencingToken);
-
     public async ValueTask DisposeAsync()
     {
+        _ = Lost; // A lease that ran out during a pause of the process counts as lost, even if its holder has not noticed.
         if (Interlocked.Exchange(ref _isDisposed, 1) == 1)
         {
             return;
@@ -71,12 +77,15 @@ internal sealed partial class Lease : IAsyncDisposable
         await _released.CancelAsync();
         try
         {
-            var release = _seat.Fence is { } fence ? Fenced().Delete(fence) : new AtomicBatch();
+            var release = _seat.Fence is { } fence ? new AtomicBatch([Fence]).Delete(fence) : new AtomicBatch();
             await _store.Database.CommitAsync(release.Delete(_seat.Lease), CancellationToken.None);
         }
         catch (Exception failure) when (failure is FlotillaException or ObjectDisposedException)
         {
-            LogNotReleased(_store.Logger, _seat.Lease, failure.Message);
+            if (_store.Throttle.Admits(nameof(LogNotReleased)))
+            {
+                LogNotReleased(_store.Logger, _seat.Lease, failure.Message);
+            }
         }
     }
 
@@ -89,7 +98,17 @@ internal sealed partial class Lease : IAsyncDisposable
     }
 
     /// <summary>Cancels <see cref="Lost"/>, and the tokens that are linked to it, on this thread.</summary>
-    public void Lose() => _lost.Cancel();
+    public void Lose()
+    {
+        try
+        {
+            _lost.Cancel();
+        }
+        catch (AggregateException)
+        {
+            return; // A callback of the holder has failed, and the other leases still need this thread.
+        }
+    }
 
     /// <summary>Renews on this thread.</summary>
     public void RenewHere()
@@ -171,12 +190,17 @@ internal sealed partial class Lease : IAsyncDisposable
         }
 
         _store.Held.Remove(this);
-        if (_released.IsCancellationRequested || _isAbandoned)
+        if (_isAbandoned || (_released.IsCancellationRequested && !_lost.IsCancellationRequested))
         {
             return;
         }
 
-        LogLost(_store.Logger, _seat.Lease, reason);
+        Losses.Add(1);
+        if (_store.Throttle.Admits(nameof(LogLost)))
+        {
+            LogLost(_store.Logger, _seat.Lease, reason);
+        }
+
         await _lost.CancelAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 

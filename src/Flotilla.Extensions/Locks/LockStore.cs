@@ -23,6 +23,9 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     /// <summary>The leases that were taken here, and are still held.</summary>
     public HeldLeases Held { get; } = new(Lease);
 
+    /// <summary>One outage can end thousands of locks.</summary>
+    public LogThrottle Throttle { get; } = new(Time, perMinute: 10);
+
     /// <summary>How long a waiter that has died keeps its place.</summary>
     public TimeSpan TicketLife { get; init; } = TimeSpan.FromSeconds(Math.Min(Lease.TotalSeconds, 6));
 

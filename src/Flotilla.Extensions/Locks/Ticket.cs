@@ -4,17 +4,18 @@ using Flotilla.Client;
 namespace Flotilla.Extensions.Locks;
 
 /// <summary>What a caller waits for.</summary>
+/// <param name="Kind">The kind of lock, as metrics name it.</param>
 /// <param name="Tickets">How the names of its tickets begin.</param>
 /// <param name="Rivals">The same for the tickets that it must not overtake.</param>
-internal sealed record Claim(string Tickets, string Rivals)
+internal sealed record Claim(string Kind, string Tickets, string Rivals)
 {
-    public static Claim Lock { get; } = new("wait-l", "wait-l");
+    public static Claim Lock { get; } = new("lock", "wait-l", "wait-l");
 
-    public static Claim Seat { get; } = new("wait-s", "wait-s");
+    public static Claim Seat { get; } = new("semaphore", "wait-s", "wait-s");
 
-    public static Claim Write { get; } = new("wait-rw", "wait-r");
+    public static Claim Write { get; } = new("write", "wait-rw", "wait-r");
 
-    public static Claim Read { get; } = new("wait-rr", "wait-rw");
+    public static Claim Read { get; } = new("read", "wait-rr", "wait-rw");
 
     /// <summary>Whether a record of the folder may stand in a caller's way: any but the ticket of somebody who is no rival.</summary>
     public static bool MayHinder(Claim? claim, string part) =>

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Collections.Concurrent;
 using System.ComponentModel;
 using System.Diagnostics.CodeAnalysis;
 using Flotilla.Client;
@@ -131,6 +132,87 @@ public abstract class HybridCacheContract : Contract<HybridCache>
         async ValueTask<int> MakeAsync(CancellationToken cancel) => Interlocked.Increment(ref calls) + await result.Task;
     }
 
+    [Theory, InlineData(0), InlineData(1)]
+    public async Task A_caller_that_gives_up_leaves_at_once_and_the_factory_goes_on_for_the_other(int leaving)
+    {
+        var (cache, factory) = (Process(), new HeldFactory());
+        using CancellationTokenSource first = new(), second = new();
+        CancellationTokenSource[] cancels = [first, second];
+        var callers = Array.ConvertAll(cancels, cancel => factory.GetAsync(cache, None, cancel.Token));
+        await factory.CalledAsync(1);
+        await cancels[leaving].CancelAsync();
+        var failure = await Assert.ThrowsAnyAsync<OperationCanceledException>(() => callers[leaving]);
+        Assert.Equal(cancels[leaving].Token, failure.CancellationToken);
+        Assert.False(factory.Calls.Single().Token.IsCancellationRequested);
+        factory.Calls.Single().Result.SetResult(7);
+        Assert.Equal((7, 7), (await callers[1 - leaving], await ReadAsync<int>(cache, "a")));
+    }
+
+    [Fact]
+    public async Task When_all_callers_give_up_the_factory_is_cancelled_and_the_next_caller_does_not_wait_for_it()
+    {
+        var (cache, factory) = (Process(), new HeldFactory());
+        using var cancel = new CancellationTokenSource();
+        Task[] callers = [factory.GetAsync(cache, None, cancel.Token), factory.GetAsync(cache, None, cancel.Token)];
+        await factory.CalledAsync(1);
+        await cancel.CancelAsync();
+        await Assert.AllAsync(callers, static caller => Assert.ThrowsAnyAsync<OperationCanceledException>(() => caller));
+        Assert.True(factory.Calls.Single().Token.IsCancellationRequested);
+
+        var next = factory.GetAsync(cache);
+        await factory.CalledAsync(2);
+        factory.Calls.Last().Result.SetResult(2);
+        Assert.Equal(2, await next);
+        factory.Calls.First().Result.SetResult(1);
+        Assert.Equal(2, await ReadAsync<int>(cache, "a"));
+    }
+
+    [Fact]
+    public async Task All_callers_get_the_failure_of_their_one_factory()
+    {
+        var (cache, factory) = (Process(), new HeldFactory());
+        var callers = Enumerable.Range(0, 5).Select(_ => factory.GetAsync(cache)).ToList();
+        await factory.CalledAsync(1);
+        factory.Calls.Single().Result.SetException(new IOException());
+        await Assert.AllAsync(callers, static caller => Assert.ThrowsAsync<IOException>(() => caller));
+        Assert.Single(factory.Calls);
+    }
+
+    [Fact]
+    public async Task Callers_share_a_factory_even_if_nothing_is_stored()
+    {
+        var (cache, factory) = (Process(), new HeldFactory());
+        var flags = DisableLocalCache | DisableDistributedCache;
+        var callers = Enumerable.Range(0, 5).Select(_ => factory.GetAsync(cache, flags)).ToList();
+        await factory.CalledAsync(1);
+        factory.Calls.Single().Result.SetResult(7);
+        Assert.All(await Task.WhenAll(callers), static value => Assert.Equal(7, value));
+    }
+
+    [Fact]
+    public async Task A_running_factory_holds_up_no_write_and_no_caller_with_other_flags()
+    {
+        var (cache, factory) = (Process(), new HeldFactory());
+        var slow = factory.GetAsync(cache);
+        await factory.CalledAsync(1);
+        Assert.Equal(0, await ReadAsync<int>(cache, "a"));
+        var uncached = new HybridCacheEntryOptions { Flags = DisableLocalCache | DisableDistributedCache };
+        Assert.Equal(2, await cache.GetOrCreateAsync("a", static _ => ValueTask.FromResult(2), uncached));
+        await cache.SetAsync("a", 3);
+        Assert.Equal(3, await factory.GetAsync(cache));
+        factory.Calls.Single().Result.SetResult(1);
+        Assert.Equal(1, await slow);
+    }
+
+    [Theory, InlineData("a"), InlineData(" ")]
+    public async Task A_token_that_is_cancelled_already_throws_even_for_a_hit(string key)
+    {
+        var cache = Process();
+        await cache.SetAsync("a", 1);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(async () =>
+            await cache.GetOrCreateAsync(key, static _ => ValueTask.FromResult(2), cancellationToken: new CancellationToken(true)));
+    }
+
     protected abstract Task<DateTimeOffset> ExpiryAsync(string key);
 
     protected abstract Task StoreAsync(string key, byte[] bytes);
@@ -159,6 +241,27 @@ public abstract class HybridCacheContract : Contract<HybridCache>
             new((await redis.Connection.GetDatabase().KeyExpireTimeAsync(Own + key))!.Value);
 
         protected override Task StoreAsync(string key, byte[] bytes) => redis.Cache(Own).SetAsync(key, bytes);
+    }
+
+    /// <summary>A factory for the key "a" that ignores its token, and ends when the test says so.</summary>
+    private sealed class HeldFactory
+    {
+        private readonly Notifier _called = new();
+
+        public ConcurrentQueue<(CancellationToken Token, TaskCompletionSource<int> Result)> Calls { get; } = [];
+
+        public Task CalledAsync(int times) => _called.UntilAsync(() => Calls.Count >= times, "the factory runs");
+
+        public Task<int> GetAsync(HybridCache cache, HybridCacheEntryFlags flags = None, CancellationToken cancel = default) =>
+            cache.GetOrCreateAsync("a", MakeAsync, new() { Flags = flags }, cancellationToken: cancel).AsTask();
+
+        private ValueTask<int> MakeAsync(CancellationToken cancel)
+        {
+            var result = new TaskCompletionSource<int>();
+            Calls.Enqueue((cancel, result));
+            _called.Notify();
+            return new(result.Task);
+        }
     }
 
     [ImmutableObject(true)]

@@ -105,7 +105,7 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
             var announced = IsTag(key)
                 ? AnnounceAsync(key, token)
                 : Outage.WriteAsync(key, value: null, life: null, () => AnnounceAsync(key, Closed));
-            await announced.WaitAsync(token).ConfigureAwait(false);
+            await announced.Observed().WaitAsync(token).ConfigureAwait(false);
         }
 
         if (ReasonOf(message, options) is not { } reason)

@@ -9,41 +9,44 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// <c>HybridCache</c> on a FusionCache, with the rules of Microsoft's implementation. FusionCache's own adapter keeps FusionCache's rules:
 /// callers share one object, and the defaults are others. Thread-safe.
 /// </summary>
-internal sealed partial class FlotillaHybridCache(IFusionCache fusion, EntrySerializer serializer, HybridSettings settings, ILogger logger)
-    : HybridCache
+internal sealed partial class FlotillaHybridCache(
+    IFusionCache fusion, EntrySerializer serializer, HybridSettings settings, CacheMetrics metrics, ILogger logger) : HybridCache
 {
     /// <summary>FusionCache's default duration and one tick, by which it differs from 30 s that the application has chosen.</summary>
     public static readonly TimeSpan NoDuration = TimeSpan.FromSeconds(30) + TimeSpan.FromTicks(1);
 
     private static readonly TimeSpan DefaultDuration = TimeSpan.FromMinutes(5);
 
+    private readonly SharedFills _fills = new();
+
     /// <inheritdoc/>
     public override async ValueTask<T> GetOrCreateAsync<TState, T>(
         string key, TState state, Func<TState, CancellationToken, ValueTask<T>> factory, HybridCacheEntryOptions? options = null,
         IEnumerable<string>? tags = null, CancellationToken cancellationToken = default)
     {
-        var hasFactory = !FlagsOf(options).HasFlag(HybridCacheEntryFlags.DisableUnderlyingData);
+        cancellationToken.ThrowIfCancellationRequested();
+        var flags = FlagsOf(options);
+        var hasFactory = !flags.HasFlag(HybridCacheEntryFlags.DisableUnderlyingData);
         if (!IsCached(key))
         {
             return hasFactory ? await factory(state, cancellationToken).ConfigureAwait(false) : default!;
         }
 
         var (values, entry) = (serializer.ValuesOf<T>(), OptionsOf(key, options));
-        var cached = hasFactory
-            ? await fusion.GetOrSetAsync<T>(key, CreateAsync, default, entry, tags, cancellationToken).ConfigureAwait(false)
-            : await fusion.GetOrDefaultAsync<T>(key, default, entry, cancellationToken).ConfigureAwait(false);
-        return values.CopyCached(cached!);
-
-        async Task<T> CreateAsync(FusionCacheFactoryExecutionContext<T> context, CancellationToken cancel)
+        var copy = await TryGetCopyAsync<T>(key, entry, cancellationToken).ConfigureAwait(false);
+        if (copy.HasValue && entry.EagerRefreshThreshold is null)
         {
-            var value = await factory(state, cancel).ConfigureAwait(false);
-            if (IsTooLarge(values, value))
-            {
-                context.Options.SetSkipDistributedCacheWrite(skip: true, skipBackplaneNotifications: true);
-            }
-
-            return values.Copy(value);
+            metrics.CountRead(isHit: true);
+            return values.CopyCached(copy.Value);
         }
+
+        // With a local copy, the call only starts the eager refresh. It must not join a fill, whose value may be older.
+        var fill = FillOf(key, state, hasFactory ? factory : null, entry, tags);
+        var (value, isHit) = copy.HasValue
+            ? await fill(new SharedFills.Fill(canBeCancelled: false)).Observed().WaitAsync(cancellationToken).ConfigureAwait(false)
+            : await _fills.JoinAsync(key, flags, fill, cancellationToken).ConfigureAwait(false);
+        metrics.CountRead(isHit || copy.HasValue);
+        return values.CopyCached(value);
     }
 
     /// <inheritdoc/>
@@ -68,6 +71,54 @@ internal sealed partial class FlotillaHybridCache(IFusionCache fusion, EntrySeri
     // FusionCache has no public way to ask for the default options of a key.
     [UnsafeAccessor(UnsafeAccessorKind.Constructor)]
     private static extern FusionCacheEntryOptionsProviderContext ContextOf(IFusionCache cache);
+
+    private async ValueTask<MaybeValue<T>> TryGetCopyAsync<T>(string key, FusionCacheEntryOptions entry, CancellationToken cancel)
+    {
+        if (entry.SkipMemoryCacheRead)
+        {
+            return default;
+        }
+
+        // These options belong to one call, and a duplicate would make each hit slower.
+        var (skipsShared, allowsStale) = (entry.SkipDistributedCacheRead, entry.AllowStaleOnReadOnly);
+        (entry.SkipDistributedCacheRead, entry.AllowStaleOnReadOnly) = (true, false);
+        var copy = await fusion.TryGetAsync<T>(key, entry, cancel).ConfigureAwait(false);
+        (entry.SkipDistributedCacheRead, entry.AllowStaleOnReadOnly) = (skipsShared, allowsStale);
+        return copy;
+    }
+
+    /// <summary>The work after a local miss: reads the shared cache, and else calls the factory if there is one.</summary>
+    private Func<SharedFills.Fill, Task<(T Value, bool IsHit)>> FillOf<TState, T>(
+        string key, TState state, Func<TState, CancellationToken, ValueTask<T>>? factory, FusionCacheEntryOptions entry,
+        IEnumerable<string>? tags) => async fill =>
+    {
+        FillScope.IsActive = true;
+        if (factory is null)
+        {
+            var found = await fusion.TryGetAsync<T>(key, entry, fill.Abandoned).ConfigureAwait(false);
+            return (found.GetValueOrDefault()!, found.HasValue);
+        }
+
+        var value = await fusion.GetOrSetAsync<T>(key, CreateAsync, default, entry, tags, fill.Abandoned).ConfigureAwait(false);
+        return (value, !fill.HasValue);
+
+        async Task<T> CreateAsync(FusionCacheFactoryExecutionContext<T> context, CancellationToken cancel)
+        {
+            FillScope.IsActive = false; // What the factory itself writes is a change.
+            var made = await factory(state, cancel).ConfigureAwait(false);
+
+            // If all callers have left, a later fill may have stored a newer value.
+            fill.Abandoned.ThrowIfCancellationRequested();
+            fill.HasValue = true;
+            var values = serializer.ValuesOf<T>();
+            if (IsTooLarge(values, made))
+            {
+                context.Options.SetSkipDistributedCacheWrite(skip: true, skipBackplaneNotifications: true);
+            }
+
+            return values.Copy(made);
+        }
+    };
 
     private HybridCacheEntryFlags FlagsOf(HybridCacheEntryOptions? options) => options?.Flags ?? settings.Entry?.Flags ?? default;
 
@@ -95,6 +146,13 @@ internal sealed partial class FlotillaHybridCache(IFusionCache fusion, EntrySeri
         entry.SkipDistributedCacheRead |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheRead);
         entry.SkipDistributedCacheWrite |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite);
         entry.SkipBackplaneNotifications |= flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite);
+
+        // SharedFills decides who waits for whom. But with fail-safe, FusionCache would return an expired copy instead of waiting.
+        if (!entry.IsFailSafeEnabled && (entry.MemoryLockTimeout ?? entry.LockTimeout) == Timeout.InfiniteTimeSpan)
+        {
+            entry.MemoryLockTimeout = TimeSpan.Zero;
+        }
+
         entry.ReThrowSerializationExceptions = false; // A record that can't be read is logged, and counts as a miss.
         return entry;
     }

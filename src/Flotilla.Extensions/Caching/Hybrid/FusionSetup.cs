@@ -42,13 +42,19 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
         };
         var breaker = new CircuitBreaker(database, backplane.Entries, logger, backplane.Closed)
         {
+            Metrics = new CacheMetrics(prefix),
             MinDuration = options.DistributedCacheCircuitBreakerDuration,
             OwnTimeout = () => options.DefaultEntryOptions.DistributedCacheHardTimeout,
         };
-        var outage = backplane.Outage = new Outage(breaker, backplane, pending, options);
+        var outage = backplane.Outage = new Outage(breaker, backplane, pending, options, logger);
 
         // These two parts have taken over FusionCache's circuit breaker and auto-recovery, with their options.
         (options.EnableAutoRecovery, options.DistributedCacheCircuitBreakerDuration) = (false, TimeSpan.Zero);
+
+        // FusionCache would warn of each failed call, with a stack trace. The breaker logs an outage once, and Outage the other failures.
+        options.DistributedCacheErrorsLogLevel = Quiet(options.DistributedCacheErrorsLogLevel);
+        options.DistributedCacheSyntheticTimeoutsLogLevel = Quiet(options.DistributedCacheSyntheticTimeoutsLogLevel);
+        options.BackplaneErrorsLogLevel = Quiet(options.BackplaneErrorsLogLevel);
 
         // A record has the key of its copy, and the cache waits for the watch.
         (options.DistributedCacheKeyModifierMode, options.WaitForInitialBackplaneSubscribe) = (CacheKeyModifierMode.None, true);
@@ -60,6 +66,8 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
             .WithBackplane(backplane)
             .WithPostSetup((_, cache) => backplane.Tags = new FusionTags(cache, options));
         return backplane.Watch;
+
+        static LogLevel Quiet(LogLevel level) => level == LogLevel.Warning ? LogLevel.Debug : level;
 
         T? Chosen<T>(bool isRegistered, object? key, Func<IServiceProvider, T>? factory, T? given)
             where T : class =>

@@ -1,28 +1,40 @@
 using Flotilla.Client;
+using Microsoft.Extensions.Logging;
 using ZiggyCreatures.Caching.Fusion;
 
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>Reads and writes of a hybrid cache that fail fast. Writes then become <see cref="PendingWrites"/>. Thread-safe.</summary>
-internal sealed class Outage(CircuitBreaker breaker, FlotillaBackplane backplane, PendingWrites pending, FusionCacheOptions options)
+internal sealed partial class Outage(
+    CircuitBreaker breaker, FlotillaBackplane backplane, PendingWrites pending, FusionCacheOptions options, ILogger logger)
 {
+    private readonly LogThrottle _throttle = new(backplane.Watch.Time);
+
     /// <summary>Reads an entry. A pending write counts as done.</summary>
     public async Task<byte[]?> ReadAsync(string key, Func<CancellationToken, Task<byte[]?>> read, CancellationToken cancel)
     {
         var isPending = pending.TryRead(key, out var own) || (pending.HasOverflowed && !backplane.IsTag(key));
         if (isPending && (own is not null || !breaker.IsOpen))
         {
+            pending.NoteMiss(key); // FusionCache may find this value expired.
             return own;
         }
 
         try
         {
             // Only the wait is cancelled. FusionCache's own time limits would else keep an outage from being noticed.
-            return await breaker.CallAsync(key, isWrite: false, () => read(backplane.Closed)).WaitAsync(cancel);
+            var value = await breaker.CallAsync(key, isWrite: false, () => read(backplane.Closed)).Observed().WaitAsync(cancel);
+            if (value is null)
+            {
+                pending.NoteMiss(key);
+            }
+
+            return value;
         }
-        catch (Exception)
+        catch (Exception failure)
         {
-            pending.NoteFailedRead(key);
+            pending.NoteMiss(key);
+            LogUnlessOutage(failure);
             throw;
         }
     }
@@ -30,6 +42,7 @@ internal sealed class Outage(CircuitBreaker breaker, FlotillaBackplane backplane
     /// <summary>Writes an entry, or for no value removes it. If the cluster does not serve, this throws, and the write is kept.</summary>
     public async Task WriteAsync(string key, byte[]? value, TimeSpan? life, Func<Task> write)
     {
+        var origin = pending.OriginOf(key, isRemoval: value is null);
         Task<bool>? attempt = null;
         try
         {
@@ -40,7 +53,12 @@ internal sealed class Outage(CircuitBreaker breaker, FlotillaBackplane backplane
         }
         catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
         {
-            pending.Add(key, value, life, attempt);
+            pending.Add(key, value, life, attempt, origin);
+            throw;
+        }
+        catch (Exception failure)
+        {
+            LogUnlessOutage(failure);
             throw;
         }
 
@@ -59,4 +77,16 @@ internal sealed class Outage(CircuitBreaker breaker, FlotillaBackplane backplane
             await Task.Delay(CircuitBreaker.ProbePause, backplane.Watch.Time, backplane.Closed);
         }
     }
+
+    private void LogUnlessOutage(Exception failure)
+    {
+        var isExpected = failure is OperationCanceledException or FlotillaException { Outcome: not CallOutcome.Failed };
+        if (!isExpected && _throttle.Admits(failure))
+        {
+            LogRefused(logger, failure.Message);
+        }
+    }
+
+    [LoggerMessage(27, LogLevel.Warning, "The hybrid cache can't read or write an entry. This is logged once a minute: {Reason}")]
+    private static partial void LogRefused(ILogger logger, string reason);
 }

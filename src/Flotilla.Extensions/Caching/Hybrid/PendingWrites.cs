@@ -5,12 +5,14 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>The last write of each key that has not reached the cluster. Thread-safe.</summary>
 /// <remarks>
-/// FusionCache's auto-recovery repeats a write from its local copy, which does not outlast an outage here. A removal is always a safe
-/// stand-in for a write, since the next reader calls the factory. So a write becomes a removal:
+/// FusionCache's auto-recovery repeats a write from its local copy, which does not outlast an outage here. What is repeated depends on
+/// the <see cref="WriteOrigin"/>:
 /// <list type="number">
-/// <item>if it follows a failed read. It is then a factory's result, which others may have outdated without this process hearing;</item>
-/// <item>unless it replaces a record that is older by the machines' clocks. A missing record may have been removed later;</item>
-/// <item>if there is no room for its value. Without room for its key, all entries are removed.</item>
+/// <item>A fill is not repeated. It is kept only while its attempt runs, so that no later write of its key overtakes it.</item>
+/// <item>Any other write replaces a record that is older by the machines' clocks. A missing record may have been removed later.</item>
+/// <item>If a change does not replace the record, it removes it. That is always safe, since the next reader calls the factory. A probable
+/// fill leaves a newer record alone.</item>
+/// <item>A write becomes a removal if there is no space for its value. Without space for its key, all entries are removed.</item>
 /// </list>
 /// The entry of a tag says when the tag was removed. It is never removed itself, and the later one wins.
 /// </remarks>
@@ -25,7 +27,8 @@ internal sealed partial class PendingWrites(
 
     private readonly Lock _gate = new();
     private readonly Dictionary<string, Write> _writes = new(StringComparer.Ordinal);
-    private readonly Dictionary<string, long> _readFailedAtMs = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, long> _missedAtMs = new(StringComparer.Ordinal);
+    private readonly LogThrottle _throttle = new(database.Clock());
     private long _bytes;
     private long _dropped;
     private long _fullUntilMs;
@@ -47,23 +50,36 @@ internal sealed partial class PendingWrites(
     }
 
     /// <summary>Notes that a factory's result may follow.</summary>
-    public void NoteFailedRead(string key)
+    public void NoteMiss(string key)
     {
         lock (_gate)
         {
-            if (_readFailedAtMs.Count >= (MaxKeys ?? 0))
+            if (_missedAtMs.Count >= (MaxKeys ?? 0))
             {
-                _readFailedAtMs.Clear();
+                _missedAtMs.Clear();
             }
 
-            _readFailedAtMs[key] = backplane.Copies.NowMs;
+            _missedAtMs[key] = backplane.Copies.NowMs;
+        }
+    }
+
+    /// <summary>Why the caller writes. Call it once for each write, before its attempt.</summary>
+    public WriteOrigin OriginOf(string key, bool isRemoval)
+    {
+        lock (_gate)
+        {
+            var followsMiss = _missedAtMs.Remove(key, out var missedAt) && backplane.Copies.NowMs - missedAt <= FactoryMs;
+            return backplane.IsTag(key) ? WriteOrigin.Change
+                : FillScope.IsActive ? WriteOrigin.Fill
+                : followsMiss && !isRemoval ? WriteOrigin.ProbableFill
+                : WriteOrigin.Change;
         }
     }
 
     /// <summary>Keeps a write. <paramref name="attempt"/> may still be under way, and must end before the next one.</summary>
-    public void Add(string key, byte[]? value, TimeSpan? life, Task? attempt)
+    public void Add(string key, byte[]? value, TimeSpan? life, Task? attempt, WriteOrigin origin)
     {
-        if (MaxKeys is null)
+        if (MaxKeys is null || (origin == WriteOrigin.Fill && attempt is null))
         {
             return;
         }
@@ -73,20 +89,22 @@ internal sealed partial class PendingWrites(
             var (now, isTag, earlier) = (backplane.Copies.NowMs, backplane.IsTag(key), _writes.GetValueOrDefault(key));
             if (earlier is null && _writes.Count >= (isTag ? 2L : 1L) * MaxKeys)
             {
-                _dropped++;
+                _dropped += origin == WriteOrigin.Fill ? 0 : 1;
                 return;
             }
 
             // An attempt has begun before the write that is kept, which may therefore be the later one.
             var isOutOfOrder = attempt is not null && earlier is not null;
-            var followsRead = _readFailedAtMs.Remove(key, out var failedAt) && now - failedAt <= FactoryMs;
             var kept = isTag ? (serializer.IsOlderTag(value, earlier?.Value) ? earlier!.Value : value)
-                : followsRead || isOutOfOrder || _bytes >= MaxBytes ? null
+                : isOutOfOrder || _bytes >= MaxBytes ? null
                 : value;
-            var attempts = isOutOfOrder ? Task.WhenAll(attempt!, earlier!.Attempts) : attempt ?? earlier?.Attempts ?? Task.CompletedTask;
-            var isAnnounced = value is null || !followsRead || earlier is { IsAnnounced: true };
+            var attempts = isOutOfOrder
+                ? Task.WhenAll(attempt!, earlier!.Attempts).Observed()
+                : attempt ?? earlier?.Attempts ?? Task.CompletedTask;
             _bytes += (kept?.Length ?? 0) - (earlier?.Value?.Length ?? 0);
-            _writes[key] = new Write(kept, now + life?.TotalMilliseconds, attempts, isAnnounced);
+
+            // A fill that replaces a pending change must still end the old record.
+            _writes[key] = new Write(kept, now + life?.TotalMilliseconds, attempts, earlier?.Origin > origin ? earlier.Origin : origin);
         }
     }
 
@@ -138,7 +156,10 @@ internal sealed partial class PendingWrites(
             }
             catch (FlotillaException refusal) when (refusal.Outcome == CallOutcome.Failed)
             {
-                LogRefused(logger, refusal.Message);
+                if (_throttle.Admits(refusal))
+                {
+                    LogRefused(logger, refusal.Message);
+                }
             }
             catch (FlotillaException)
             {
@@ -158,6 +179,17 @@ internal sealed partial class PendingWrites(
     private async Task RepeatAsync(string key, Write write, CancellationToken cancel)
     {
         await write.Attempts.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (write.Origin == WriteOrigin.Fill)
+        {
+            return;
+        }
+
+        if (write is { Origin: WriteOrigin.ProbableFill, Value: { } filled } && await IsNewerOrMissingAsync(key, filled, cancel))
+        {
+            backplane.Copies.Doubt(key);
+            return;
+        }
+
         var isTag = backplane.IsTag(key);
         var hasRoom = isTag || backplane.Copies.NowMs >= Volatile.Read(ref _fullUntilMs);
         var leftMs = write.EndsAtMs - backplane.Copies.NowMs ?? double.MaxValue;
@@ -168,7 +200,7 @@ internal sealed partial class PendingWrites(
             if (!isStored && !isTag)
             {
                 backplane.Copies.Doubt(key); // This process does not hear its own announcement.
-                await backplane.DeleteAsync(key, announces: write.IsAnnounced && hasRoom, cancel);
+                await backplane.DeleteAsync(key, announces: write.Origin == WriteOrigin.Change && hasRoom, cancel);
             }
         }
         catch (FlotillaException refusal) when (refusal.Code is "too_large" or "overloaded" && !isTag)
@@ -178,6 +210,9 @@ internal sealed partial class PendingWrites(
             await backplane.DeleteAsync(key, announces: false, cancel);
         }
     }
+
+    private async Task<bool> IsNewerOrMissingAsync(string key, byte[] value, CancellationToken cancel) =>
+        await database.GetAsync(backplane.Entries + key, cancel) is not { } record || serializer.IsOlder(value, record.Value.ToArray());
 
     /// <summary>Returns whether the record has this value in the end.</summary>
     private async Task<bool> TryStoreAsync(string key, byte[] value, TimeSpan? life, CancellationToken cancel)
@@ -201,7 +236,7 @@ internal sealed partial class PendingWrites(
     [LoggerMessage(24, LogLevel.Error, "A write of the hybrid cache from an outage was refused, so its old entry may stay: {Reason}")]
     private static partial void LogRefused(ILogger logger, string reason);
 
-    private sealed record Write(byte[]? Value, double? EndsAtMs, Task Attempts, bool IsAnnounced)
+    private sealed record Write(byte[]? Value, double? EndsAtMs, Task Attempts, WriteOrigin Origin)
     {
         public int Tries { get; set; }
     }

@@ -45,7 +45,7 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
         // Before the write, because its change may arrive before its answer.
         backplane.Copies.Saw(key, ValueDigest.Of(value), backplane.Copies.NowMs);
         return outage.WriteAsync(key, value, records.LifeOf(options), () => PutAsync(key, value, options, backplane.Closed))
-            .WaitAsync(token);
+            .Observed().WaitAsync(token);
     }
 
     /// <inheritdoc/>
@@ -54,7 +54,7 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
     /// <inheritdoc/>
     public Task RemoveAsync(string key, CancellationToken token = default) =>
         outage.WriteAsync(key, value: null, life: null, () => backplane.DeleteAsync(key, announces: true, backplane.Closed))
-            .WaitAsync(token);
+            .Observed().WaitAsync(token);
 
     /// <inheritdoc/>
     public byte[]? Get(string key) => Detached.Wait(() => GetAsync(key));
@@ -74,7 +74,8 @@ internal sealed class SharedEntries(FlotillaCache records, FlotillaBackplane bac
         {
             await records.SetAsync(key, value, options, cancel);
         }
-        catch (FlotillaException refusal) when (refusal.Code is "too_large" or "overloaded" && !backplane.IsTag(key))
+        catch (FlotillaException refusal)
+            when (refusal.Code is "too_large" or "overloaded" && !backplane.IsTag(key) && !FillScope.IsActive)
         {
             // The old value must not stay, and a full node still deletes.
             await backplane.DeleteAsync(key, announces: refusal.Code is "too_large", cancel);

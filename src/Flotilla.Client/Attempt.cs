@@ -1,0 +1,233 @@
+using System.Runtime.CompilerServices;
+using System.Text.Json;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Calls;
+using Flotilla.Contracts.Security;
+
+namespace Flotilla.Client;
+
+/// <summary>One attempt of a request, at one endpoint.</summary>
+/// <remarks>
+/// A cancellation ends only the caller's wait. The attempt keeps its connection and its permit until the node has answered, because the
+/// node still works on the request. Otherwise callers that give up on a slow node would send it new requests on new connections.
+/// </remarks>
+/// <param name="request">The request.</param>
+/// <param name="pool">The connections to the endpoint.</param>
+/// <param name="options">The client's options.</param>
+/// <param name="read">Creates the result from a successful answer. It must not keep the answer's memory.</param>
+internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, FlotillaClientOptions options, Func<Http1Response, T> read)
+{
+    private const string NoRoute = "there is no such route: is this a Flotilla node?";
+    private const int NotJoinedPauseMs = 1000;
+
+    // A stopping node closes each connection after its answer for 0.25 s, and then finishes open requests for at most 1 s
+    // (docs/clients/retries.md). A client that kept using it would need a new connection for each request, and lose requests when the node
+    // stops listening.
+    private const int LeavingPauseMs = 1500;
+
+    // The node's deadline is this much earlier than the client's, so that the node's last answer still arrives.
+    private const int AnswerGraceMs = 1000;
+
+    // Once the caller has left, the attempt must not touch the request's body or call `read`, since both belong to the caller.
+    private readonly Lock _gate = new();
+    private Stage _stage;
+
+    private enum Stage
+    {
+        Connecting,
+        Sent,
+        Answered,
+        Abandoned,
+    }
+
+    /// <summary>Whether a node that does not lead the shard forwards the request; null leaves this to the node.</summary>
+    public bool? Forward { get; init; }
+
+    /// <summary>Released when the attempt no longer needs its connection.</summary>
+    public ConnectionLimit.Permit? Permit { get; init; }
+
+    /// <summary>Learns the mode of the key's shard from the answer.</summary>
+    public WriteKeys? Keys { get; init; }
+
+    /// <summary>Makes the attempt. If the reply is null, the attempt succeeded and has a value.</summary>
+    /// <param name="left">The time that the call has left; above zero.</param>
+    /// <param name="cancel">Ends the wait.</param>
+    /// <exception cref="OperationCanceledException">The token was cancelled, and no attempt of this request can have an effect.</exception>
+    public ValueTask<(Reply? Reply, T? Value)> RunAsync(TimeSpan left, CancellationToken cancel) =>
+        cancel.CanBeCanceled ? WaitAsync(SendAsync(left).AsTask(), cancel) : SendAsync(left);
+
+    private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;
+
+    private static async Task IgnoreAsync(Task abandoned) => await abandoned.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
+    private async ValueTask<(Reply? Reply, T? Value)> WaitAsync(Task<(Reply? Reply, T? Value)> sending, CancellationToken cancel)
+    {
+        await ((Task)sending).WaitAsync(cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var reached = sending.IsCompleted ? Stage.Answered : Abandon();
+        if (reached == Stage.Answered)
+        {
+            return await sending;
+        }
+
+        _ = IgnoreAsync(sending);
+        var message = reached == Stage.Sent ? $"interrupted while waiting for {pool.Endpoint}"
+            : request.IsRetry ? "interrupted while the outcome of an earlier attempt was being asked for"
+            : throw new OperationCanceledException(cancel);
+        return (new Reply(Said.Nothing, new CallError("interrupted", message, 0)), default);
+    }
+
+    /// <summary>Returns how far the attempt had come.</summary>
+    private Stage Abandon()
+    {
+        lock (_gate)
+        {
+            var reached = _stage;
+            _stage = Stage.Abandoned;
+            return reached;
+        }
+    }
+
+    [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
+    private async ValueTask<(Reply? Reply, T? Value)> SendAsync(TimeSpan left)
+    {
+        Http1Connection? connection = null;
+        try
+        {
+            var began = options.TimeProvider.GetTimestamp();
+            var timeout = Min(LongestTime(), left);
+            connection = await pool.RentAsync(Min(options.ConnectTimeout, left), timeout);
+            timeout = Min(timeout, left - options.TimeProvider.GetElapsedTime(began));
+            if (timeout <= TimeSpan.Zero)
+            {
+                throw new Http1Exception(Reached.NotSent, timedOut: true, $"{pool.Endpoint} did not answer in time", cause: null);
+            }
+
+            if (!TryEncode(connection, timeout))
+            {
+                return default;
+            }
+
+            var response = await connection.ExchangeAsync(timeout);
+            if (connection.IsReusable)
+            {
+                pool.Trust();
+            }
+            else
+            {
+                pool.Avoid(TimeSpan.FromMilliseconds(LeavingPauseMs));
+            }
+
+            Keys?.Note(request, response.IsRegisterMode);
+            return response.Status is >= 200 and < 300 ? Read(response) : (ReplyIn(response), default);
+        }
+        catch (Http1Exception failure)
+        {
+            return (Failed(failure, wasConnected: connection is not null), default);
+        }
+        finally
+        {
+            if (connection is not null)
+            {
+                pool.Return(connection);
+            }
+
+            Permit?.Dispose();
+        }
+    }
+
+    private TimeSpan LongestTime() => request switch
+    {
+        { IsWrite: false } => options.ReadAttemptTimeout,
+        { IsAdministrative: true } => options.Timeout, // No other attempt may follow, so a late answer is the only one.
+        _ => options.WriteAttemptTimeout,
+    };
+
+    /// <summary>Copies the request into the connection. False if the caller has left.</summary>
+    private bool TryEncode(Http1Connection connection, TimeSpan timeout)
+    {
+        var token = options.Credentials?.Token;
+        var grace = Min(TimeSpan.FromMilliseconds(AnswerGraceMs), timeout / 4);
+        lock (_gate)
+        {
+            if (_stage == Stage.Abandoned)
+            {
+                return false;
+            }
+
+            _stage = Stage.Sent;
+            connection.Request.ResetWrittenCount();
+            request.Encode(connection.Request, pool.Name, Forward, timeout - grace, token, options.Name);
+            return true;
+        }
+    }
+
+    private (Reply? Reply, T? Value) Read(Http1Response response)
+    {
+        lock (_gate)
+        {
+            if (_stage == Stage.Abandoned)
+            {
+                return default;
+            }
+
+            _stage = Stage.Answered;
+        }
+
+        try
+        {
+            return (null, read(response));
+        }
+        catch (JsonException garbled)
+        {
+            // The request succeeded, but its result can't be read. So a write is in doubt, and a read fails.
+            var error = new CallError("bad_answer", $"the answer is not what it should be: {garbled.Message}", response.Status);
+            return (new Reply(request.IsWrite || request.IsAdministrative ? Said.Nothing : Said.Refused, error), default);
+        }
+    }
+
+    private Reply ReplyIn(Http1Response response)
+    {
+        var problem = ProblemAnswer.Of(response); // Without one, the status alone decides.
+        var reply = Reply.Of(request, ProblemAnswer.ErrorOf(response, problem), problem);
+        if (reply.Error.Code is "not_joined")
+        {
+            // The node belongs to no cluster. Other endpoints may, so they are preferred for a while.
+            pool.Avoid(TimeSpan.FromMilliseconds(NotJoinedPauseMs));
+        }
+
+        var usualPause = TimeSpan.FromMilliseconds(100 + (100 * options.TimeProvider.Jitter()));
+        return (response.Status, reply.Error.Code) switch
+        {
+            _ when reply.Said == Said.Nothing => reply, // A proxy may have sent it, and another endpoint may answer at once.
+            // The answer is not about a record but about an unknown route.
+            (404, _) when reply.Said != Said.Result =>
+                new Reply(Said.Refused, new CallError(problem?.Code ?? "bad_answer", problem?.Detail ?? NoRoute, 404)),
+            (412, _) => reply with { Version = reply.Version ?? response.ETag },
+            (503, "not_joined" or "no_quorum") => reply, // The node has already waited.
+            (429, _) => reply with { RetryAfter = response.RetryAfter ?? usualPause },
+            (503, _) => reply with { RetryAfter = response.RetryAfter },
+            _ => reply,
+        };
+    }
+
+    private Reply Failed(Http1Exception failure, bool wasConnected)
+    {
+        var pause = TimeSpan.FromMilliseconds(failure.TimedOut ? 2000 : failure.Reached == Reached.NotSent ? 500 : 250);
+        if (wasConnected)
+        {
+            pool.Suspect(pause);
+        }
+        else
+        {
+            pool.SuspectUnreached(pause);
+        }
+
+        var code = failure.IsWrongPort ? FinalRefusals.WrongPort
+            : failure.TimedOut ? "timeout"
+            : failure.InnerException is HandshakeException ? FinalRefusals.TlsFailed
+            : failure.Reached == Reached.NotSent ? "unreachable"
+            : "broken_connection";
+        var said = failure.Reached == Reached.Unclear ? Said.Nothing : Said.NotNow;
+        return new Reply(said, new CallError(code, failure.Message, 0)) { NobodyThere = failure.Refused, IsUnusable = failure.IsFinal };
+    }
+}

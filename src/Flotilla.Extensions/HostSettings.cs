@@ -1,0 +1,52 @@
+using System.Diagnostics;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+
+namespace Flotilla.Extensions;
+
+/// <summary>
+/// Adds live settings to a host. They are read at once, because the program may need them for its services. But a test host such as
+/// <c>WebApplicationFactory</c> adds its own settings only when the host is built, so the connection string is looked up again then.
+/// </summary>
+internal static class HostSettings
+{
+    public static void Add(IConfigurationManager configuration, Registration registration, string prefix, bool optional)
+    {
+        var isBuilt = false;
+        var isTestHost = IsTestHost();
+        configuration.Add(new FlotillaConfigurationProvider.Source(
+            () => FlotillaServices.ConnectionString(configuration, registration.Connection),
+            FlotillaServices.AsFolder(prefix),
+            optional,
+            TimeProvider.System,
+            registration.Token)
+        {
+            // A missing connection string is an InvalidOperationException.
+            CanWaitForBuild = failure => !isBuilt && (isTestHost || failure is InvalidOperationException),
+        });
+
+        // A host has no event for the end of Build, but reads these options there.
+        registration.Services.PostConfigure<HostOptions>(_ =>
+        {
+            if (isBuilt)
+            {
+                return;
+            }
+
+            foreach (var provider in (configuration as IConfigurationRoot)?.Providers.OfType<FlotillaConfigurationProvider>() ?? [])
+            {
+                provider.FinishLoading();
+            }
+
+            isBuilt = true;
+        });
+    }
+
+    // A test host runs the program, and subscribes to this event in order to change the host before it is built.
+    private static bool IsTestHost()
+    {
+        using var hosting = new DiagnosticListener("Microsoft.Extensions.Hosting");
+        return hosting.IsEnabled("HostBuilding");
+    }
+}

@@ -1,0 +1,63 @@
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.Options;
+
+namespace Flotilla.Extensions;
+
+/// <summary>Binds and validates an application's options with settings that it does not see yet.</summary>
+/// <param name="provider">The provider of the settings.</param>
+/// <param name="options">All options of the application.</param>
+internal sealed class SettingsValidator(IConfigurationProvider provider, IReadOnlyList<RegisteredOptions> options)
+{
+    private const int MostNamed = 5;
+
+    /// <summary>Throws if the change from one set of settings to another makes options invalid.</summary>
+    /// <exception cref="InvalidDataException">The message names the records. The inner exception says what is wrong.</exception>
+    public void Validate(StoredSettings before, StoredSettings after)
+    {
+        var changed = after.ChangesSince(before);
+        foreach (var one in options)
+        {
+            var (failure, namesRead) = TryCreate(one, after);
+            if (failure is null)
+            {
+                continue;
+            }
+
+            var suspects = changed.Where(namesRead.Contains).ToList();
+            if (TryCreate(one, before).Failure is { } earlier && IsUnrelated(failure, earlier, hasReadChanges: suspects.Count > 0))
+            {
+                continue;
+            }
+
+            var records = MostLikely(suspects.Count > 0 ? suspects : [.. changed], namesRead, failure)
+                .Take(MostNamed).Select(name => after.RecordOf(name) ?? $"{before.RecordOf(name) ?? name} (missing)");
+            throw new InvalidDataException($"The setting {string.Join(" or ", records)} makes the options {one.Title} invalid.", failure);
+        }
+    }
+
+    /// <summary>
+    /// Whether options that failed before the change fail for a reason of their own, as when they need a request. A validation says the
+    /// same for different wrong values, so an equal message does not excuse it.
+    /// </summary>
+    private static bool IsUnrelated(Exception failure, Exception earlier, bool hasReadChanges) =>
+        !hasReadChanges || (failure is not OptionsValidationException && failure.Message == earlier.Message);
+
+    /// <summary>The settings that the failure mentions, by their whole name or else by their member; all suspects if none.</summary>
+    private static List<string> MostLikely(List<string> suspects, HashSet<string> namesRead, Exception failure) =>
+        suspects.FindAll(name => Mentions(failure, $"'{name}'")) is [_, ..] whole ? whole
+        : suspects.FindAll(name => Mentions(failure, ConfigurationPath.GetSectionKey(name))) is [_, ..] members ? members
+        : namesRead.Where(name => MentionsMember(failure, name)).ToList() is [_, ..] missing ? missing
+        : suspects;
+
+    // This is how the validation of data annotations names a member.
+    private static bool MentionsMember(Exception failure, string name) =>
+        Mentions(failure, $"members: '{ConfigurationPath.GetSectionKey(name)}'");
+
+    private static bool Mentions(Exception failure, string word) => failure.Message.Contains(word, StringComparison.OrdinalIgnoreCase);
+
+    private (Exception? Failure, HashSet<string> NamesRead) TryCreate(RegisteredOptions one, StoredSettings settings)
+    {
+        using var preview = new SettingsPreview(provider, settings);
+        return (one.TryCreate(), preview.NamesRead);
+    }
+}

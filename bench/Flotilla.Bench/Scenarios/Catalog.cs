@@ -6,7 +6,7 @@ internal static class Catalog
     public static readonly Scenario[] All =
     [
         .. RedisScenarios.All, .. CallScenarios.All, .. TransferScenarios.All, .. CollectionScenarios.All, .. MemoryScenarios.All,
-        .. RestartScenarios.All, .. ChangeScenarios.All, .. ShippingScenarios.All, .. IdleScenarios.All,
+        .. RestartScenarios.All, .. ChangeScenarios.All, .. ShippingScenarios.All, .. IdleScenarios.All, .. LockScenarios.All,
     ];
 
     public static readonly OrderedDictionary<string, string> Groups = new(StringComparer.Ordinal)

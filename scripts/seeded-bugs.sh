@@ -34,7 +34,7 @@ checksums() { (cd "$1" && find . \( -name bin -o -name obj \) -prune -o -type f 
 # The tree keeps its build output from one run to the next, so that only what a patch touches is compiled again.
 mkdir -p "$scratch/tree"
 rm -rf "${scratch:?}/expected" && mkdir "$scratch/expected"
-git ls-files -z --cached --others --exclude-standard -- src tests '*.props' '.editorconfig' global.json |
+git ls-files -z --cached --others --exclude-standard -- src tests '*.props' '.editorconfig' global.json flotilla Flotilla.slnx |
     while IFS= read -r -d '' file; do [ -f "$file" ] && printf '%s\0' "$file"; done |
     tar --null -T - -cf - | tar -xf - -C "$scratch/expected"
 checksums "$scratch/expected" > "$scratch/expected.sums"

@@ -1,5 +1,6 @@
 using System.Net.Http.Headers;
 using System.Net.Security;
+using System.Net.Sockets;
 using Flotilla.Contracts.Security;
 
 namespace Flotilla.Contracts;
@@ -24,8 +25,24 @@ internal static class DirectHttp
             // These clients ask rarely. An old connection may lead nowhere, and a new one costs little.
             PooledConnectionIdleTimeout = TimeSpan.FromSeconds(5),
         };
-        var connections = through?.Invoke(settings) ?? settings;
+        var connections = new EarlyResets(through?.Invoke(settings) ?? settings);
         return new HttpClient(credentials is null ? connections : new SignedIn(credentials, connections)) { Timeout = answer };
+    }
+
+    /// <summary>If a connection is reset as soon as it is open, .NET throws the socket's own exception, which no caller expects.</summary>
+    private sealed class EarlyResets(HttpMessageHandler next) : DelegatingHandler(next)
+    {
+        protected override async Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken)
+        {
+            try
+            {
+                return await base.SendAsync(request, cancellationToken).ConfigureAwait(false);
+            }
+            catch (SocketException reset)
+            {
+                throw new HttpRequestException(HttpRequestError.ConnectionError, reset.Message, reset);
+            }
+        }
     }
 
     private sealed class SignedIn(Credentials credentials, HttpMessageHandler next) : DelegatingHandler(next)

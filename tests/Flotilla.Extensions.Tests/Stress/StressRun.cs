@@ -36,8 +36,11 @@ internal sealed class StressRun : IDisposable
     public StressRun(SharedCluster shared, int seed)
     {
         (_shared, _random, _workload) = (shared, new Random(seed), new Workload(_prefix));
-        _ = _clock.RunAsync(_ended.Token);
+        Ticking = _clock.RunAsync(_ended.Token);
     }
+
+    /// <summary>Fails if a timer's callback throws, which would end a real process.</summary>
+    public Task Ticking { get; }
 
     /// <summary>The most memory of the process at the end of a fault, or of the run.</summary>
     public long PeakBytes { get; private set; }
@@ -64,7 +67,7 @@ internal sealed class StressRun : IDisposable
 
         _apps.ForEach(static app => app.Proxy.Begin(NetworkFault.None));
         await stop.CancelAsync();
-        await Task.WhenAll(work).WaitAsync(TimeSpan.FromMinutes(5));
+        await Task.WhenAll(work);
         Assert.True(_violations.IsEmpty, $"{_violations.Count} violations, the first of them: {_violations.FirstOrDefault()}");
         await CheckEndAsync();
         _apps.ForEach(CheckBounds);

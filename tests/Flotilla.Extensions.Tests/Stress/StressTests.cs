@@ -33,7 +33,7 @@ public sealed class StressTests(SharedCluster shared)
         try
         {
             using var run = new StressRun(shared, seed);
-            await Task.Run(run.RunAsync);
+            await Task.WhenAny(Task.Run(run.RunAsync), run.Ticking).Unwrap().WaitAsync(TimeSpan.FromMinutes(10));
             Assert.InRange(run.PeakBytes - before, long.MinValue, MostBytesInUse);
 
             // FusionCache drops a task of its own when a cancellation coincides with a failure.

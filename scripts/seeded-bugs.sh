@@ -31,10 +31,11 @@ export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_EnableWriteXorExecut
 # checksums FOLDER: a line for each source file, with its path from the third field on.
 checksums() { (cd "$1" && find . \( -name bin -o -name obj \) -prune -o -type f -exec cksum {} + | LC_ALL=C sort); }
 
-# The tree keeps its build output from one run to the next, so that only what a patch touches is compiled again.
+# The tree has the manual and the deployment files too, since tests that read them would otherwise seem to find every bug.
+# It keeps its build output from one run to the next, so that only what a patch touches is compiled again.
 mkdir -p "$scratch/tree"
 rm -rf "${scratch:?}/expected" && mkdir "$scratch/expected"
-git ls-files -z --cached --others --exclude-standard -- src tests '*.props' '.editorconfig' global.json flotilla Flotilla.slnx |
+git ls-files -z --cached --others --exclude-standard -- . ':!console' |
     while IFS= read -r -d '' file; do [ -f "$file" ] && printf '%s\0' "$file"; done |
     tar --null -T - -cf - | tar -xf - -C "$scratch/expected"
 checksums "$scratch/expected" > "$scratch/expected.sums"

@@ -83,7 +83,7 @@ public sealed class SiloTests(ITestOutputHelper output)
         // Each node has a loopback address of its own, and so free ports for a silo.
         var builder = Host.CreateEmptyApplicationBuilder(settings: null);
         builder.UseOrleans(silo => silo.UseFlotilla(connection)
-            .ConfigureEndpoints(IPAddress.Parse(beside.Address.Host), beside.Address.Port + 2, beside.Address.Port + 3)
+            .ConfigureEndpoints(IPAddress.Parse(beside.Address.Host), beside.Address.Port + 3, beside.Address.Port + 4)
             .Configure<ReminderOptions>(static reminders => reminders.MinimumReminderPeriod = CounterGrain.Period)
             .Configure<SiloMessagingOptions>(static calls => calls.ResponseTimeout = Never)
             .Configure<ClusterMembershipOptions>(static members =>

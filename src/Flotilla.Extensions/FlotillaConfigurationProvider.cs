@@ -198,7 +198,8 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         await _reading.WaitAsync(_closed.Token);
         try
         {
-            var (before, after) = (_published, await StoredSettings.ReadAsync(connection.Database, _source.Prefix, _closed.Token));
+            var before = _published;
+            var after = await StoredSettings.ReadAsync(connection.Database, _source.Prefix, _closed.Token);
             if (_rolledBack?.ChangesSince(after).Count == 0)
             {
                 return null;

@@ -80,10 +80,13 @@ internal sealed partial class FlotillaHybridCache(
         }
 
         // These options belong to one call, and a duplicate would make each hit slower.
-        var (skipsShared, allowsStale) = (entry.SkipDistributedCacheRead, entry.AllowStaleOnReadOnly);
-        (entry.SkipDistributedCacheRead, entry.AllowStaleOnReadOnly) = (true, false);
+        var skipsShared = entry.SkipDistributedCacheRead;
+        var allowsStale = entry.AllowStaleOnReadOnly;
+        entry.SkipDistributedCacheRead = true;
+        entry.AllowStaleOnReadOnly = false;
         var copy = await fusion.TryGetAsync<T>(key, entry, cancel).ConfigureAwait(false);
-        (entry.SkipDistributedCacheRead, entry.AllowStaleOnReadOnly) = (skipsShared, allowsStale);
+        entry.SkipDistributedCacheRead = skipsShared;
+        entry.AllowStaleOnReadOnly = allowsStale;
         return copy;
     }
 

@@ -70,6 +70,22 @@ run() {
     [ "$code" -eq 0 ] && [ "$said" = "$(< "samples/$1/$2")" ] || fail "the sample $1 prints something else"
 }
 
+# run_with_logs SAMPLE: each line of its file "prints-among" must begin a line of its output, which also has the logs of libraries.
+run_with_logs() {
+    local expected
+    step "timeout $patience_s dotnet samples/$1/bin/Debug/net10.0/$1.dll"
+    [ "$code" -eq 0 ] || fail "the sample $1 exited with code $code"
+    while read -r expected; do
+        [[ $'\n'$said == *$'\n'"$expected"* ]] || fail "the sample $1 did not print '$expected'"
+    done < "samples/$1/prints-among"
+}
+
+# run_tests SAMPLE: runs an xUnit project, which must have tests, and all of them must pass.
+run_tests() {
+    step "dotnet samples/$1/bin/Debug/net10.0/$1.dll -noColor"
+    [ "$code" -eq 0 ] && [[ $said =~ Total:\ [1-9] ]] || fail "the tests of the sample $1 did not pass"
+}
+
 # The samples with a token. One node is enough for them.
 use_securely() {
     rm -r data dev.log
@@ -97,6 +113,10 @@ use() {
         echo "== $sample"
         if [ -e "samples/$sample/commands" ]; then
             serve "$sample"
+        elif [ -e "samples/$sample/tests" ]; then
+            run_tests "$sample"
+        elif [ -e "samples/$sample/prints-among" ]; then
+            run_with_logs "$sample"
         else
             run "$sample" prints
         fi

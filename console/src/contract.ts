@@ -47,6 +47,12 @@ export interface Cluster {
         command: string | null;
         /** A command line that only looks, and comes first because `command` can't be undone. */
         check: string | null;
+        /** Decide by the kind, because `text` may be reworded. Nodes before release 1.10.0 send none. */
+        kind: string | null;
+        /** The node or router that has the problem, if it is about exactly one. */
+        node: string | null;
+        /** The shard that has the problem, if it is about exactly one. */
+        shard: number | null;
     }[];
     nodes: Node[];
     shards: Shard[];

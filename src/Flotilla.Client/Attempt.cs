@@ -228,6 +228,10 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
             : failure.Reached == Reached.NotSent ? "unreachable"
             : "broken_connection";
         var said = failure.Reached == Reached.Unclear ? Said.Nothing : Said.NotNow;
-        return new Reply(said, new CallError(code, failure.Message, 0)) { NobodyThere = failure.Refused, IsUnusable = failure.IsFinal };
+        var error = new CallError(code, failure.Message, 0)
+        {
+            IsCertificateRefused = failure.InnerException is HandshakeException { IsCertificateRefused: true },
+        };
+        return new Reply(said, error) { NobodyThere = failure.Refused, IsUnusable = failure.IsFinal };
     }
 }

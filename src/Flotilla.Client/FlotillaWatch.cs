@@ -258,7 +258,8 @@ public sealed class FlotillaWatch : IDisposable
         {
             if (e.InnerException is HandshakeException tls)
             {
-                return (null, new CallError(tls.IsFinal ? FinalRefusals.TlsFailed : "unreachable", tls.Message, 0));
+                var code = tls.IsFinal ? FinalRefusals.TlsFailed : "unreachable";
+                return (null, new CallError(code, tls.Message, 0) { IsCertificateRefused = tls.IsCertificateRefused });
             }
 
             var wasConnected = e is not HttpRequestException

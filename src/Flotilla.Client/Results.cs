@@ -45,6 +45,9 @@ public sealed record CallError(string Code, string Message, int Status)
     /// <summary>For an atomic batch: the index of the command that failed, from 0; null if the error is not about one command.</summary>
     public int? Command { get; init; }
 
+    /// <summary>True if the endpoint is running, but the client has refused its TLS certificate.</summary>
+    public bool IsCertificateRefused { get; init; }
+
     /// <summary>The server no longer knows whether the write was executed, so a retry is useless.</summary>
     internal bool IsForgotten { get; init; }
 }

@@ -83,9 +83,10 @@ public sealed partial class NodeShell : IAsyncDisposable
                 MaxQueueBytes = MemoryBudget.OfProcess.PeerQueueBytes,
             },
             _log);
-        state.Obstacles.Ask("connecting to other nodes", () => _transport.Refusal);
+        state.Problems.Register(state.Obstacles.ProblemsOf);
+        state.Problems.Register(Obstacles.SourceOf("connecting to other nodes", () => _transport.Refusal));
         _transport.Guard.AssignedBootstrapId = state.AssignedBootstrapId;
-        state.Obstacles.Add(() => _transport.Guard.Problems($"Node {options.NodeId}"));
+        state.Problems.Register(_transport.Guard.Problems);
         _broadcast = new Broadcast(() => _transport.Links.Select(static link => link.Session));
 
         _cluster = new ClusterState(options.NodeId, _transport.IsAlive)
@@ -122,7 +123,7 @@ public sealed partial class NodeShell : IAsyncDisposable
             Quotas = _cluster.Quotas,
             AgeMs = () => _cluster.Table.Shards.All(static route => route.Local is not null) ? 0 : _gossip.AgeMs,
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
-            Problems = () => state.Obstacles.ProblemsOf($"node {options.NodeId}"),
+            Problems = () => state.Problems.Collect(new(options.NodeId, IsRouter: false)),
             StalledBecause = () => _replicas.StalledBecause,
             Memory = () => _replicas.Memory.View,
             BeganAlone = state.Genesis.Members.Count == 1,

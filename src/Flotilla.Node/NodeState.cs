@@ -62,6 +62,9 @@ public sealed record NodeState(
     /// <summary>What fails at present in the node's process.</summary>
     public Obstacles Obstacles { get; init; } = new(NullLogger.Instance);
 
+    /// <summary>Collects the problems that the node reports about itself.</summary>
+    public ProblemRegistry Problems { get; init; } = new();
+
     /// <inheritdoc cref="NodeIdentity.AssignedBootstrapId"/>
     public ulong AssignedBootstrapId { get; init; }
 

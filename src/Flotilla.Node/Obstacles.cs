@@ -13,31 +13,25 @@ namespace Flotilla.Node;
 
 /// <summary>
 /// What fails in this process at present and is tried again. Each obstacle is logged once when it begins and once when it ends, and
-/// meanwhile it is a warning of <c>flotilla status</c> and <c>/readyz?verbose</c>. Thread-safe.
+/// meanwhile <see cref="ProblemsOf"/> returns a warning for the <see cref="ProblemRegistry"/>. Thread-safe.
 /// </summary>
 /// <param name="log">The process's log.</param>
 public sealed class Obstacles(ILogger log)
 {
     private readonly ConcurrentDictionary<string, string> _present = new(StringComparer.Ordinal);
-    private readonly ConcurrentQueue<(string What, Func<string?> Problem)> _asked = new();
-    private readonly ConcurrentQueue<Func<IEnumerable<StatusProblem>>> _others = new();
 
     /// <summary>The present obstacles in words, each with cause and remedy.</summary>
     public IReadOnlyList<string> Warnings =>
-    [
-        .. _present.OrderBy(static one => one.Key, StringComparer.Ordinal).Select(static one => Words(one.Key, one.Value)),
-        .. _asked.Select(static one => (one.What, Problem: one.Problem())).Where(static one => one.Problem is not null)
-            .Select(static one => Words(one.What, one.Problem!)),
-    ];
+        [.. _present.OrderBy(static one => one.Key, StringComparer.Ordinal).Select(static one => Words(one.Key, one.Value))];
 
-    /// <summary>The present obstacles and all other problems of a process.</summary>
-    /// <param name="who">The process: "node n1".</param>
-    public IEnumerable<StatusProblem> ProblemsOf(string who) =>
-        _others.SelectMany(static problems => problems())
-            .Concat(Warnings.Select(text => new StatusProblem(StatusProblem.Warning, $"{who}: {text}")));
+    /// <summary>The present obstacles as a <see cref="ProblemSource"/>.</summary>
+    public IEnumerable<StatusProblem> ProblemsOf(ReportingProcess process) => Warnings.Select(text => ProblemOf(process, text));
 
-    /// <summary>Adds a part of the process that knows its problems itself.</summary>
-    public void Add(Func<IEnumerable<StatusProblem>> problems) => _others.Enqueue(problems);
+    /// <summary>Makes a <see cref="ProblemSource"/> for a component that tracks, logs and retries its failures itself.</summary>
+    /// <param name="what">What may fail, to begin a sentence with.</param>
+    /// <param name="reason">Returns why it fails at present, with the remedy, or null.</param>
+    public static ProblemSource SourceOf(string what, Func<string?> reason) =>
+        process => reason() is { } why ? [ProblemOf(process, Words(what, why))] : [];
 
     /// <summary>
     /// Whether a failure comes from outside of the program, such as from files, the network or a limit of the machine, so that another
@@ -51,11 +45,6 @@ public sealed class Obstacles(ILogger log)
         TimeoutException or OperationCanceledException => true,
         _ => false,
     };
-
-    /// <summary>Adds something that logs its failures itself.</summary>
-    /// <param name="what">What may fail, to begin a sentence with.</param>
-    /// <param name="problem">Returns why it fails at present, with the remedy, or null.</param>
-    public void Ask(string what, Func<string?> problem) => _asked.Enqueue((what, problem));
 
     /// <summary>Does something that the caller tries again later if it fails.</summary>
     /// <returns>False after a failure that may pass. Other exceptions are thrown.</returns>
@@ -111,6 +100,9 @@ public sealed class Obstacles(ILogger log)
 
     /// <summary>Notes that something is not tried any more.</summary>
     public void Forget(string what) => _present.TryRemove(what, out _);
+
+    private static StatusProblem ProblemOf(ReportingProcess process, string text) =>
+        new(StatusProblem.Warning, $"{process}: {text}") { Kind = StatusKinds.Retrying, Node = process.Id.Value };
 
     private static string Capital(string sentence) => char.ToUpperInvariant(sentence[0]) + sentence[1..];
 

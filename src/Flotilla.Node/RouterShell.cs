@@ -68,8 +68,9 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
                 IsCutOff = () => options.Lab.IsCutOff,
                 Credentials = options.Credentials,
             }, _log);
-        Obstacles.Add(() => _transport.Guard.Problems($"Router {_self}"));
-        Obstacles.Ask("connecting to nodes", () => _transport.Refusal);
+        Problems.Register(_transport.Guard.Problems);
+        Problems.Register(Obstacles.ProblemsOf);
+        Problems.Register(Obstacles.SourceOf("connecting to nodes", () => _transport.Refusal));
         _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksRights = options.Gate.Mode == AuthMode.On };
         _transport.Guard.DirectoryOf = _cluster.DirectoryOf;
         _gossip = new Gossip(_cluster, _transport, new GossipOptions(0, null, 0, 0), GossipTable.Empty, saver: null, _log);
@@ -85,7 +86,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             IsRouter = true,
             AgeMs = () => _gossip.AgeMs,
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
-            Problems = () => Obstacles.ProblemsOf($"router {_self}"),
+            Problems = () => Problems.Collect(new(_self, IsRouter: true)),
         };
         _transport.IsForgotten = survey.IsForgotten;
         _agreedClock = new ClusterClock(_self, _transport);
@@ -96,7 +97,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _access = new ClusterAccess(_cluster, new ChangeSender(_cluster, _transport, here: null));
         Changes = new ClusterChanges(_cluster, _transport, _gossip.Comparisons, _views, _access, here: null);
         BackupViews = new ViewCoordinator(_cluster, new ViewPeers(_cluster, _transport), here: null, options.RequestTimeout);
-        Obstacles.Add(() => SecurityWarnings.Of($"router {_self}", options.Credentials, options.Gate, _access));
+        Problems.Register(process => SecurityWarnings.Of(process, options.Credentials, options.Gate, _access));
         _meters = new NodeMeters(
             new MeterSources(
                 () => _views.Now,
@@ -105,7 +106,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
                 () => _gateway.InFlight,
                 () => _transport.QueuedBytes,
                 static () => default));
-        Obstacles.Add(() => _meters.Problems);
+        Problems.Register(_ => _meters.Problems);
         _reports = new Reports(_self, isRouter: true, _meters, () => _transport.Links);
         _clocks = new ClockWatch(_self, _transport, _agreedClock, _log);
         _discovery = new Discovery(this);
@@ -113,6 +114,9 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
     /// <summary>What fails at present in this process.</summary>
     public Obstacles Obstacles { get; }
+
+    /// <summary>Collects the problems that the router reports about itself.</summary>
+    public ProblemRegistry Problems { get; } = new();
 
     /// <summary>Carries out the requests of clients. It answers <c>no_quorum</c> until the cluster is known.</summary>
     public IGateway Gateway => _gateway;

@@ -23,5 +23,6 @@ public sealed record TransactionsView(long Committed, long Conflicts, int Open, 
         select new StatusProblem(
             StatusProblem.Bad,
             $"Shard {replica.Shard} has keys locked by a transaction that has waited for shard {now.WaitsFor} for over {StuckMs / 1000} s. "
-                + "They become free once both shards take writes and reach each other.");
+                + "They become free once both shards take writes and reach each other.")
+        { Kind = StatusKinds.StuckTransaction, Shard = replica.Shard.Value };
 }

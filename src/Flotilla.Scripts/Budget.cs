@@ -175,6 +175,8 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         ReadClock();
         var (bytes, turnMs) = (Bytes + host.HeldBytes + moreBytes, WorkedInTurnMs());
         var hasGrown = bytes > _heldBytes + SmallBytes;
+
+        // Release 1.9.0 looks for "memory" or "ran longer" in these texts: keep it (PinnedPhraseTests).
         Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
             : hasGrown && !engine.TryHold(Holder, bytes, _lookedMs) ? "it needs memory that other scripts are using; try again"
             : _workedMs + turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"

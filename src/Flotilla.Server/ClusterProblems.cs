@@ -19,7 +19,9 @@ internal static class ClusterProblems
         StatusDocument status, IEnumerable<ReplicaDocument> replicas, IEnumerable<StatusProblem> told,
         IEnumerable<(string Node, string Silent)> unheard)
     {
-        var own = told.Select(static problem => problem with { Text = Sentence(problem.Text) }).ToLookup(IsBad);
+        var own = told.Select(EarlierProblems.Recognize)
+            .Select(static problem => problem with { Text = Sentence(problem.Text) })
+            .ToLookup(IsBad);
 
         // An outage that a process knows of itself, such as an expired certificate, is the cause of those that follow.
         var all = own[true]
@@ -32,10 +34,21 @@ internal static class ClusterProblems
             .Concat(ClockComparison.Of(Clocks(status)).Select(static wrong => wrong.Problem))
             .Concat(own[false])
             .Concat(Releases(status));
-        return [.. all.Distinct().OrderByDescending(IsBad)];
+
+        // During an upgrade, nodes report the same problem with and without its kind.
+        return [.. all.DistinctBy(static one => (one.Level, one.Text, one.Command, one.Check)).OrderByDescending(IsBad)];
 
         static bool IsBad(StatusProblem problem) => problem.Level == StatusProblem.Bad;
     }
+
+    /// <summary>
+    /// The warnings of the process that answered <c>/status</c>. They are plain strings, so each gets its kind from the entry that
+    /// repeats it in the document's list of problems.
+    /// </summary>
+    public static IEnumerable<StatusProblem> WarningsOf(StatusDocument status) =>
+        from text in status.Warnings ?? []
+        let listed = status.Problems?.FirstOrDefault(problem => Sentence(problem.ToString()) == Sentence(text))
+        select new StatusProblem(StatusProblem.Warning, text) { Kind = listed?.Kind, Node = listed?.Node, Shard = listed?.Shard };
 
     /// <summary>"n1, n2 and n3".</summary>
     public static string Names(IEnumerable<string> names)
@@ -60,7 +73,7 @@ internal static class ClusterProblems
                 $"{node} does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas."
                     + (isAsync ? " In mode async that waits for it, unless flotilla mode raft --force gave up what only it took." : ""),
                 ShellLine.Flotilla("remove-node", node))
-            { Check = ProbeOf(status, node) };
+            { Kind = StatusKinds.NodeDown, Node = node, Check = ProbeOf(status, node) };
         }
 
         // Perhaps it is this process that is cut off. Without a majority no node can be removed, and none should.
@@ -69,7 +82,8 @@ internal static class ClusterProblems
             yield return new(
                 StatusProblem.Bad,
                 $"{Names(others)} {(others.Length == 1 ? "does" : "do")} not answer {status.Node}. Start what is down, or mend the network "
-                    + "between them. Only if a majority is lost for good, use flotilla recover.");
+                    + "between them. Only if a majority is lost for good, use flotilla recover.")
+            { Kind = StatusKinds.NodeDown, Node = others is [var only] ? only : null };
         }
     }
 
@@ -88,7 +102,8 @@ internal static class ClusterProblems
             .Distinct()
             .Select(static pair => new StatusProblem(
                 StatusProblem.Warning,
-                $"{pair.Node} and {pair.Silent} do not hear each other. Mend the network between the two."));
+                $"{pair.Node} and {pair.Silent} do not hear each other. Mend the network between the two.")
+            { Kind = StatusKinds.Partition });
     }
 
     private static IEnumerable<StatusProblem> Shards(StatusDocument status, IEnumerable<ReplicaDocument> waiting)
@@ -100,9 +115,9 @@ internal static class ClusterProblems
                 $"leaving async waits for {Names(replica.Epoch!.Missing!)}, which may hold writes that no other node has. "
                     + "Start what is missing, or give these writes up.",
                 ShellLine.Flotilla($"mode raft --force --shard {replica.Shard}"))
-            { Check = ProbeOf(status, replica.Epoch!.Missing![0]) })))
+            { Kind = StatusKinds.ModeChangeBlocked, Check = ProbeOf(status, replica.Epoch!.Missing![0]) })))
             .GroupBy(static said => said.Problem, static said => said.Id)
-            .Select(static said => said.Key with { Text = $"{Named(said)}: {said.Key.Text}" });
+            .Select(static said => said.Key with { Text = $"{Named(said)}: {said.Key.Text}", Shard = Only(said) });
 
         IEnumerable<StatusProblem> ProblemsOf(ShardDocument shard)
         {
@@ -111,25 +126,29 @@ internal static class ClusterProblems
             {
                 yield return new(
                     StatusProblem.Bad,
-                    $"no majority of the voters answers, so {status.Node} takes neither reads nor writes there.");
+                    $"no majority of the voters answers, so {status.Node} takes neither reads nor writes there.")
+                { Kind = StatusKinds.NoMajority };
             }
             else if (shard is { Leader: null, Open: true })
             {
                 yield return new(
                     StatusProblem.Warning,
-                    $"no leader is known to {status.Node}, so members and mode can't change; reads and writes need none.");
+                    $"no leader is known to {status.Node}, so members and mode can't change; reads and writes need none.")
+                { Kind = StatusKinds.NoLeader };
             }
             else if (shard.Mode != "async" && !hasMajority)
             {
                 yield return new(
                     StatusProblem.Bad,
                     $"no majority of the voters answers, so {status.Node} takes no writes there "
-                        + $"until most of {Names(shard.Voters.Order(StringComparer.Ordinal))} answer.");
+                        + $"until most of {Names(shard.Voters.Order(StringComparer.Ordinal))} answer.")
+                { Kind = StatusKinds.NoMajority };
             }
             else if (shard.Leader is null)
             {
                 yield return new(
-                    StatusProblem.Bad, $"no leader is known, so {status.Node} takes no writes there. An election takes about a second.");
+                    StatusProblem.Bad, $"no leader is known, so {status.Node} takes no writes there. An election takes about a second.")
+                { Kind = StatusKinds.NoLeader };
             }
 
             if (shard.Mode is "sync" or "chain" && shard.InSync.Where(silent.Contains).ToArray() is { Length: > 0 } missing)
@@ -137,7 +156,8 @@ internal static class ClusterProblems
                 yield return new(
                     StatusProblem.Bad,
                     $"no write is taken, since in mode {shard.Mode} each must be on {Names(missing)}, which does not answer; "
-                        + "--heal-after says when it goes on without.");
+                        + "--heal-after says when it goes on without.")
+                { Kind = StatusKinds.InSyncReplicaDown };
             }
         }
     }
@@ -146,7 +166,7 @@ internal static class ClusterProblems
     private static IEnumerable<StatusProblem> Disks(StatusDocument status, IEnumerable<StatusProblem> warnings)
     {
         var low = status.Nodes.Select(static node => node.Id)
-            .Where(node => warnings.Any(one => one.Text.StartsWith($"The disk of node {node} is nearly full", StringComparison.Ordinal)))
+            .Where(node => warnings.Any(one => one.Kind == StatusKinds.DiskNearlyFull && one.Node == node))
             .ToHashSet(StringComparer.Ordinal);
         var stuck = status.Shards.Where(shard => shard is { State: "active", Mode: not "async" } && !HasMajority(shard, low)).ToList();
         return low.Count == 0 || stuck.Count == 0 ? [] :
@@ -154,7 +174,8 @@ internal static class ClusterProblems
             new(
                 StatusProblem.Bad,
                 $"{Named(stuck.Select(static shard => shard.Id))}: new records are refused, since no majority of the voters has room on "
-                    + $"its disk. Reads go on. Free space on {Names(low.Order(StringComparer.Ordinal))}."),
+                    + $"its disk. Reads go on. Free space on {Names(low.Order(StringComparer.Ordinal))}.")
+            { Kind = StatusKinds.MajorityDisksFull, Shard = Only(stuck.Select(static shard => shard.Id)) },
         ];
     }
 
@@ -177,26 +198,31 @@ internal static class ClusterProblems
         var living = status.Nodes.Where(static node => node.Alive).ToArray();
         if (Array.Exists(lacking, shard => Array.Exists(living, node => shard.Learners.Contains(node.Id, StringComparer.Ordinal))))
         {
-            return [new(StatusProblem.Warning, $"{what} A copy is being made now.")];
+            return [Warning($"{what} A copy is being made now.")];
         }
 
         if (living.All(static node => node.Zone is not null) && status.Placement is { } placement)
         {
             var remedy = placement is { Next.Count: > 0 } or { Obstacles.Count: > 0 } ? "" : " Start another node with --join and --zone.";
-            return [new(StatusProblem.Warning, what + remedy)];
+            return [Warning(what + remedy)];
         }
 
         var free = living.Where(node => node.Rpc is { Length: > 0 } && Array.Exists(lacking, shard => !Has(shard, node.Id)))
             .MinBy(node => active.Count(shard => Has(shard, node.Id)));
         if (free is null)
         {
-            return [new(StatusProblem.Warning, $"{what} Start another node with --join, and add it.")];
+            return [Warning($"{what} Start another node with --join, and add it.")];
         }
 
         var target = Array.TrueForAll(active, shard => lacking.Contains(shard) && !Has(shard, free.Id)) ? ""
             : $" --shard {Array.Find(lacking, shard => !Has(shard, free.Id))!.Id}";
-        return [new(
-            StatusProblem.Warning, $"{what} {free.Id} can take one.", ShellLine.Flotilla($"add-node{target}", free.Id, free.Rpc!))];
+        return [Warning($"{what} {free.Id} can take one.", ShellLine.Flotilla($"add-node{target}", free.Id, free.Rpc!))];
+
+        StatusProblem Warning(string text, string? command = null) => new(StatusProblem.Warning, text, command)
+        {
+            Kind = StatusKinds.UnderReplicated,
+            Shard = Only(lacking.Select(static shard => shard.Id)),
+        };
     }
 
     private static IEnumerable<StatusProblem> Placement(PlacementDocument? placement)
@@ -206,12 +232,13 @@ internal static class ClusterProblems
             yield return new(
                 StatusProblem.Warning,
                 "Healing and balancing are paused. Let them go on once the maintenance is over.",
-                ShellLine.Flotilla("placement resume"));
+                ShellLine.Flotilla("placement resume"))
+            { Kind = StatusKinds.PlacementPaused };
         }
 
         foreach (var obstacle in placement?.Obstacles ?? [])
         {
-            yield return new(StatusProblem.Warning, obstacle);
+            yield return new(StatusProblem.Warning, obstacle) { Kind = StatusKinds.PlacementBlocked };
         }
     }
 
@@ -227,7 +254,8 @@ internal static class ClusterProblems
             : [new StatusProblem(
                 StatusProblem.Warning,
                 "The nodes run different releases. Finish the upgrade once you need not go back. This says how far it is.",
-                ShellLine.Flotilla("upgrade"))];
+                ShellLine.Flotilla("upgrade"))
+            { Kind = StatusKinds.MixedReleases }];
 
     private static HashSet<string> Silent(StatusDocument status) =>
         status.Nodes.Where(static node => !node.Alive).Select(static node => node.Id).ToHashSet(StringComparer.Ordinal);
@@ -237,6 +265,8 @@ internal static class ClusterProblems
         shard.Voters.Count(silent.Contains) * 2 < shard.Voters.Count;
 
     private static bool Has(ShardDocument shard, string node) => shard.Voters.Concat(shard.Learners).Contains(node, StringComparer.Ordinal);
+
+    private static int? Only(IEnumerable<int> shards) => shards.Distinct().ToArray() is [var only] ? only : null;
 
     private static string Named(IEnumerable<int> shards)
     {

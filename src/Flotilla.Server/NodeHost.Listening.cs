@@ -117,8 +117,8 @@ public sealed partial class NodeHost
         var security = _loggers.CreateLogger("Flotilla.Security");
         _audit = _options.Gate.Mode == AuthMode.Off ? null
             : new AuditLog(_options.AuditLog ?? Path.Combine(_options.DataDir, "audit.log"), security);
-        _obstacles.Ask("writing the audit log", () => _audit?.Problem);
-        _obstacles.Ask("taking new connections", () => _http?.Connections.Problem ?? _rpc?.Connections.Problem);
+        _problems.Register(Obstacles.SourceOf("writing the audit log", () => _audit?.Problem));
+        _problems.Register(Obstacles.SourceOf("taking new connections", () => _http?.Connections.Problem ?? _rpc?.Connections.Problem));
         if (_options.Credentials is { } credentials)
         {
             credentials.Complain = security.CertificatesStay;
@@ -128,6 +128,7 @@ public sealed partial class NodeHost
         _http = HttpServer.BuildWaiting(
             new HttpServerOptions(Limits)
             {
+                NodeId = _options.NodeId.Value,
                 Listen = _options.Http,
                 ListenFlag = _options.HttpFlag,
                 Loops = _loops,
@@ -170,8 +171,8 @@ public sealed partial class NodeHost
             },
             _loggers,
             cancellation);
-        _obstacles.Ask("taking new connections of Redis clients", () => _redis.Connections.Problem);
-        _obstacles.Add(() => _redis.Metrics.Refusals.ProblemsOf(_options.NodeId.Value));
+        _problems.Register(Obstacles.SourceOf("taking new connections of Redis clients", () => _redis.Connections.Problem));
+        _problems.Register(_ => _redis.Metrics.Refusals.ProblemsOf(_options.NodeId.Value));
     }
 
     /// <summary>What all listeners serve once the node has its data.</summary>

@@ -43,7 +43,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     private readonly TaskCompletionSource<RpcServices> _services = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly RequestMemory _requestMemory = new(MemoryBudget.OfProcess.RequestBytes);
     private readonly NodeChannels _channels = new();
-    private readonly Obstacles _obstacles;
+    private readonly ProblemRegistry _problems = new();
     private readonly EventLoops _loops;
     private DataDirectory? _directory;
     private Wal? _wal;
@@ -62,8 +62,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         _loggers = loggers;
         _loops = new EventLoops(options.Loops);
         (Http, Rpc) = (options.Http, options.Rpc);
-        _obstacles = new Obstacles(loggers.CreateLogger("Flotilla.Node"));
-        _obstacles.Ask("writing the log", () => (loggers as TextLoggerFactory)?.Problem);
+        _problems.Register(Obstacles.SourceOf("writing the log", () => (loggers as TextLoggerFactory)?.Problem));
     }
 
     /// <summary>The node's gateway, for callers in this process.</summary>
@@ -258,7 +257,8 @@ public sealed partial class NodeHost : IAsyncDisposable
                 IsInPlace = () => _directory.IsInPlace,
                 UsedBytes = () => _directory.UsedBytes,
                 TotalBytes = () => _directory.TotalBytes,
-                Obstacles = _obstacles,
+                Obstacles = new Obstacles(_loggers.CreateLogger("Flotilla.Node")),
+                Problems = _problems,
             },
             _loops,
             _loggers));

@@ -45,8 +45,8 @@ public sealed class RouterHost : IAsyncDisposable
         var shell = new RouterShell(options, loggers);
         var security = loggers.CreateLogger("Flotilla.Security");
         var audit = options.Gate.Mode == AuthMode.Off ? null : new AuditLog(options.AuditLog, security);
-        shell.Obstacles.Ask("writing the audit log", () => audit?.Problem);
-        shell.Obstacles.Ask("writing the log", () => (loggers as TextLoggerFactory)?.Problem);
+        shell.Problems.Register(Obstacles.SourceOf("writing the audit log", () => audit?.Problem));
+        shell.Problems.Register(Obstacles.SourceOf("writing the log", () => (loggers as TextLoggerFactory)?.Problem));
         if (options.Credentials is { } credentials)
         {
             credentials.Complain = security.CertificatesStay;
@@ -80,7 +80,7 @@ public sealed class RouterHost : IAsyncDisposable
             Traffic = { Slow = { ThresholdMicros = (long)options.SlowRequest.TotalMicroseconds } },
         };
         var http = HttpServer.Build(httpOptions, served, loggers);
-        shell.Obstacles.Ask("taking new connections", () => http.Connections.Problem);
+        shell.Problems.Register(Obstacles.SourceOf("taking new connections", () => http.Connections.Problem));
         try
         {
             await http.StartAsync(cancellation);

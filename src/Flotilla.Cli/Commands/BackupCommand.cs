@@ -245,7 +245,7 @@ internal sealed class BackupCommand : CliCommand
                 : throw new UsageException($"--node {node} is a voter of no shard: flotilla status lists the nodes");
         }
 
-        foreach (var problem in cluster.Problems.Where(static p => p.Text.Contains("replicas differ", StringComparison.Ordinal)))
+        foreach (var problem in cluster.Problems.Where(static p => p.Kind == StatusKinds.ReplicasDiffer))
         {
             invocation.Shell.Err.WriteLine($"flotilla backup: the file will hold only one side. {problem}");
         }

@@ -14,9 +14,6 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
     /// <summary>A cache evicts down to about this part of its quota.</summary>
     private const double Kept = 0.9;
 
-    /// <summary>A warning of <c>GET /sizes</c> with these words does not concern the sum.</summary>
-    private const string OnlyRows = "The total is right";
-
     private static readonly TimeSpan Patience = TimeSpan.FromMinutes(10);
 
     /// <summary>What the operator must know before a quota is set, or with null removed. Null if no record is at stake.</summary>
@@ -43,6 +40,10 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
         var changesNothing = own is { Evict: true } && (own.MaxBytes <= next.MaxBytes || (records.Counted && excess <= 0));
         return changesNothing || records is { Counted: true, Keys: 0 } ? null : Notice(prefix, records, prefix, excess);
     }
+
+    /// <summary>Whether the total includes all records. Nodes before release 1.10.0 tell that only through their warnings.</summary>
+    internal static bool IsTotalExact(SizesDocument sizes) => sizes.TotalIsExact ?? sizes.Warnings.All(
+        static text => EarlierProblems.Recognize(new(StatusProblem.Warning, text)).Kind == EarlierProblems.IncompleteRows);
 
     private static bool IsWithin(string inner, string outer) =>
         inner.Length > outer.Length && inner.StartsWith(outer, StringComparison.Ordinal);
@@ -76,7 +77,7 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
         {
             Keys = Math.Max(0, (sizes?.Keys ?? 0) - inner.Sum(static quota => quota.Keys)),
             Bytes = Math.Max(0, (sizes?.Bytes ?? 0) - inner.Sum(static quota => quota.Bytes)),
-            Counted = seesAll && sizes?.Warnings.All(static warning => warning.Contains(OnlyRows, StringComparison.Ordinal)) == true,
+            Counted = seesAll && sizes is not null && IsTotalExact(sizes),
         };
     }
 }

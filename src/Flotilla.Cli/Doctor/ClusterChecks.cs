@@ -52,11 +52,14 @@ internal static class ClusterChecks
         ];
     }
 
-    private static string CheckOf(StatusProblem problem) => problem.Command == ClockComparison.Command ? "clocks"
-        : problem.Command == ShellLine.Flotilla("upgrade") ? "releases"
-        : problem.Command == ShellLine.Flotilla("hot-keys") ? "load"
-        : problem.Text.Contains(" certificate", StringComparison.Ordinal) ? "certificates"
-        : "status";
+    private static string CheckOf(StatusProblem problem) => problem.Kind switch
+    {
+        StatusKinds.ClockSkew => "clocks",
+        StatusKinds.MixedReleases => "releases",
+        StatusKinds.Overloaded => "load",
+        StatusKinds.Certificate => "certificates",
+        _ => "status",
+    };
 
     private static Diagnosis Clocks(StatusDocument status)
     {

@@ -85,7 +85,7 @@ internal sealed record ClusterOverview(
                     },
                     answers.SelectMany(static a => a.Raft?.Shards ?? []),
                     answers.SelectMany(static a => ToldBy(a.Raft?.Problems, a.Raft?.Warnings))
-                        .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ToldBy(null, cluster.Warnings))
+                        .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ClusterProblems.WarningsOf(cluster))
                         .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []),
                     answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(silent => (a.Node.Id, silent)))
                         .Concat(answers.Where(static a => !a.Node.Alive).Select(a => (cluster.Node, a.Node.Id)))

@@ -18,7 +18,7 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
     public bool Runs => Raft is not null || IsRefused;
 
     /// <summary>Whether the node's certificate is refused. That explains why other nodes do not hear it.</summary>
-    public bool IsRefused => Refusal?.StartsWith("the certificate of", StringComparison.Ordinal) == true;
+    public bool IsRefused { get; init; }
 
     /// <summary>Why the report is missing; null if it is not, or if the cluster knows that the node is down.</summary>
     public StatusProblem? Problem => this switch
@@ -26,12 +26,15 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         { Raft: not null } => null,
         { Refusal: { } reason, IsRefused: true } => new(
             StatusProblem.Bad,
-            $"Node {Node.Id} runs, but {Printable.Field(reason).TrimEnd('.')}. Give it a new certificate (docs/operate/on-call.md)."),
-        { Refusal: { } reason } => new(StatusProblem.Warning, $"Node {Node.Id} can't be asked: {Printable.Field(reason)}"),
+            $"Node {Node.Id} runs, but {Printable.Field(reason).TrimEnd('.')}. Give it a new certificate (docs/operate/on-call.md).")
+        { Kind = StatusKinds.Certificate, Node = Node.Id },
+        { Refusal: { } reason } => new(StatusProblem.Warning, $"Node {Node.Id} can't be asked: {Printable.Field(reason)}")
+        { Kind = StatusKinds.NoReport, Node = Node.Id },
         { Node.Alive: true } => new(
             StatusProblem.Warning,
             $"Node {Node.Id} is heard by the cluster, but has not answered this command in time. It may be overloaded, or have just "
-                + "stopped. Allow more time with --timeout."),
+                + "stopped. Allow more time with --timeout.")
+        { Kind = StatusKinds.NoReport, Node = Node.Id },
         _ => null,
     };
 
@@ -102,7 +105,10 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         {
             var (outcome, document, error) = await ask();
             var refusal = isDirect && outcome == CallOutcome.Failed && error is { Status: 0 } ? error.Message : null;
-            return new(node, document is { Shards: not null } && document.Node == node.Id ? document : null, refusal);
+            return new(node, document is { Shards: not null } && document.Node == node.Id ? document : null, refusal)
+            {
+                IsRefused = refusal is not null && error is { IsCertificateRefused: true },
+            };
         }
         catch (OperationCanceledException)
         {

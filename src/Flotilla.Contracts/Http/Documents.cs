@@ -65,6 +65,9 @@ public sealed record Problem(
     /// </summary>
     public int? Command { get; init; }
 
+    /// <summary>With the code <c>not_joined</c> from a node that is starting: the node's name. Absent before release 1.10.0.</summary>
+    public string? StartingNode { get; init; }
+
     /// <summary>With <c>indeterminate</c>: true if no retry can find out the result any more; otherwise absent.</summary>
     public bool? Forgotten { get; init; }
 
@@ -180,6 +183,18 @@ public sealed record StatusProblem(string Level, string Text, string? Command = 
 
     /// <summary>A command line that only looks, and comes first because <see cref="Command"/> can't be undone; else absent.</summary>
     public string? Check { get; init; }
+
+    /// <summary>
+    /// One of <see cref="StatusKinds"/>. Programs decide by the kind, because <see cref="Text"/> may be reworded in any release.
+    /// Absent before release 1.10.0.
+    /// </summary>
+    public string? Kind { get; init; }
+
+    /// <summary>The node or router that has the problem; absent unless the problem is about exactly one.</summary>
+    public string? Node { get; init; }
+
+    /// <summary>The shard that has the problem; may be absent, and always is if the problem is about several shards.</summary>
+    public int? Shard { get; init; }
 
     /// <summary>Text and commands in one line.</summary>
     public override string ToString() => Command is null ? Text

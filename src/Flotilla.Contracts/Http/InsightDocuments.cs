@@ -71,7 +71,11 @@ public sealed record SlowRequest(string Command, long Micros, ClientDocument Cli
 /// <param name="Largest">The largest records.</param>
 /// <param name="Warnings">Why the numbers are only estimates; empty if all records were counted.</param>
 public sealed record SizesDocument(
-    long Keys, long Bytes, IReadOnlyList<PrefixSize> Prefixes, IReadOnlyList<KeySize> Largest, IReadOnlyList<string> Warnings);
+    long Keys, long Bytes, IReadOnlyList<PrefixSize> Prefixes, IReadOnlyList<KeySize> Largest, IReadOnlyList<string> Warnings)
+{
+    /// <summary>Whether <see cref="Keys"/> and <see cref="Bytes"/> include all records. Absent before release 1.10.0.</summary>
+    public bool? TotalIsExact { get; init; }
+}
 
 /// <summary>The records under a prefix, which is <paramref name="PrefixBase64"/> if it is not UTF-8.</summary>
 public sealed record PrefixSize(string? Prefix, string? PrefixBase64, long Keys, long Bytes);

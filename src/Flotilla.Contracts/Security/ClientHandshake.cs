@@ -33,7 +33,8 @@ internal sealed class ClientHandshake(HostPort to, Credentials credentials, para
             : error.GetBaseException().Message.Contains("no application protocol", StringComparison.Ordinal)
                 ? $"{to} serves another protocol: a node has one port for HTTP, and another for gRPC and other nodes (RPC)"
             : $"{to} does not speak TLS, or ended the handshake: {error.GetBaseException().Message}",
-        isFinal: error is AuthenticationException);
+        isFinal: error is AuthenticationException)
+    { IsCertificateRefused = _objection is not null };
 
     private bool IsTrusted(X509Certificate2? certificate, X509Chain? chain, SslPolicyErrors errors)
     {

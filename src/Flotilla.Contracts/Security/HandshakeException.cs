@@ -12,4 +12,7 @@ internal sealed class HandshakeException(string message, bool isFinal) : Authent
     /// broke, as it does when a process stops.
     /// </summary>
     public bool IsFinal => isFinal;
+
+    /// <summary>The other process has shown a certificate, and this process has refused it.</summary>
+    public bool IsCertificateRefused { get; init; }
 }

@@ -13,21 +13,25 @@ internal static class SecurityWarnings
     private static readonly TimeSpan AuthorityAhead = TimeSpan.FromDays(60);
 
     /// <summary>The present warnings of a process.</summary>
-    /// <param name="who">The process: "node n1".</param>
+    /// <param name="who">The process.</param>
     /// <param name="credentials">What it shows and trusts; null for no TLS.</param>
     /// <param name="gate">How it checks rights.</param>
     /// <param name="access">The users and their rights.</param>
-    public static IEnumerable<StatusProblem> Of(string who, Credentials? credentials, GateOptions gate, IAccess access)
+    public static IEnumerable<StatusProblem> Of(ReportingProcess who, Credentials? credentials, GateOptions gate, IAccess access)
     {
         if (gate is { Mode: AuthMode.On, MaxAge: { } most } && access.AgeMs > most.TotalMilliseconds)
         {
-            yield return Warning("it refuses users, since no majority confirms who may do what (--rights-max-age): "
-                + "start the nodes that are missing, or flotilla recover with a node's certificate");
+            yield return Warning(
+                StatusKinds.StalePermissions,
+                "it refuses users, since no majority confirms who may do what (--rights-max-age): "
+                    + "start the nodes that are missing, or flotilla recover with a node's certificate");
         }
 
         if (credentials?.Expires is { } end && end - Machine.Current.GetUtcNow() is var left && left < Ahead)
         {
+            // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
             var warning = Warning(
+                StatusKinds.Certificate,
                 $"its certificate {(left > TimeSpan.Zero ? "expires" : "expired")} on {end.UtcDateTime:yyyy-MM-dd HH:mm} UTC"
                     + $"{(left > TimeSpan.Zero ? "" : ", and others refuse it")}. Make a new one, and copy it to its machine",
                 Renewal(credentials.Recent.Own?.TargetCertificate));
@@ -37,29 +41,35 @@ internal static class SecurityWarnings
         // All processes have the same CA. With the same words, the list of the cluster's problems has them once.
         if (credentials?.Recent.AuthorityExpires is { } last && last - Machine.Current.GetUtcNow() < AuthorityAhead)
         {
+            // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
             yield return new(
                 StatusProblem.Warning,
                 $"the CA is valid only until {last.UtcDateTime:yyyy-MM-dd HH:mm} UTC. Replace it, and all certificates "
-                    + "(docs/operate/security.md)");
+                    + "(docs/operate/security.md)")
+            { Kind = StatusKinds.Certificate };
         }
 
         if (credentials?.Problem is { } problem)
         {
-            yield return Warning($"its certificate files can't be used now, so the earlier ones stay in use: {problem}");
+            // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).
+            yield return Warning(
+                StatusKinds.Certificate, $"its certificate files can't be used now, so the earlier ones stay in use: {problem}");
         }
 
         if (credentials is { AlsoPlain: true })
         {
             yield return Warning(
+                StatusKinds.Insecure,
                 "it also accepts connections without TLS (--tls both), so its data is not protected: continue with --tls only");
         }
 
         if (gate.Mode == AuthMode.Log || (credentials is { AlsoPlain: false } && gate.Mode == AuthMode.Off))
         {
-            yield return Warning("it refuses nobody: continue with --auth on");
+            yield return Warning(StatusKinds.Insecure, "it refuses nobody: continue with --auth on");
         }
 
-        StatusProblem Warning(string what, string? command = null) => new(StatusProblem.Warning, $"{who}: {what}", command);
+        StatusProblem Warning(string kind, string what, string? command = null) =>
+            new(StatusProblem.Warning, $"{who}: {what}", command) { Kind = kind, Node = who.Id.Value };
     }
 
     /// <summary>The command that makes the certificate anew, with the same names; null if another program made it.</summary>

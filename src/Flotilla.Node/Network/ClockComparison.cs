@@ -31,6 +31,7 @@ public static class ClockComparison
         if (agreeing.Length * 2 <= sorted.Length)
         {
             return [(sorted[0].Name, Warning(
+                node: null,
                 $"The clocks of {sorted[0].Name} and {sorted[^1].Name} differ by {Span(sorted[^1].AheadMs - sorted[0].AheadMs)}, so "
                     + "locks, other records and tokens may end too early or too late. "
                     + "Start the service that sets the clock on both machines."))];
@@ -40,13 +41,15 @@ public static class ClockComparison
         return
         [
             .. sorted.Where(clock => Math.Abs(clock.AheadMs - right) > LimitMs).Select(clock => (clock.Name, Warning(
+                clock.Name,
                 $"The clock of {clock.Name} is {Span(Math.Abs(clock.AheadMs - right))} {(clock.AheadMs > right ? "ahead of" : "behind")} "
                     + "the others, so locks, other records and tokens may end too early or too late. "
                     + "Start the service that sets the clock on its machine."))),
         ];
     }
 
-    private static StatusProblem Warning(string text) => new(StatusProblem.Warning, text, Command);
+    private static StatusProblem Warning(string? node, string text) =>
+        new(StatusProblem.Warning, text, Command) { Kind = StatusKinds.ClockSkew, Node = node };
 
     /// <summary>A duration in words. It is rounded, so that nodes that measure a little differently say the same.</summary>
     internal static string Span(long ms) => Math.Round(ms / 60_000.0) switch

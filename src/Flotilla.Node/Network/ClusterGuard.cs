@@ -135,8 +135,8 @@ internal sealed class ClusterGuard
     }
 
     /// <summary>A warning while this process is in contact with another cluster.</summary>
-    /// <param name="who">This process: "Node n1".</param>
-    public IReadOnlyList<StatusProblem> Problems(string who)
+    /// <param name="process">This process.</param>
+    public IReadOnlyList<StatusProblem> Problems(ReportingProcess process)
     {
         lock (_gate)
         {
@@ -146,11 +146,12 @@ internal sealed class ClusterGuard
                 return [];
             }
 
+            var who = $"{(process.IsRouter ? "Router" : "Node")} {process.Id}";
             var text = $"{who} is in contact with another cluster, at {string.Join(", ", _contacts.Keys)}. "
                 + "The two clusters exchange no data, and clients may be writing to both. Choose the one to keep. "
                 + "Stop the other one's nodes, start them with empty data directories and --join, and restart its routers "
                 + "(docs/operate/troubleshoot.md).";
-            return [new StatusProblem(StatusProblem.Warning, text)];
+            return [new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.OtherCluster, Node = process.Id.Value }];
         }
     }
 

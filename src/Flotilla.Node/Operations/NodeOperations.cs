@@ -86,11 +86,13 @@ internal sealed class NodeOperations : IAsyncDisposable
         }
 
         cluster.SetReluctance(Reluctance.IsUnfit, state.Rollback.Reason is not null);
-        state.Obstacles.Add(() =>
+        state.Problems.Register(process =>
         [
-            .. new[] { _rollback.Warning }.OfType<string>().Concat(DoubledShards.Warnings(gossip.View))
-                .Select(static text => new StatusProblem(StatusProblem.Warning, text)),
-            .. SecurityWarnings.Of($"node {options.NodeId}", options.Credentials, options.Gate, access),
+            .. new[] { _rollback.Warning }.OfType<string>()
+                .Select(text => new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.Rollback, Node = process.Id.Value }),
+            .. DoubledShards.Warnings(gossip.View)
+                .Select(static text => new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.DuplicateShard }),
+            .. SecurityWarnings.Of(process, options.Credentials, options.Gate, access),
             .. diverged.Problems,
             .. meters.Problems, .. disk.Problems, .. removed.Problems,
             .. TransactionsView.Problems(replicas.Host.Replicas.Select(static replica => replica.View)),

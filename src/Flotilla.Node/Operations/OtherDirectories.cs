@@ -26,7 +26,8 @@ internal static class OtherDirectories
                 $"Node {node} runs on another data directory than the one that has its seat, so its votes and acknowledgements "
                     + "don't count. Put the right directory back. If that one is lost, start the node with an empty one and --join, "
                     + "and take the old seat away.",
-                ShellLine.Flotilla("remove-node", node.Value)))
+                ShellLine.Flotilla("remove-node", node.Value))
+            { Kind = StatusKinds.WrongDataDirectory, Node = node.Value })
         ];
     }
 

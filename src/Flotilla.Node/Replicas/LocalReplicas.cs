@@ -103,8 +103,8 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _courier = new MoveCourier(cluster, network, Host.Of);
         Handover = new Handover(cluster, network, Host.Loops);
         _progress = new ProgressWatch(cluster, _disk, Handover, Stalls, log);
-        state.Obstacles.Add(Problems);
-        state.Obstacles.Add(() => SkewedShards.ProblemsOf(Host.Replicas));
+        state.Problems.Register(Problems);
+        state.Problems.Register(_ => SkewedShards.ProblemsOf(Host.Replicas));
         gossip.Begin(Host.Recover());
         foreach (var member in Host.KnownMembers())
         {
@@ -357,24 +357,33 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         Records.Readers.Stall, Records.Writer.Stall, _snapshots.Stall, _outgoing.Stall,
     ];
 
-    private IEnumerable<StatusProblem> Problems()
+    private IEnumerable<StatusProblem> Problems(ReportingProcess process)
     {
         if (_progress.Problem is { } stall)
         {
-            yield return new(StatusProblem.Bad, stall);
+            yield return new(StatusProblem.Bad, stall) { Kind = StatusKinds.Stalled, Node = process.Id.Value };
         }
         else if (Host.Replicas.Any(static hosted => hosted.Cache.LagsLong) || Records.Writer.LagsLong)
         {
             var remedy = _disk.IsShort ? "Free space on its disk, which has little left" : "Write less, or get a faster disk";
-            yield return new(StatusProblem.Warning, $"the checkpoints of node {_options.NodeId} lag, so writes wait for them. {remedy}");
+            yield return new(StatusProblem.Warning, $"the checkpoints of node {_options.NodeId} lag, so writes wait for them. {remedy}")
+            { Kind = StatusKinds.CheckpointLag, Node = process.Id.Value };
         }
 
-        // The refusal also answers a request, and a warning has none.
-        var disk = _disk.Refusal?.Replace(" Nothing was written.", "", StringComparison.Ordinal);
-        foreach (var text in new[] { disk, Memory.Warning, _snapshots.Warning, _incoming.Warning }.OfType<string>())
+        StatusProblem?[] others =
+        [
+            _disk.Problem,
+            Warning(StatusKinds.Memory, Memory.Warning),
+            Warning(StatusKinds.Snapshot, _snapshots.Warning),
+            Warning(StatusKinds.Snapshot, _incoming.Warning),
+        ];
+        foreach (var problem in others.OfType<StatusProblem>())
         {
-            yield return new(StatusProblem.Warning, text);
+            yield return problem;
         }
+
+        StatusProblem? Warning(string kind, string? text) =>
+            text is null ? null : new(StatusProblem.Warning, text) { Kind = kind, Node = process.Id.Value };
     }
 
     /// <summary>Uses the address from the configuration, which may be old, if no other address is known.</summary>

@@ -65,7 +65,7 @@ internal sealed partial class Collection
     }
 
     private static ReadOnlyMemory<byte> Checked(ReadOnlyMemory<byte> value) => value.Length <= DataRun.LongestValueBytes
-        ? value
+        ? value // Release 1.9.0 looks for "; nothing was written" in the error below: keep it (PinnedPhraseTests).
         : throw new CommandInterruptedException("ERR an element with its name must be shorter than 4 MiB; nothing was written");
 
     private void SavePages(ReadOnlySpan<byte> id)

@@ -118,7 +118,8 @@ internal sealed class BatchBody(RequestLimits limits)
 
                 if (reader.TokenType != JsonTokenType.Null && ReadCommand(ref reader, out detail) is { } problem)
                 {
-                    var end = detail!.EndsWith("written.", StringComparison.Ordinal) ? "" : " Nothing was written.";
+                    // The messages of RecordRules about sizes already say that nothing was written.
+                    var end = problem == Problems.TooLarge ? "" : " Nothing was written.";
                     detail = $"commands[{Count}]: {detail}{end}";
                     return problem;
                 }

@@ -83,6 +83,7 @@ public sealed class HttpServer : IAsyncDisposable
         var server = new HttpServer(options, loggers);
         server._application.Answers = new WaitingRoutes(reason, node, hasMetrics ? server._exporter : null, options.Credentials)
         {
+            NodeId = options.NodeId,
             PendingBootstrap = options.PendingBootstrap,
         };
         return server;

@@ -85,6 +85,9 @@ public sealed record HttpServerOptions : RequestLimits
     /// <summary>Returns the answers of a node whose bootstrap waits for other first nodes; null if it does not.</summary>
     internal Func<PendingBootstrap?> PendingBootstrap { get; init; } = static () => null;
 
+    /// <summary>The name of this node, for the answers that it gives while it starts; null for a router.</summary>
+    internal string? NodeId { get; init; }
+
     /// <summary>The longest JSON body. Each byte of a value may be a six-byte escape, and the other members need room.</summary>
     internal long MaxJsonBytes => (6L * MaxValueBytes) + 4096;
 

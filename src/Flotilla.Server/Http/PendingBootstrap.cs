@@ -20,7 +20,7 @@ internal sealed class PendingBootstrap(NodeOptions options, BootstrapDelay delay
     /// <summary>Answers any request except the probes and the metrics.</summary>
     public Task Answer(HttpExchange exchange)
     {
-        StatusProblem[] problems = [new(StatusProblem.Bad, Text)];
+        StatusProblem[] problems = [new(StatusProblem.Bad, Text) { Kind = StatusKinds.BootstrapPending, Node = options.NodeId.Value }];
         switch (exchange.Route)
         {
             case Route.Status:

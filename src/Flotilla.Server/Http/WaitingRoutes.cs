@@ -21,6 +21,9 @@ internal sealed class WaitingRoutes(
     /// <inheritdoc cref="HttpServerOptions.PendingBootstrap"/>
     public required Func<PendingBootstrap?> PendingBootstrap { get; init; }
 
+    /// <inheritdoc cref="HttpServerOptions.NodeId"/>
+    public string? NodeId { get; init; }
+
     /// <summary>The node serves from now on. Requests that wait for that are answered by <paramref name="next"/>.</summary>
     public void End(IAnswers next) => _next.TrySetResult(next);
 
@@ -46,9 +49,7 @@ internal sealed class WaitingRoutes(
 
         return reason() is not { } why ? AnswerLaterAsync(exchange)
             : exchange.Route == Route.Readyz ? OperationRoutes.NotReady(exchange, why)
-            : exchange.Fail(
-                Problems.NotJoined,
-                Problems.Document(Problems.NotJoined, why + " Nothing was read or written.") with { Node = node() });
+            : exchange.Fail(Problems.NotJoined, NotJoined(why));
     }
 
     /// <inheritdoc/>
@@ -58,6 +59,12 @@ internal sealed class WaitingRoutes(
         {
             _next.Task.Result.End(exchange);
         }
+    }
+
+    private Problem NotJoined(string why)
+    {
+        var problem = Problems.Document(Problems.NotJoined, why + " Nothing was read or written.");
+        return node() is { } waiting ? problem with { Node = waiting } : problem with { StartingNode = NodeId };
     }
 
     private async Task AnswerLaterAsync(HttpExchange exchange)

@@ -76,7 +76,14 @@ internal sealed class ClusterInsight
             }
         }
 
-        return sum with { Prefixes = [.. sum.Prefixes.Take(limit)], Warnings = [.. warnings, .. DoubtsAbout(shards), .. sum.Warnings] };
+        // The warnings of the pages concern only the rows.
+        warnings.AddRange(DoubtsAbout(shards));
+        return sum with
+        {
+            Prefixes = [.. sum.Prefixes.Take(limit)],
+            Warnings = [.. warnings, .. sum.Warnings],
+            TotalIsExact = warnings.Count == 0,
+        };
 
         async Task<bool> AddAsync(ShardView shard)
         {

@@ -15,6 +15,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
     /// <summary>The most prefixes that a page, or a sum of pages, keeps.</summary>
     public const int MaxPrefixes = 2000;
 
+    // Release 1.9.0 looks for "The total is right" in this text: keep it (PinnedPhraseTests).
     private const string TooMany = "There are too many prefixes to count all. The total is right, but a row may be too low or missing.";
 
     // A page holds a view of the disk, and changes in memory, so it must end soon.

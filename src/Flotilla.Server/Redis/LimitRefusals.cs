@@ -94,7 +94,8 @@ internal sealed class LimitRefusals
                 $"node {node} has refused {one.What} {(one.Times == 1 ? "once" : $"{one.Times} times")} at a limit, and its application "
                     + $"may not have noticed: {one.Limit.TrimEnd('.')}. The last refusal was at {one.LastUtc:HH:mm:ss} UTC, "
                     + $"and this warning ends {ShownFor.TotalMinutes} minutes later",
-                ShellLine.Flotilla("slowlog")))];
+                ShellLine.Flotilla("slowlog"))
+            { Kind = StatusKinds.LimitExceeded, Node = node })];
         }
     }
 

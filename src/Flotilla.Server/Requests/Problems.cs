@@ -9,6 +9,10 @@ using Flotilla.Wire.Rpc;
 namespace Flotilla.Server.Requests;
 
 /// <summary>A kind of error, and how each protocol says it.</summary>
+/// <remarks>
+/// The command line of release 1.9.0 and later looks for " Nothing was " in the message of any error, so that it neither repeats the
+/// sentence nor applies it to a whole batch. Keep these words wherever a message has them (PinnedPhraseTests).
+/// </remarks>
 /// <param name="Status">The HTTP status.</param>
 /// <param name="Rpc">The gRPC status. For clients, only DEADLINE_EXCEEDED says that the call may have succeeded.</param>
 /// <param name="Code">The stable code.</param>

@@ -1,3 +1,4 @@
+using Flotilla.Contracts.Http;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Raft;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -67,6 +68,7 @@ public sealed class DiskWatchTests
         Assert.Null(watch.Refusal);
         Start(watch);
         Assert.Contains("the disk of node n1 is nearly full", watch.Refusal, StringComparison.Ordinal);
+        Assert.Equal((StatusKinds.DiskNearlyFull, "n1"), (watch.Problem?.Kind, watch.Problem?.Node));
         free = 126;
         await Claim.WithinAsync(0.11, () => !watch.IsLow, "there is room again");
         Assert.Null(watch.Refusal);

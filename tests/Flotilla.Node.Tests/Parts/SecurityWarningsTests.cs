@@ -14,6 +14,7 @@ public sealed class SecurityWarningsTests
         using var certificates = new TestCertificates();
         var node = Warning(Credentials.FromFolder(certificates.Node("node:n1", "10.0.0.1", "kv1.example.com"), alsoPlain: false));
         Assert.StartsWith("node n1: its certificate expires on ", node.Text, StringComparison.Ordinal);
+        Assert.Equal((StatusKinds.Certificate, "n1"), (node.Kind, node.Node));
         Assert.Equal("./flotilla cert node n1 kv1.example.com 10.0.0.1", node.Command);
         var router = Warning(Credentials.FromFolder(certificates.Node("router:r1", "kv.example.com"), alsoPlain: false));
         Assert.Equal("./flotilla cert router r1 kv.example.com", router.Command);
@@ -30,5 +31,5 @@ public sealed class SecurityWarningsTests
     private static StatusProblem Warning(Credentials credentials) => Warnings(credentials).First();
 
     private static IEnumerable<StatusProblem> Warnings(Credentials credentials) =>
-        SecurityWarnings.Of("node n1", credentials, new GateOptions(AuthMode.On), access: null!);
+        SecurityWarnings.Of(new(new("n1"), IsRouter: false), credentials, new GateOptions(AuthMode.On), access: null!);
 }

@@ -109,7 +109,8 @@ public sealed class ConsoleSectionsTests
     [Fact]
     public void What_another_node_says_of_itself_is_shown_here_while_it_answers()
     {
-        var full = new StatusProblem(StatusProblem.Warning, "the disk of node n2 is nearly full");
+        var full = new StatusProblem(StatusProblem.Warning, "the disk of node n2 is nearly full")
+        { Kind = StatusKinds.DiskNearlyFull, Node = "n2" };
         var report = Node("n2", 0, 0) with { Report = Node("n2", 0, 0).Report with { Problems = [full] } };
         var cluster = ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [Node("n1", 0, 0), report]);
         Assert.Equal([full with { Text = "The disk of node n2 is nearly full." }], cluster.Warnings);

@@ -95,7 +95,11 @@ internal sealed class RandomFrames(int seed)
             PauseMs = Chance(50) ? _random.Next() : null,
         })])
     {
-        Problems = Chance(50) ? [] : [new(Chance(50) ? "bad" : "warning", "The disk is full.", Chance(50) ? "./flotilla status" : null)],
+        Problems = Chance(50) ? [] :
+        [
+            new(Chance(50) ? "bad" : "warning", "The disk is full.", Chance(50) ? "./flotilla status" : null),
+            new("bad", "Any text.") { Kind = "of_a_later_release", Node = "n2", Shard = 0 },
+        ],
         Silent = Chance(50) ? [] : [new("n2"), new("n3")],
     };
 

@@ -209,8 +209,7 @@ public sealed class JoinRequester
                 // node's own address may be among the peers, and it must not wait for itself.
                 var problem = await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.Problem, cancellation);
                 return problem?.Node is not null ? (null, "it waits for a cluster itself", true)
-                    : problem is { Code: "not_joined", Detail: { } why } && !why.StartsWith($"Node {self} ", StringComparison.Ordinal)
-                        ? (null, Starts, false)
+                    : problem is { Code: "not_joined" } && problem.StartingNode != self.Value ? (null, Starts, false)
                     : (null, "it does not serve yet", false);
             }
 

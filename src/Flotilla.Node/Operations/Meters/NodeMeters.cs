@@ -168,7 +168,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         var waited = sources.Waited();
         _strain.Add(sample, waited.Since(_waited));
         _waited = waited;
-        _strains = _strain.ProblemsOf($"{(view.IsRouter ? "router" : "node")} {view.Node}");
+        _strains = _strain.ProblemsOf(new(view.Node, view.IsRouter));
     }
 
     private int MachineLoadPercent()

@@ -33,21 +33,22 @@ internal sealed class StrainWatch
     }
 
     /// <summary>The warnings for the last seconds.</summary>
-    /// <param name="who">The process: "node n1".</param>
-    public StatusProblem[] ProblemsOf(string who) =>
+    /// <param name="who">The process.</param>
+    public StatusProblem[] ProblemsOf(ReportingProcess who) =>
         _recent.Count < Seconds ? [] : [.. new[] { SlowDisk(who), Overload(who) }.OfType<StatusProblem>()];
 
-    private StatusProblem? SlowDisk(string who)
+    private StatusProblem? SlowDisk(ReportingProcess who)
     {
         // A sync is counted in the second in which it ends, so a long one stands for the seconds before it too.
         var slowMs = _recent.Select(static one => one.Sample.LongestSync / 1000).Where(static ms => ms >= SlowSyncMs).Order().ToList();
         return slowMs.Sum(static ms => (ms + 999) / 1000) < MostSeconds ? null : new(
             StatusProblem.Warning,
             $"the disk of {who} is slow: syncs take {slowMs[slowMs.Count / 2]} ms, and writes wait for them. "
-                + "Stop other load on that disk, or move the data directory to a faster one");
+                + "Stop other load on that disk, or move the data directory to a faster one")
+        { Kind = StatusKinds.SlowDisk, Node = who.Id.Value };
     }
 
-    private StatusProblem? Overload(string who)
+    private StatusProblem? Overload(ReportingProcess who)
     {
         var all = NodeSample.Of([.. _recent.Select(static second => second.Sample)]);
         var waitMs = Math.Max(OwnClientsWaitMs(all), ReplicasWaitMs());
@@ -63,7 +64,9 @@ internal sealed class StrainWatch
             StatusProblem.Warning,
             $"{who} is overloaded: {cause}, and requests take {waitMs} ms or more. Look for a hot key, a busy client or a slow script, "
                 + "and for other programs on the machine. If the load is as it should be, add processors or nodes",
-            ShellLine.Flotilla("hot-keys"));
+            // Release 1.9.0 looks for exactly this command: keep it (PinnedPhraseTests).
+            ShellLine.Flotilla("hot-keys"))
+        { Kind = StatusKinds.Overloaded, Node = who.Id.Value };
     }
 
     private static long OwnClientsWaitMs(NodeSample all)

@@ -49,7 +49,8 @@ internal sealed class RemovedReplicas(
             StatusProblem.Warning,
             $"node {cluster.Self} keeps old replicas that may have writes which their shards lack, and takes no copies of these: "
                 + $"{string.Join(", ", shards)}. Once you need none of them, remove the node, and start it with an empty data directory",
-            ShellLine.Flotilla("remove-node", cluster.Self.Value)),
+            ShellLine.Flotilla("remove-node", cluster.Self.Value))
+        { Kind = StatusKinds.OldReplicas, Node = cluster.Self.Value },
     ];
 
     /// <inheritdoc/>

@@ -16,7 +16,8 @@ internal static class QuotaWarnings
         .Where(static replica => replica.Role == Role.Leader)
         .SelectMany(replica => replica.Quotas.Select(quota => TextOf(quota, replica)).Append(TextOf(replica, table)))
         .OfType<string>()
-        .Select(static text => new StatusProblem(StatusProblem.Warning, text, ShellLine.Flotilla("quota list")));
+        .Select(static text => new StatusProblem(StatusProblem.Warning, text, ShellLine.Flotilla("quota list"))
+        { Kind = StatusKinds.Quota });
 
     private static string? TextOf(ReplicaView replica, QuotaTable table) => replica switch
     {

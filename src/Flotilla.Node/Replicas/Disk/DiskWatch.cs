@@ -1,3 +1,4 @@
+using Flotilla.Contracts.Http;
 using Flotilla.Machines.Disk;
 using Flotilla.Node.Replicas.Progress;
 using Flotilla.Raft;
@@ -36,7 +37,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     private Func<bool>? _logIsHalfWritten;
     private volatile IOException? _noRoom;
     private Instant _triedAt;
-    private volatile string? _refusal;
+    private volatile Trouble? _trouble;
     private volatile bool _isFull;
     private volatile bool _refused;
     private volatile bool _isGone;
@@ -82,7 +83,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     public Action<bool> Tell { get; init; } = static _ => { };
 
     /// <summary>The node accepts no new writes.</summary>
-    public bool IsLow => _refusal is not null;
+    public bool IsLow => _trouble is not null;
 
     /// <summary>The disk is more than halfway from low to full, or the log can't grow.</summary>
     public bool IsVeryLow => _refused || FreeBytes < (LowBytes + Floor) / 2;
@@ -98,7 +99,12 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     public long FreeBytes { get; private set; } = long.MaxValue;
 
     /// <summary>Why the node accepts no new writes, for clients and operators; null while there is room.</summary>
-    public string? Refusal => _refusal;
+    public string? Refusal => _trouble?.Refusal;
+
+    /// <summary>The warning for <c>status</c> while the node accepts no new writes; otherwise null.</summary>
+    public StatusProblem? Problem => _trouble is { } trouble
+        ? new(StatusProblem.Warning, $"{trouble.Cause}. {trouble.Remedy}") { Kind = trouble.Kind, Node = node.Value }
+        : null;
 
     /// <summary>Why the node accepts no writes, if the cause is not a lack of space; otherwise null.</summary>
     public Stall? Stall
@@ -159,9 +165,10 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     {
         if (IsGone())
         {
-            _refusal = $"the data directory of node {node} was deleted or replaced while it runs, so it takes no writes, which would be "
-                + "lost. Nothing was written. If the other nodes have their data, remove this one and start it anew; if not, take a backup "
-                + "before you stop it";
+            _trouble = new Trouble(
+                StatusKinds.DiskUnwritable,
+                $"the data directory of node {node} was deleted or replaced while it runs, so it takes no writes, which would be lost",
+                "If the other nodes have their data, remove this one and start it anew; if not, take a backup before you stop it");
             _isFull = true;
             Tell(true);
             _handOver?.Invoke();
@@ -208,7 +215,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
         // Set the text before the flag, because readers of IsFull use both.
         _refused = refusal is not null;
-        _refusal = isLow ? Words(refusal, isFull) : null;
+        _trouble = isLow ? Describe(refusal, isFull) : null;
         _isFull = isFull;
         Tell(isLow);
         NodeMetrics.SawDisk(free, LowBytes, isLow);
@@ -255,16 +262,30 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         return _isGone;
     }
 
-    private string Words(string? refusal, bool isFull)
+    private Trouble Describe(string? refusal, bool isFull)
     {
         var also = isFull ? ", and does not follow the writes of other nodes either" : "";
-        return refusal is null
-            ? $"the disk of node {node} is nearly full: it takes no records before there are {ShowMiB(LowBytes + (reserve / 4))} MiB "
-                + $"free again{also}. Nothing was written. Free space where its data directory lies"
-                + $"{(isFull ? "" : ", or delete records")}; it goes on by itself"
-            : $"the log of node {node} can't grow since {refusal}: it takes no writes until it can{also}. Nothing was written. It goes "
-                + "on by itself";
+        if (refusal is not null)
+        {
+            return new Trouble(
+                StatusKinds.DiskUnwritable,
+                $"the log of node {node} can't grow since {refusal}: it takes no writes until it can{also}",
+                "It goes on by itself");
+        }
+
+        // Release 1.9.0 looks for "the disk of node NAME is nearly full" at the start: keep it (PinnedPhraseTests).
+        return new Trouble(
+            StatusKinds.DiskNearlyFull,
+            $"the disk of node {node} is nearly full: it takes no records before there are {ShowMiB(LowBytes + (reserve / 4))} MiB "
+                + $"free again{also}",
+            $"Free space where its data directory lies{(isFull ? "" : ", or delete records")}; it goes on by itself");
     }
 
     private static long ShowMiB(long bytes) => (bytes + (1 << 20) - 1) >> 20;
+
+    /// <summary>Why the node accepts no new writes, and what an operator can do.</summary>
+    private sealed record Trouble(string Kind, string Cause, string Remedy)
+    {
+        public string Refusal { get; } = $"{Cause}. Nothing was written. {Remedy}";
+    }
 }

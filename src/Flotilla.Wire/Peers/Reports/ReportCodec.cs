@@ -19,12 +19,7 @@ internal static class ReportCodec
         proto.Past.AddRange(report.Past.Select(ToProto));
         proto.Replicas.AddRange(report.Replicas.Select(ToProto));
         proto.Incidents.AddRange(report.Incidents.Select(ToProto));
-        proto.Problems.AddRange(report.Problems.Select(static problem => new Proto.Problem
-        {
-            IsBad = problem.Level == StatusProblem.Bad,
-            Text = problem.Text,
-            Command = problem.Command ?? "",
-        }));
+        proto.Problems.AddRange(report.Problems.Select(ToProto));
         proto.Silent.AddRange(report.Silent.Select(static node => node.ToString()));
         return proto;
     }
@@ -51,16 +46,37 @@ internal static class ReportCodec
             [.. proto.Replicas.Where(static replica => Enum.IsDefined((Role)replica.Role)).Select(FromProto)],
             [.. proto.Incidents.Where(static incident => Enum.IsDefined((IncidentKind)incident.Kind)).Select(FromProto)])
         {
-            Problems =
-            [
-                .. proto.Problems.Select(static problem => new StatusProblem(
-                    problem.IsBad ? StatusProblem.Bad : StatusProblem.Warning, problem.Text,
-                    problem.Command is "" ? null : problem.Command)),
-            ],
+            Problems = [.. proto.Problems.Select(FromProto)],
             Silent = [.. proto.Silent.Select(Check.Node)],
             CertificateExpiresMs = proto.CertificateExpiresMs,
         };
     }
+
+    private static Proto.Problem ToProto(StatusProblem problem)
+    {
+        var proto = new Proto.Problem
+        {
+            IsBad = problem.Level == StatusProblem.Bad,
+            Text = problem.Text,
+            Command = problem.Command ?? "",
+            Kind = problem.Kind ?? "",
+            Node = problem.Node ?? "",
+        };
+        if (problem.Shard is { } shard)
+        {
+            proto.Shard = shard;
+        }
+
+        return proto;
+    }
+
+    private static StatusProblem FromProto(Proto.Problem proto) =>
+        new(proto.IsBad ? StatusProblem.Bad : StatusProblem.Warning, proto.Text, proto.Command is "" ? null : proto.Command)
+        {
+            Kind = proto.Kind is "" ? null : proto.Kind,
+            Node = proto.Node is "" ? null : proto.Node,
+            Shard = proto.HasShard ? proto.Shard : null,
+        };
 
     private static Proto.NodeSample ToProto(NodeSample sample) => new()
     {

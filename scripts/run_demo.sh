@@ -14,7 +14,7 @@ set -euo pipefail
 
 root=$(readlink -f -- "$(dirname -- "$(readlink -f -- "${BASH_SOURCE[0]}")")/..")
 dir=${DEMO_DIR:-$root}
-patience_s=240
+timeout_s=240
 heal_after=${DEMO_HEAL_AFTER:-8s}
 mode=chain
 keep=
@@ -62,11 +62,11 @@ fail() {
 }
 
 until_true() {
-    local what=$1 until=$((SECONDS + patience_s))
+    local what=$1 until=$((SECONDS + timeout_s))
     shift
     until "$@"; do
         running master > /dev/null || fail "the master has ended"
-        [ "$SECONDS" -lt "$until" ] || fail "not within $patience_s s: $what"
+        [ "$SECONDS" -lt "$until" ] || fail "not within $timeout_s s: $what"
         sleep 0.2
     done
 }

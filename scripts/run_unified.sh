@@ -15,8 +15,8 @@ raft_base=${UNIFIED_RAFT_BASE:-18000}
 router_port=${UNIFIED_ROUTER_PORT:-3000}
 shards=(1 2 3)
 numbers=(1 2 3)
-patience_s=300
-stop_patience_s=15
+timeout_s=300
+stop_timeout_s=15
 
 usage() {
     sed -n '2,9s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2
@@ -47,7 +47,7 @@ end() {
             kill -TERM "$pid" 2> /dev/null || true
         fi
     done
-    until=$((SECONDS + stop_patience_s))
+    until=$((SECONDS + stop_timeout_s))
     for name in "$@"; do
         while pid=$(running "$name"); do
             if [ "$SECONDS" -ge "$until" ]; then
@@ -81,13 +81,13 @@ answers() {
 
 # until_true WHAT LOG COMMAND…: waits for a condition, and for nothing once a process has ended.
 until_true() {
-    local what=$1 log=$2 name until=$((SECONDS + patience_s))
+    local what=$1 log=$2 name until=$((SECONDS + timeout_s))
     shift 2
     until "$@"; do
         for name in "${started[@]}"; do
             running "$name" > /dev/null || fail "$name has ended" "$(log_of "$name")"
         done
-        [ "$SECONDS" -lt "$until" ] || fail "not within $patience_s s: $what" "$log"
+        [ "$SECONDS" -lt "$until" ] || fail "not within $timeout_s s: $what" "$log"
         sleep 0.3
     done
 }

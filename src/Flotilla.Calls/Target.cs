@@ -43,7 +43,7 @@ public readonly record struct Target(Location Location, IRoute? Route, NodeId Le
     public double? WaitMs { get; init; }
 
     /// <summary>How long to wait for its answer before another is asked, in milliseconds; null for as long as the call may take.</summary>
-    public double? PatienceMs { get; init; }
+    public double? TimeoutMs { get; init; }
 
     /// <summary>For <see cref="Location.Nowhere"/>: in words, or null.</summary>
     public string? Why { get; init; }

@@ -11,7 +11,7 @@ public sealed class Targets(ICluster cluster) : ITargets
     private const double RelayAfterMs = 50;
 
     // A tail that hangs must not hold up reads for longer than an election would.
-    private const double TailPatienceMs = 300;
+    private const double TailTimeoutMs = 300;
 
     private readonly VoterTargets _voters = new(cluster);
 
@@ -66,7 +66,7 @@ public sealed class Targets(ICluster cluster) : ITargets
 
         if (!ask.NeedsLeader && attempt == 0 && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
         {
-            return new Target(Location.There, route, leader) { Node = tail, AnyReplica = true, WaitMs = 0, PatienceMs = TailPatienceMs };
+            return new Target(Location.There, route, leader) { Node = tail, AnyReplica = true, WaitMs = 0, TimeoutMs = TailTimeoutMs };
         }
 
         if (!leader.IsNone && cluster.Reaches(leader))

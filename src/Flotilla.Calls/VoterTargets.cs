@@ -42,8 +42,8 @@ internal sealed class VoterTargets(ICluster cluster)
 
         if (!other.IsNone)
         {
-            var patienceMs = SilentMs * (1 << Math.Min(attempt, MaxDoublings));
-            return new Target(Location.There, route, other) { IsOpen = true, AnyReplica = true, PatienceMs = patienceMs };
+            var timeoutMs = SilentMs * (1 << Math.Min(attempt, MaxDoublings));
+            return new Target(Location.There, route, other) { IsOpen = true, AnyReplica = true, TimeoutMs = timeoutMs };
         }
 
         return isMine

@@ -228,7 +228,7 @@ public sealed class FlotillaWatch : IDisposable
     private async Task<(StreamReader? Reader, CallError? Error)> OpenAsync(HostPort endpoint, CancellationToken cancel)
     {
         // As a write, the beginning of a watch needs the leaders.
-        using var patience = new TimeLimit(_options.WriteAttemptTimeout, _time, cancel);
+        using var timeout = new TimeLimit(_options.WriteAttemptTimeout, _time, cancel);
         try
         {
             var from = Cursor is { } cursor ? "&from=" + Uri.EscapeDataString(cursor) : "";
@@ -237,19 +237,19 @@ public sealed class FlotillaWatch : IDisposable
                 new Uri(
                     $"http://{endpoint}/watch?{_query}{from}",
                     new UriCreationOptions { DangerousDisablePathAndQueryCanonicalization = true }));
-            var answer = await _http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, patience.Token);
+            var answer = await _http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, timeout.Token);
             if (answer.IsSuccessStatusCode)
             {
-                var events = await answer.Content.ReadAsStreamAsync(patience.Token);
-                return (new StreamReader(new PatientStream(events, _options.WatchSilence, _time)), null);
+                var events = await answer.Content.ReadAsStreamAsync(timeout.Token);
+                return (new StreamReader(new ReadTimeoutStream(events, _options.WatchSilence, _time)), null);
             }
 
             using (answer)
             {
-                return (null, ErrorOf((int)answer.StatusCode, await answer.Content.ReadAsByteArrayAsync(patience.Token)));
+                return (null, ErrorOf((int)answer.StatusCode, await answer.Content.ReadAsByteArrayAsync(timeout.Token)));
             }
         }
-        catch (Exception e) when (e is OperationCanceledException || (e is ObjectDisposedException && patience.IsCancellationRequested))
+        catch (Exception e) when (e is OperationCanceledException || (e is ObjectDisposedException && timeout.IsCancellationRequested))
         {
             cancel.ThrowIfCancellationRequested();
             return (null, new CallError("timeout", $"{endpoint} did not answer in time.", 0));

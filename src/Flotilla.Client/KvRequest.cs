@@ -95,9 +95,9 @@ internal sealed record KvRequest
     /// <summary>
     /// Writes the request with its body. If the node does not lead the shard, <paramref name="forward"/> decides whether it
     /// forwards the request or refuses it; null leaves this to the node. A retry is always forwarded, because its answer must be
-    /// the result. The node answers within <paramref name="patience"/>. The <paramref name="token"/> names the client; null for none.
+    /// the result. The node answers within <paramref name="timeout"/>. The <paramref name="token"/> names the client; null for none.
     /// </summary>
-    public void Encode(ArrayBufferWriter<byte> to, string host, bool? forward, TimeSpan patience, string? token, string? name = null)
+    public void Encode(ArrayBufferWriter<byte> to, string host, bool? forward, TimeSpan timeout, string? token, string? name = null)
     {
         Ascii(to, Method);
         Ascii(to, " ");
@@ -147,7 +147,7 @@ internal sealed record KvRequest
         Ascii(to, Path is ProbePath ? " HTTP/1.1\r\nHost:" : " HTTP/1.1\r\nHost: ");
         Ascii(to, host);
         Ascii(to, "\r\nGrpc-Timeout: ");
-        Number(to, Math.Clamp((int)patience.TotalMilliseconds, 1, LongestTimeoutMs));
+        Number(to, Math.Clamp((int)timeout.TotalMilliseconds, 1, LongestTimeoutMs));
         Ascii(to, "m");
         if (name is not null)
         {

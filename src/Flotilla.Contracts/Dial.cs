@@ -15,7 +15,7 @@ internal static class Dial
 
     /// <summary>Connects.</summary>
     /// <param name="to">Whom to reach.</param>
-    /// <param name="patience">For all of it: resolving the name, and each address.</param>
+    /// <param name="timeout">For all of it: resolving the name, and each address.</param>
     /// <param name="cancellation">Gives up.</param>
     /// <param name="time">Measures the time limit; null for this machine's clock.</param>
     /// <exception cref="SocketException">
@@ -24,15 +24,15 @@ internal static class Dial
     /// one was silent.
     /// </exception>
     public static async ValueTask<Socket> ConnectAsync(
-        HostPort to, TimeSpan patience, CancellationToken cancellation, TimeProvider? time = null)
+        HostPort to, TimeSpan timeout, CancellationToken cancellation, TimeProvider? time = null)
     {
-        using var life = new TimeLimit(patience, time ?? TimeProvider.System, cancellation);
+        using var life = new TimeLimit(timeout, time ?? TimeProvider.System, cancellation);
         try
         {
             var addresses = IPAddress.TryParse(to.Host, out var literal)
                 ? [literal]
                 : await Dns.GetHostAddressesAsync(to.Host, life.Token).ConfigureAwait(false);
-            return await ConnectAsync(new Attempts(to, addresses, patience), life).ConfigureAwait(false);
+            return await ConnectAsync(new Attempts(to, addresses, timeout), life).ConfigureAwait(false);
         }
         catch (SocketException) when (cancellation.IsCancellationRequested)
         {
@@ -44,7 +44,7 @@ internal static class Dial
         }
         catch (OperationCanceledException) when (!cancellation.IsCancellationRequested)
         {
-            throw new SocketException((int)SocketError.TimedOut, $"the name {to.Host} was not resolved within {Text(patience)}");
+            throw new SocketException((int)SocketError.TimedOut, $"the name {to.Host} was not resolved within {Text(timeout)}");
         }
     }
 
@@ -53,12 +53,12 @@ internal static class Dial
     /// them it would watch the socket, and wake a thread of its own for each message.
     /// </summary>
     /// <exception cref="SocketException">As above.</exception>
-    public static Socket Connect(HostPort to, TimeSpan patience)
+    public static Socket Connect(HostPort to, TimeSpan timeout)
     {
         try
         {
             var addresses = IPAddress.TryParse(to.Host, out var literal) ? [literal] : Dns.GetHostAddresses(to.Host);
-            return Connect(new Attempts(to, addresses, patience));
+            return Connect(new Attempts(to, addresses, timeout));
         }
         catch (SocketException e) when (IsUnknownName(e))
         {
@@ -110,7 +110,7 @@ internal static class Dial
         Socket? connected = null;
         while (connected is null && (attempts.HasNext || running.Count > 0))
         {
-            var left = attempts.Patience - Stopwatch.GetElapsedTime(began);
+            var left = attempts.WaitTimeout - Stopwatch.GetElapsedTime(began);
             if (left <= TimeSpan.Zero)
             {
                 break;
@@ -154,10 +154,10 @@ internal static class Dial
     private static SocketException NoAddress(HostPort to, SocketException e) =>
         new((int)e.SocketErrorCode, $"the name {to.Host} has no address on this machine ({e.Message})");
 
-    private static string Text(TimeSpan patience) => FormattableString.Invariant($"{patience.TotalSeconds:0.###} s");
+    private static string Text(TimeSpan timeout) => FormattableString.Invariant($"{timeout.TotalSeconds:0.###} s");
 
     /// <summary>The addresses of one name, and what came of each. For one caller.</summary>
-    internal sealed class Attempts(HostPort to, IReadOnlyCollection<IPAddress> addresses, TimeSpan patience)
+    internal sealed class Attempts(HostPort to, IReadOnlyCollection<IPAddress> addresses, TimeSpan timeout)
     {
         private readonly Queue<IPAddress> _left = new(InTurns(addresses));
 
@@ -166,7 +166,7 @@ internal static class Dial
 
         public bool HasNext => _left.Count > 0;
 
-        public TimeSpan Patience => patience;
+        public TimeSpan WaitTimeout => timeout;
 
         /// <summary>Null if it failed, or was cancelled.</summary>
         public async Task<Socket?> TryNextAsync(CancellationToken cancellation)
@@ -275,7 +275,7 @@ internal static class Dial
         private string Why(SocketError error) => error switch
         {
             SocketError.ConnectionRefused => "nothing listens there",
-            SocketError.TimedOut => $"no answer within {Text(patience)}",
+            SocketError.TimedOut => $"no answer within {Text(timeout)}",
             _ => new SocketException((int)error).Message,
         };
     }

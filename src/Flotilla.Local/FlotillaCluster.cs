@@ -10,7 +10,7 @@ namespace Flotilla.Local;
 /// </summary>
 public sealed class FlotillaCluster : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(2);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
 
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-");
@@ -69,7 +69,7 @@ public sealed class FlotillaCluster : IAsyncDisposable
     public async Task<FlotillaNode> LeaderOfAsync(FlotillaBytes key, CancellationToken cancel = default)
     {
         var slot = KeySlot.Of(key.Memory.Span);
-        for (var began = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(began) < Patience; await Task.Delay(Pause, cancel))
+        for (var began = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(began) < WaitTimeout; await Task.Delay(Pause, cancel))
         {
             foreach (var node in Nodes.Where(static node => node.IsRunning))
             {
@@ -144,7 +144,7 @@ public sealed class FlotillaCluster : IAsyncDisposable
         using var client = ClientOf(node);
         for (var began = Stopwatch.GetTimestamp(); !await client.IsReadyAsync(cancel); await Task.Delay(Pause, cancel))
         {
-            if (!node.IsRunning || Stopwatch.GetElapsedTime(began) > Patience)
+            if (!node.IsRunning || Stopwatch.GetElapsedTime(began) > WaitTimeout)
             {
                 var state = node.IsRunning ? "is not ready" : "has ended";
                 await node.KillAsync();

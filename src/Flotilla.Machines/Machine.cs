@@ -115,7 +115,7 @@ public abstract class Machine : TimeProvider
 
     /// <summary>Connects. The time limit holds also while the thread pool is overloaded.</summary>
     /// <exception cref="SocketException">Nobody was reached: the code says whether the host refused or was silent.</exception>
-    public abstract Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan patience);
+    public abstract Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan timeout);
 
     /// <summary>Begins to listen.</summary>
     /// <param name="address">The address; port 0 for any free one.</param>
@@ -131,14 +131,14 @@ public abstract class Machine : TimeProvider
 
     /// <summary>What sends HTTP requests.</summary>
     /// <param name="settings">How it makes and keeps connections. The result owns it.</param>
-    /// <param name="patience">The time for a connection.</param>
-    public abstract HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan patience);
+    /// <param name="timeout">The time for a connection.</param>
+    public abstract HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan timeout);
 
     /// <summary>A client for other nodes. Each request needs a <see cref="TimeLimit"/>.</summary>
-    /// <param name="patience">The time for a connection.</param>
+    /// <param name="timeout">The time for a connection.</param>
     /// <param name="credentials">What it shows and trusts; null for no TLS.</param>
-    public HttpClient HttpClient(TimeSpan patience, Credentials? credentials) =>
-        DirectHttp.Client(patience, Timeout.InfiniteTimeSpan, credentials, this, settings => HttpHandler(settings, patience));
+    public HttpClient HttpClient(TimeSpan timeout, Credentials? credentials) =>
+        DirectHttp.Client(timeout, Timeout.InfiniteTimeSpan, credentials, this, settings => HttpHandler(settings, timeout));
 
     /// <summary>Opens a directory, or creates it durably.</summary>
     /// <exception cref="IOException">It can't be used.</exception>

@@ -38,8 +38,8 @@ public interface IAccess
     /// <param name="change">
     /// The new pages (<see cref="AccessPages"/>), each one version above the present one; at most <see cref="AccessPages.MaxChangeBytes"/>.
     /// </param>
-    /// <param name="patience">How long to wait until it is committed and known here.</param>
-    Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan patience);
+    /// <param name="timeout">How long to wait until it is committed and known here.</param>
+    Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan timeout);
 }
 
 /// <summary>A version of the document of users and rights. Immutable.</summary>

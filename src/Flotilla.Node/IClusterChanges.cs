@@ -21,7 +21,7 @@ public interface IClusterChanges
     /// that level or a member is down; the answer names them. Afterwards processes of earlier releases are refused
     /// (docs/operate/upgrade.md).
     /// </summary>
-    Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience);
+    Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan timeout);
 
     /// <summary>
     /// Makes a node a voter. It is a learner first. If it and all voters have zones, a node that is added to all shards is only admitted,
@@ -30,32 +30,32 @@ public interface IClusterChanges
     /// <param name="node">The node. It must run, and belong to this cluster or wait to be added to one.</param>
     /// <param name="address">Its RPC address; null if the cluster knows it.</param>
     /// <param name="shards">The shards that it joins.</param>
-    /// <param name="patience">How long to wait.</param>
-    Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan patience);
+    /// <param name="timeout">How long to wait.</param>
+    Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan timeout);
 
     /// <summary>Removes a node, with its present data directory, from shards. If it is healthy, other nodes get its copies first.</summary>
     /// <param name="node">The node, dead or alive.</param>
     /// <param name="shards">The shards; here <see cref="ShardChoice.Hosted"/> means all.</param>
-    /// <param name="patience">How long to wait.</param>
+    /// <param name="timeout">How long to wait.</param>
     /// <param name="directory">Remove only this data directory; none for any directory.</param>
     /// <param name="atOnce">Do not wait for other nodes to get its copies.</param>
     Task<ChangeAnswer> RemoveNodeAsync(
-        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default, bool atOnce = false);
+        NodeId node, ShardChoice shards, TimeSpan timeout, Incarnation directory = default, bool atOnce = false);
 
     /// <summary>Says what <see cref="RemoveNodeAsync"/> would do in each shard of the node, and changes nothing.</summary>
     ChangeAnswer PlanRemoval(NodeId node, ShardChoice shards, bool atOnce);
 
     /// <summary>Keeps one node from being replaced, and from getting replicas, for a time. A time of zero ends that.</summary>
-    Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan patience);
+    Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan timeout);
 
     /// <summary>Pauses or resumes healing and balancing. Copies under way are finished.</summary>
-    Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience);
+    Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan timeout);
 
     /// <summary>Sets the quota of a prefix, or with null removes it. Done when the logs of all shards have the new table.</summary>
-    Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience);
+    Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan timeout);
 
     /// <summary>Hands a shard's leadership to <paramref name="node"/>, or to the most caught-up voter if no node is named.</summary>
-    Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan patience);
+    Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan timeout);
 
     /// <summary>
     /// Creates a shard: empty, joining, with one replica. It then gets its other replicas, becomes active and receives slots.
@@ -65,15 +65,15 @@ public interface IClusterChanges
     Task<ShardAnswer> AddShardAsync(ShardId shard, HostPort? address);
 
     /// <summary>Makes a shard move its slots to the others and then retire. It continues by itself.</summary>
-    Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan patience);
+    Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan timeout);
 
     /// <summary>Switches shards to another replication mode (docs/operate/modes.md).</summary>
     /// <param name="mode">The mode.</param>
     /// <param name="shards">The shards; null for all.</param>
     /// <param name="force">Leave mode async without the voters that do not answer. Writes that only they hold are lost. Other
     /// switches never need this.</param>
-    /// <param name="patience">How long to wait.</param>
-    Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan patience);
+    /// <param name="timeout">How long to wait.</param>
+    Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan timeout);
 
     /// <summary>
     /// Changes the version of the ring (docs/internals/sharding.md), or pauses or resumes moves of slots. Done once every slot is where it
@@ -81,16 +81,16 @@ public interface IClusterChanges
     /// </summary>
     /// <param name="version">The version, never below the present one; null for no change.</param>
     /// <param name="isPaused">True: shards begin no moves, but finish those under way. False: they begin moves. Null: no change.</param>
-    /// <param name="patience">How long to wait.</param>
-    Task<ChangeAnswer> SetRingAsync(int? version, bool? isPaused, TimeSpan patience);
+    /// <param name="timeout">How long to wait.</param>
+    Task<ChangeAnswer> SetRingAsync(int? version, bool? isPaused, TimeSpan timeout);
 
     /// <summary>
     /// Begins new versions of records in every shard, and ends all watches, before data of a lost cluster is restored. No version that
     /// a client holds from that cluster is given again (<see cref="Renewal"/>).
     /// </summary>
     /// <param name="above">The highest mode epoch in the data to restore, or 0.</param>
-    /// <param name="patience">How long to wait.</param>
-    Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan patience);
+    /// <param name="timeout">How long to wait.</param>
+    Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan timeout);
 
     /// <summary>
     /// Continues a shard that lost its majority for good. The survivor with the newest log becomes its only voter. Writes that only
@@ -98,12 +98,12 @@ public interface IClusterChanges
     /// </summary>
     /// <param name="shard">The shard.</param>
     /// <param name="confirmed">False for a dry run: the answer says what would change.</param>
-    /// <param name="patience">How long to wait.</param>
+    /// <param name="timeout">How long to wait.</param>
     /// <param name="plan">The <see cref="ShardProgress.Plan"/> of a dry run: refuse if the survivors are others now. Null for any.</param>
-    Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience, string? plan = null);
+    Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null);
 
     /// <summary>Makes the leaders take snapshots of everything that they have applied.</summary>
-    Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan patience);
+    Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan timeout);
 }
 
 /// <summary>Which shards a change is for.</summary>

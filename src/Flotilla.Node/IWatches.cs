@@ -113,7 +113,7 @@ public interface IWatchStream : IAsyncDisposable
     /// <summary>The next event if it is already here, else null.</summary>
     WatchEvent? TryTake();
 
-    /// <summary>Waits at most <paramref name="patience"/> for an event or the end. Returns false if neither came.</summary>
+    /// <summary>Waits at most <paramref name="timeout"/> for an event or the end. Returns false if neither came.</summary>
     /// <exception cref="OperationCanceledException">Cancelled.</exception>
-    ValueTask<bool> WaitAsync(TimeSpan patience, CancellationToken cancellation);
+    ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation);
 }

@@ -224,7 +224,7 @@ public sealed record NodeOptions
     /// How long this node keeps its replica of a shard after it has learned that the shard is retired. Requests under way and
     /// watches still need the replica, so this must be longer than a request. Default 15 s.
     /// </summary>
-    public TimeSpan RetiredPatience { get; init; } = TimeSpan.FromSeconds(15);
+    public TimeSpan RetiredTimeout { get; init; } = TimeSpan.FromSeconds(15);
 }
 
 /// <summary>The options of a router, which is a gateway without replicas.</summary>

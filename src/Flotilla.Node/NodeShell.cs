@@ -41,9 +41,9 @@ namespace Flotilla.Node;
 /// </remarks>
 public sealed partial class NodeShell : IAsyncDisposable
 {
-    private static readonly TimeSpan HandoverPatience = TimeSpan.FromSeconds(2);
-    private static readonly TimeSpan SettlePatience = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan ClosePatience = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan HandoverTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan SettleTimeout = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan CloseTimeout = TimeSpan.FromMilliseconds(500);
 
     private readonly NodeOptions _options;
     private readonly NodeState _state;
@@ -255,7 +255,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     {
         _cluster.SetReluctance(Reluctance.Leaves, true);
         _gossip.Announce();
-        var handover = _replicas.Handover.FinishAsync(HandoverPatience);
+        var handover = _replicas.Handover.FinishAsync(HandoverTimeout);
 
         // Sentinels must stop naming this node before it closes its ports. A node that answers an exchange has read the announcement.
         var hasSentinels = _cluster.Nodes.Values.Any(static node => node.Redis?.Sentinel is not null);
@@ -269,8 +269,8 @@ public sealed partial class NodeShell : IAsyncDisposable
     public async Task SettleAsync()
     {
         _broadcast.End();
-        await _replicas.Handover.SettleAsync(() => _gateway.InFlight, SettlePatience);
-        await _gateway.CloseSessionsAsync(ClosePatience);
+        await _replicas.Handover.SettleAsync(() => _gateway.InFlight, SettleTimeout);
+        await _gateway.CloseSessionsAsync(CloseTimeout);
     }
 
     /// <summary>

@@ -28,9 +28,9 @@ namespace Flotilla.Node;
 public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 {
     private const int AskAgainMs = 250;
-    private static readonly TimeSpan ClosePatience = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan CloseTimeout = TimeSpan.FromMilliseconds(500);
 
-    private static readonly TimeSpan AskPatience = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(2);
 
     private readonly RouterOptions _options;
     private readonly ILogger _log;
@@ -160,7 +160,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             await _views.Survey.Silences.DisposeAsync();
             await _meters.DisposeAsync();
             await _access.DisposeAsync();
-            await _gateway.CloseSessionsAsync(ClosePatience);
+            await _gateway.CloseSessionsAsync(CloseTimeout);
             await _gossip.DisposeAsync();
             await _transport.DisposeAsync();
             _gateway.Dispose();
@@ -270,7 +270,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         {
             try
             {
-                using var limit = new TimeLimit(AskPatience, Machine.Current, stop);
+                using var limit = new TimeLimit(QueryTimeout, Machine.Current, stop);
                 var status = await http.GetFromJsonAsync($"http://{node}/status", DocumentsJson.Default.StatusDocument, limit.Token);
                 reason = status is null ? "it says nothing" : Connect(status);
                 if (reason is null)
@@ -333,7 +333,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
                 return TimeSpan.FromMilliseconds(AskAgainMs);
             }
 
-            using var http = Machine.Current.HttpClient(AskPatience, router._options.Credentials);
+            using var http = Machine.Current.HttpClient(QueryTimeout, router._options.Credentials);
             var reason = await router.AskAroundAsync(http, stop);
             if (reason is not null && _said != reason && !stop.IsCancellationRequested)
             {

@@ -12,7 +12,7 @@ namespace Flotilla.Server;
 internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, Task<IPAddress[]>> resolve)
 {
     /// <summary>The time for a name server, so that a silent one does not delay the start.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     /// <summary>True if the address stands for all addresses of a machine.</summary>
     public static bool IsAny(string host) =>
@@ -96,7 +96,7 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
     /// <summary>The addresses of a host; none if it has none or the name server does not answer in time.</summary>
     private async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation)
     {
-        using var limit = new TimeLimit(Patience, Machine.Current, cancellation);
+        using var limit = new TimeLimit(Timeout, Machine.Current, cancellation);
         try
         {
             return IPAddress.TryParse(host, out var literal) ? [literal] : await resolve(host, limit.Token);

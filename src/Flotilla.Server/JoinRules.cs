@@ -13,7 +13,7 @@ namespace Flotilla.Server;
 /// </summary>
 internal static class JoinRules
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     /// <summary>Tells a node about this cluster.</summary>
     public static async Task<RpcReply<JoinReply>> AnswerAsync(
@@ -41,7 +41,7 @@ internal static class JoinRules
                 return KvStatus.Of(Problems.Forbidden, reason);
             }
 
-            var admitted = await served.Users!.AdmitAsync(request.NodeId, Patience);
+            var admitted = await served.Users!.AdmitAsync(request.NodeId, Timeout);
             gate.Note(caller, what, Problems.StatusOf(admitted.Code));
             if (admitted.Code != Wire.Peers.ChangeCode.Done)
             {

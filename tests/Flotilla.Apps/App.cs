@@ -46,8 +46,8 @@ public sealed class App : IDisposable
         : [.. _lines];
 
     /// <summary>Waits for a condition on the <see cref="Lines"/> of any of these processes.</summary>
-    public static Task UntilAsync(Func<bool> condition, string what, TimeSpan? patience = null) =>
-        Printed.UntilAsync(condition, what, patience);
+    public static Task UntilAsync(Func<bool> condition, string what, TimeSpan? timeout = null) =>
+        Printed.UntilAsync(condition, what, timeout);
 
     public void Tell(string line) => _process.StandardInput.WriteLine(line);
 

@@ -59,11 +59,11 @@ public sealed class Leaving_nodes
     private static async Task MoreOfEachAsync(int[] done, SemaphoreSlim oneMore)
     {
         var goals = done.Select(static count => count + 50).ToArray();
-        using var patience = CancellationTokenSource.CreateLinkedTokenSource(TestContext.Current.CancellationToken);
-        patience.CancelAfter(TimeSpan.FromMinutes(2));
+        using var timeout = CancellationTokenSource.CreateLinkedTokenSource(TestContext.Current.CancellationToken);
+        timeout.CancelAfter(TimeSpan.FromMinutes(2));
         while (Enumerable.Range(0, Writers).Any(i => Volatile.Read(ref done[i]) < goals[i]))
         {
-            await oneMore.WaitAsync(patience.Token);
+            await oneMore.WaitAsync(timeout.Token);
         }
     }
 }

@@ -12,7 +12,7 @@ public sealed class Paused_processes : ClientTest
     public async Task A_stream_that_a_timeout_has_closed_beside_a_successful_read_counts_as_broken()
     {
         var connection = new MemoryStream([1, 2]);
-        var stream = new PatientStream(connection, Seconds(1), Clock);
+        var stream = new ReadTimeoutStream(connection, Seconds(1), Clock);
         Assert.Equal(1, await stream.ReadAsync(new byte[1], Token));
         await connection.DisposeAsync();
         await Assert.ThrowsAsync<IOException>(async () => _ = await stream.ReadAsync(new byte[1], Token));

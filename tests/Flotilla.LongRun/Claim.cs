@@ -14,15 +14,15 @@ internal static class Claim
     }
 
     /// <summary>Looks once a second until a condition holds.</summary>
-    /// <param name="patience">When to fail.</param>
+    /// <param name="timeout">When to fail.</param>
     /// <param name="obstacle">Returns what is still in the way, or null.</param>
-    public static async Task WithinAsync(TimeSpan patience, Func<Task<string?>> obstacle)
+    public static async Task WithinAsync(TimeSpan timeout, Func<Task<string?>> obstacle)
     {
         var began = TimeProvider.System.GetTimestamp();
         using var seconds = new PeriodicTimer(TimeSpan.FromSeconds(1));
         while (await obstacle() is { } found)
         {
-            That(TimeProvider.System.GetElapsedTime(began) < patience, $"after {patience.TotalSeconds} s: {found}");
+            That(TimeProvider.System.GetElapsedTime(began) < timeout, $"after {timeout.TotalSeconds} s: {found}");
             await seconds.WaitForNextTickAsync();
         }
     }

@@ -18,7 +18,7 @@ public sealed class AccessTests
     /// <summary>Seconds. News goes to all at once, so it takes a few messages.</summary>
     private const double News = 0.03;
 
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     [SimulatedFact, Slow]
     public async Task A_change_at_one_node_is_known_to_all_and_outlasts_a_restart_of_all()
@@ -32,17 +32,17 @@ public sealed class AccessTests
         for (var version = 1UL; version <= 5; version++)
         {
             var at = all[(int)version % all.Length];
-            Assert.Equal((ChangeCode.Done, (string?)null), Said(await at.ReplaceAsync(version - 1, Bytes($"v{version}"), Patience)));
+            Assert.Equal((ChangeCode.Done, (string?)null), Said(await at.ReplaceAsync(version - 1, Bytes($"v{version}"), Timeout)));
             Assert.Equal((version, $"v{version}"), Present(at));
             await Claim.WithinAsync(News, () => all.All(a => a.State.Version == version), "everybody knows the new version");
             Assert.All(all, a => Assert.Equal((version, $"v{version}"), Present(a)));
         }
 
         Assert.True(superseded.IsCancellationRequested);
-        Assert.Equal(ChangeCode.Refused, (await all[0].ReplaceAsync(4, Bytes("late"), Patience)).Code);
-        Assert.Equal(ChangeCode.Refused, (await all[0].ReplaceAsync(9, Bytes("early"), Patience)).Code);
-        Assert.Equal(ChangeCode.Refused, (await all[0].ReplaceAsync(5, new byte[AccessPages.MaxChangeBytes + 1], Patience)).Code);
-        Assert.Equal(ChangeCode.Done, (await all[4].ReplaceAsync(5, new byte[AccessPage.MaxContentBytes], Patience)).Code);
+        Assert.Equal(ChangeCode.Refused, (await all[0].ReplaceAsync(4, Bytes("late"), Timeout)).Code);
+        Assert.Equal(ChangeCode.Refused, (await all[0].ReplaceAsync(9, Bytes("early"), Timeout)).Code);
+        Assert.Equal(ChangeCode.Refused, (await all[0].ReplaceAsync(5, new byte[AccessPages.MaxChangeBytes + 1], Timeout)).Code);
+        Assert.Equal(ChangeCode.Done, (await all[4].ReplaceAsync(5, new byte[AccessPage.MaxContentBytes], Timeout)).Code);
         await Claim.WithinAsync(News, () => all.All(static a => a.State.Version == 6), "so long a document comes, too");
 
         // The fourth node has no replica, so it knows the version from its copy alone.
@@ -53,7 +53,7 @@ public sealed class AccessTests
         Assert.Equal(AccessPage.MaxContentBytes, cluster[3].Access.State.Pages[0]!.Content.Length);
         Assert.Equal(double.PositiveInfinity, cluster[3].Access.AgeMs);
         await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster[i].StartAsync()));
-        Assert.Equal(ChangeCode.Done, (await cluster[3].Access.ReplaceAsync(6, Bytes("v7"), Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[3].Access.ReplaceAsync(6, Bytes("v7"), Timeout)).Code);
         await Claim.WithinAsync(News, () => cluster.Running.All(i => cluster[i].Access.State.Version == 7), "all know it");
     }
 
@@ -63,10 +63,10 @@ public sealed class AccessTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
         await Claim.WithinAsync(1, () => cluster[1].Gateway.View.LastBackup is { AtMs: null }, "no backup is recorded");
         var users = new UserChanges(cluster[1].Access);
-        await users.RecordBackupAsync(6, Patience, "first");
-        var answers = await Task.WhenAll(users.RecordBackupAsync(7, Patience, "second"), users.RecordBackupAsync(8, Patience));
+        await users.RecordBackupAsync(6, Timeout, "first");
+        var answers = await Task.WhenAll(users.RecordBackupAsync(7, Timeout, "second"), users.RecordBackupAsync(8, Timeout));
         Assert.Equal([ChangeCode.Done, ChangeCode.NotReady], answers.Select(static answer => answer.Code));
-        Assert.NotNull((await users.AddTokenAsync("admin", life: null, Patience)).Token);
+        Assert.NotNull((await users.AddTokenAsync("admin", life: null, Timeout)).Token);
 
         await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster[i].KillAsync()));
         await Claim.PassAsync(60);
@@ -85,10 +85,10 @@ public sealed class AccessTests
         var all = await AllAsync(cluster);
         using var audit = new AuditLog(path: null, NullLogger.Instance);
         await Claim.WithinAsync(News, () => all.All(static a => a.State.IsKnown), "everybody knows that there are no users");
-        await new UserChanges(all[0]).SetAsync("shop", [Right.Parse("read", out _)!], Patience);
+        await new UserChanges(all[0]).SetAsync("shop", [Right.Parse("read", out _)!], Timeout);
         foreach (var at in cutFromLeader < 0 ? all : [all[2]])
         {
-            var token = (await new UserChanges(at).AddTokenAsync("shop", life: null, Patience)).Token!;
+            var token = (await new UserChanges(at).AddTokenAsync("shop", life: null, Timeout)).Token!;
             await Claim.WithinAsync(News, () => all.All(access => MayRead(access, token)), "the token works everywhere");
             await Claim.PassAsync(2 * cluster.World.Random.NextDouble()); // The shard may become quiet.
             if (cutFromLeader >= 0)
@@ -96,7 +96,7 @@ public sealed class AccessTests
                 cluster.World.Network.Cut(cluster[cluster.LeaderOf(new ShardId(1))].Host, cluster[cutFromLeader].Host);
             }
 
-            Assert.Equal(ChangeCode.Done, (await new UserChanges(at).RevokeAsync("shop", exceptNewest: false, Patience)).Answer.Code);
+            Assert.Equal(ChangeCode.Done, (await new UserChanges(at).RevokeAsync("shop", exceptNewest: false, Timeout)).Answer.Code);
             Assert.False(MayRead(at, token));
             await Claim.WithinAsync(seconds, () => !all.Any(access => MayRead(access, token)), "the token has ended everywhere");
         }
@@ -113,7 +113,7 @@ public sealed class AccessTests
     public async Task A_node_that_stops_right_after_a_change_starts_alone_with_it()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
-        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
         await cluster[2].StopAsync();
         await Task.WhenAll(cluster[0].KillAsync(), cluster[1].KillAsync());
         await cluster[2].StartAsync();
@@ -129,7 +129,7 @@ public sealed class AccessTests
         {
             await Claim.WithinAsync(News, () => cluster.Running.All(i => cluster[i].Access.State.Version == round), "all know it");
             var answers = await Task.WhenAll(Enumerable.Range(0, 6).Select(
-                i => cluster[i % 3].Access.ReplaceAsync(round, Bytes($"{round} by {i}"), Patience)));
+                i => cluster[i % 3].Access.ReplaceAsync(round, Bytes($"{round} by {i}"), Timeout)));
             var winner = Assert.Single(Enumerable.Range(0, 6), i => answers[i].Code == ChangeCode.Done);
             Assert.Equal(5, answers.Count(static answer => answer.Code == ChangeCode.Refused));
             Assert.Equal((round + 1, $"{round} by {winner}"), Present(cluster[winner % 3].Access));
@@ -142,8 +142,8 @@ public sealed class AccessTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2, change: static o => o with { Mode = ShardMode.Quorum });
         await Claim.WithinAsync(0.1, () => cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen), "the epochs are open");
         var access = cluster[1].Access;
-        Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync(0, Bytes("v1"), Patience)).Code);
-        Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync(1, Bytes("v2"), Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
+        Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync(1, Bytes("v2"), Timeout)).Code);
         Assert.True(cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen));
         await IsConfirmedAsync(cluster);
 
@@ -158,28 +158,28 @@ public sealed class AccessTests
     public async Task It_outlasts_the_shard_that_kept_it()
     {
         var cluster = await SimulatedCluster.StartAsync(
-            3, shards: 2, change: static o => o with { RetiredPatience = TimeSpan.Zero });
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Access.ReplaceAsync(0, Bytes("v1"), Patience)).Code);
+            3, shards: 2, change: static o => o with { RetiredTimeout = TimeSpan.Zero });
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
         await cluster[1].RemoveShardAsync(1);
-        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(1, Bytes("v2"), Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(1, Bytes("v2"), Timeout)).Code);
         await ReplicasGoAsync(cluster);
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Access.ReplaceAsync(2, Bytes("v3"), Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Access.ReplaceAsync(2, Bytes("v3"), Timeout)).Code);
         await RestartWithoutCopiesAsync(cluster);
         await Claim.WithinAsync(1, () => cluster.Running.All(i => Present(cluster[i].Access) == (3, "v3")), "it is in the other log");
-        Assert.Equal(ChangeCode.Done, (await cluster[0].Access.ReplaceAsync(3, Bytes("v4"), Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[0].Access.ReplaceAsync(3, Bytes("v4"), Timeout)).Code);
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
     public async Task More_users_than_fit_into_one_entry_outlast_the_shard_that_kept_them()
     {
         var cluster = await SimulatedCluster.StartAsync(
-            3, shards: 2, change: static o => o with { RetiredPatience = TimeSpan.Zero });
+            3, shards: 2, change: static o => o with { RetiredTimeout = TimeSpan.Zero });
         for (var number = 1; number <= 5; number++)
         {
             var access = cluster[number % 3].Access;
             await Claim.WithinAsync(News, () => access.State.IsKnown && access.State.Version == (ulong)number - 1, "it is known");
             var page = AccessPage.Of(number, 1, new byte[AccessPage.MaxContentBytes]);
-            Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync((ulong)number - 1, AccessPages.Write([page]), Patience)).Code);
+            Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync((ulong)number - 1, AccessPages.Write([page]), Timeout)).Code);
         }
 
         await cluster[1].RemoveShardAsync(1);
@@ -194,12 +194,12 @@ public sealed class AccessTests
     public async Task Before_an_upgrade_is_finished_there_are_no_users()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with { Ring = Ring.First });
-        var early = await cluster[0].Access.ReplaceAsync(0, Bytes("v1"), Patience);
+        var early = await cluster[0].Access.ReplaceAsync(0, Bytes("v1"), Timeout);
         Assert.Equal(ChangeCode.NeedsUpgrade, early.Code);
         Assert.Contains("flotilla upgrade finish", early.Detail, StringComparison.Ordinal);
         await IsConfirmedAsync(cluster);
-        Assert.Equal(ChangeCode.Done, (await cluster[1].Changes.FinishUpgradeAsync(Patience)).Code);
-        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[1].Changes.FinishUpgradeAsync(Timeout)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
     }
 
     /// <summary>Those of all nodes, and of a new router that knows only the last node at first.</summary>

@@ -116,13 +116,13 @@ public sealed class AdoptionTests
         var node = cluster[cluster.Add(contact: null)];
         var start = node.StartAsync();
         await cluster.WaitsAsync(start, 3002, "Node n2");
-        await cluster[0].Changes.AddNodeAsync(new NodeId("n9"), node.Rpc, ShardChoice.All, Patience).EndsAsync(
+        await cluster[0].Changes.AddNodeAsync(new NodeId("n9"), node.Rpc, ShardChoice.All, ChangeTimeout).EndsAsync(
             ChangeCode.WrongNode, $"at {node.Rpc} node n2 answers there, not n9: check the name and the address");
         Assert.Equal([SimulatedCluster.Id(0)], cluster[0].Gateway.View.Shards[0].Voters);
 
         var joined = await cluster.JoinThroughAsync(0);
         await cluster.AreConnectedAsync();
-        await cluster[0].Changes.AddNodeAsync(joined.Options.NodeId, node.Rpc, ShardChoice.All, Patience).EndsAsync(
+        await cluster[0].Changes.AddNodeAsync(joined.Options.NodeId, node.Rpc, ShardChoice.All, ChangeTimeout).EndsAsync(
             ChangeCode.WrongNode, $"node n3 is at {joined.Rpc}, not at {node.Rpc}");
         Assert.False(start.IsCompleted);
     }

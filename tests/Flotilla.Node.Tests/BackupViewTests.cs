@@ -51,7 +51,7 @@ public sealed class BackupViewTests
         var cluster = await StartAsync();
         foreach (var shard in cluster[0].Gateway.View.Shards)
         {
-            await cluster[0].Changes.TransferAsync(shard.Shard, SimulatedCluster.Id(0), MembershipSteps.Patience).IsDoneAsync();
+            await cluster[0].Changes.TransferAsync(shard.Shard, SimulatedCluster.Id(0), MembershipSteps.ChangeTimeout).IsDoneAsync();
         }
 
         var (process, router) = await cluster.StartRouterAsync();

@@ -33,15 +33,15 @@ public sealed class ChangeOutcomeTests
     [SimulatedFact]
     public async Task A_node_that_has_not_heard_of_a_user_does_not_call_it_removed()
     {
-        var patience = TimeSpan.FromSeconds(3);
+        var timeout = TimeSpan.FromSeconds(3);
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await Claim.WithinAsync(1, () => cluster.Running.All(node => cluster[node].Access.State.IsKnown), "all know the users");
         var leader = cluster.LeaderOf(new ShardId(1));
         var behind = (leader + 1) % 3;
         cluster.CutOff(behind);
         var users = new UserChanges(cluster[leader].Access);
-        Assert.Equal(ChangeCode.Done, (await users.SetAsync("ann", [], patience)).Answer.Code);
-        Assert.NotEqual(ChangeCode.Done, (await new UserChanges(cluster[behind].Access).RemoveAsync("ann", patience)).Answer.Code);
-        Assert.Equal(ChangeCode.Done, (await users.RemoveAsync("nobody", patience)).Answer.Code);
+        Assert.Equal(ChangeCode.Done, (await users.SetAsync("ann", [], timeout)).Answer.Code);
+        Assert.NotEqual(ChangeCode.Done, (await new UserChanges(cluster[behind].Access).RemoveAsync("ann", timeout)).Answer.Code);
+        Assert.Equal(ChangeCode.Done, (await users.RemoveAsync("nobody", timeout)).Answer.Code);
     }
 }

@@ -10,7 +10,7 @@ namespace Flotilla.Node.Tests;
 public sealed class DivergenceTests
 {
     private static readonly ShardId Shard = new(1);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     [SimulatedFact, Slow]
     public async Task A_shard_that_is_added_later_is_equal_at_the_replicas_that_join_it()
@@ -62,7 +62,7 @@ public sealed class DivergenceTests
         {
             await Task.WhenAll(cluster[1].StopAsync(), cluster[2].StopAsync());
             await Claim.WithinAsync(0.01, () => cluster[0].Replica().Leader.IsNone, "n1 knows that it has no leader");
-            var recovered = await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Patience);
+            var recovered = await cluster[0].Changes.RecoverAsync(Shard, confirmed: true, Timeout);
             Assert.Equal((ChangeCode.Done, null), (recovered.Code, recovered.Detail));
             Assert.Single(cluster[0].Replica().Voters);
             await Task.WhenAll(cluster[1].StartAsync(), cluster[2].StartAsync());
@@ -75,7 +75,7 @@ public sealed class DivergenceTests
 
     private static async Task RemoveWitnessAsync(SimulatedCluster cluster)
     {
-        var removed = await cluster[1].Changes.RemoveNodeAsync(SimulatedCluster.Id(0), ShardChoice.All, Patience);
+        var removed = await cluster[1].Changes.RemoveNodeAsync(SimulatedCluster.Id(0), ShardChoice.All, Timeout);
         Assert.Equal((ChangeCode.Done, null), (removed.Code, removed.Detail));
     }
 
@@ -102,7 +102,7 @@ public sealed class DivergenceTests
         for (var i = 0; i < onTop; i++)
         {
             await cluster[1].Gateway.WriteAsync("k", "of the majority");
-            var moved = await cluster[1].Changes.TransferAsync(Shard, SimulatedCluster.Id(3 - cluster.LeaderOf(Shard)), Patience);
+            var moved = await cluster[1].Changes.TransferAsync(Shard, SimulatedCluster.Id(3 - cluster.LeaderOf(Shard)), Timeout);
             Assert.Equal(ChangeCode.Done, moved.Code);
         }
 

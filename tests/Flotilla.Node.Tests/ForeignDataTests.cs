@@ -68,7 +68,7 @@ public sealed class ForeignDataTests
         await cluster.VotesAsync(0.1, cluster[1]);
         for (var i = 1; i <= elections; i++)
         {
-            await cluster[0].Changes.TransferAsync(new ShardId(1), SimulatedCluster.Id(i % 3), Patience).IsDoneAsync();
+            await cluster[0].Changes.TransferAsync(new ShardId(1), SimulatedCluster.Id(i % 3), ChangeTimeout).IsDoneAsync();
         }
 
         await cluster.InTurnAsync(static node => node.StopAsync());

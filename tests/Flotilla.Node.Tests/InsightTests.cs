@@ -170,9 +170,9 @@ public sealed class InsightTests
 
         async Task SignInAsync(string name, string right)
         {
-            var (users, patience) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
-            await users.SetAsync(name, [Right.Parse(right, out _)!], patience);
-            var token = (await users.AddTokenAsync(name, life: null, patience)).Token!;
+            var (users, timeout) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
+            await users.SetAsync(name, [Right.Parse(right, out _)!], timeout);
+            var token = (await users.AddTokenAsync(name, life: null, timeout)).Token!;
             http.DefaultRequestHeaders.Authorization = new("Bearer", token);
             Assert.Equal("+OK", await redis.AskAsync("AUTH", token));
         }

@@ -76,7 +76,7 @@ public sealed class LargeMoveTests
         var cluster = await StartWithLargeShardAsync();
         var source = new ShardId(1);
         await Claim.PassAsync(30); // No node hands a shard over twice within this time.
-        await cluster[2].Changes.TransferAsync(source, SimulatedCluster.Id(2), MembershipSteps.Patience).IsDoneAsync();
+        await cluster[2].Changes.TransferAsync(source, SimulatedCluster.Id(2), MembershipSteps.ChangeTimeout).IsDoneAsync();
         foreach (var node in cluster.Nodes())
         {
             node.Host.DiskTime = TimeSpan.FromMilliseconds(300);

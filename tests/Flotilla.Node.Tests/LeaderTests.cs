@@ -20,7 +20,7 @@ public sealed class LeaderTests
         var (cluster, first) = await StartTogetherAsync();
         var other = (first + 1) % 3;
         await Claim.PassAsync(30); // No node hands a shard over twice within this time.
-        await cluster[other].Changes.TransferAsync(new ShardId(first + 1), Id(other), MembershipSteps.Patience).IsDoneAsync();
+        await cluster[other].Changes.TransferAsync(new ShardId(first + 1), Id(other), MembershipSteps.ChangeTimeout).IsDoneAsync();
         await MovesInDueTimeAsync(cluster, new ShardId(first + 1), first);
         Assert.True(cluster.Log.Has(2202, "leaders cost less on one node") && !cluster.Log.Has(2202, "--leaders spread"));
     }

@@ -86,7 +86,7 @@ public sealed class MembershipTests
         await cluster.AreConnectedAsync();
         await Claim.WithinAsync(0.7, () => wiped.Gateway.View.Local.All(static r => r.MembershipIsTaken), "it knows that it is no member");
         Assert.Contains(cluster.Log.Lines, static l => l.Text.Contains("this node with another data directory", StringComparison.Ordinal));
-        await cluster[1].Changes.AddNodeAsync(Id(0), null, ShardChoice.All, Patience)
+        await cluster[1].Changes.AddNodeAsync(Id(0), null, ShardChoice.All, ChangeTimeout)
             .EndsAsync(ChangeCode.MembershipIsTaken, "flotilla remove-node n1");
 
         await cluster[1].RemoveAsync(wiped).IsDoneAsync();
@@ -166,18 +166,19 @@ public sealed class MembershipTests
     {
         var cluster = await StartAsync(2, shards: 2, replicas: 2);
         var (joined, changes, nobody) = (await cluster.JoinThroughAsync(0), cluster[0].Changes, new NodeId("nobody"));
-        await cluster.InTurnAsync(node => node.Changes.AddNodeAsync(Id(2), joined.Rpc, ShardChoice.One(Shard), Patience).IsDoneAsync());
+        await cluster.InTurnAsync(
+            node => node.Changes.AddNodeAsync(Id(2), joined.Rpc, ShardChoice.One(Shard), ChangeTimeout).IsDoneAsync());
         Assert.Equal([3, 2], cluster[0].Gateway.View.Shards.Select(static shard => shard.Voters.Count));
 
-        await changes.RemoveNodeAsync(nobody, ShardChoice.All, Patience).EndsAsync(ChangeCode.Unknown);
-        await changes.AddNodeAsync(nobody, null, ShardChoice.All, Patience).EndsAsync(ChangeCode.Unknown);
-        await changes.SnapshotAsync(ShardChoice.One(new ShardId(9)), Patience).EndsAsync(ChangeCode.Unknown);
-        await changes.AddNodeAsync(nobody, new HostPort("n1", 1), ShardChoice.One(Shard), 2 * Patience)
+        await changes.RemoveNodeAsync(nobody, ShardChoice.All, ChangeTimeout).EndsAsync(ChangeCode.Unknown);
+        await changes.AddNodeAsync(nobody, null, ShardChoice.All, ChangeTimeout).EndsAsync(ChangeCode.Unknown);
+        await changes.SnapshotAsync(ShardChoice.One(new ShardId(9)), ChangeTimeout).EndsAsync(ChangeCode.Unknown);
+        await changes.AddNodeAsync(nobody, new HostPort("n1", 1), ShardChoice.One(Shard), 2 * ChangeTimeout)
             .EndsAsync(ChangeCode.Unreachable, "node nobody can't be reached at n1:1");
-        await changes.TransferAsync(new ShardId(2), Id(2), Patience).EndsAsync(ChangeCode.Refused);
+        await changes.TransferAsync(new ShardId(2), Id(2), ChangeTimeout).EndsAsync(ChangeCode.Refused);
 
         // The second of two voters can be removed. The last one can't, as no other node could replace it.
-        await changes.RemoveNodeAsync(Id(1), ShardChoice.One(new ShardId(2)), Patience).IsDoneAsync();
+        await changes.RemoveNodeAsync(Id(1), ShardChoice.One(new ShardId(2)), ChangeTimeout).IsDoneAsync();
         var alone = (await StartAsync(1, shards: 1))[0];
         await alone.RemoveAsync(alone).EndsAsync(ChangeCode.LastVoter);
     }
@@ -188,7 +189,7 @@ public sealed class MembershipTests
         var (node, born) = ((await StartAsync(3, shards: 1))[2], new ShardId(2));
         Assert.Equal(ChangeCode.Done, (await node.Changes.AddShardAsync(born, node.Http)).Code);
         await Claim.WithinAsync(0.005, () => node.Gateway.View.Shards.Count == 2, "the node knows its new shard");
-        await node.Changes.RemoveNodeAsync(Id(2), ShardChoice.One(born), 2 * Patience).IsDoneAsync();
+        await node.Changes.RemoveNodeAsync(Id(2), ShardChoice.One(born), 2 * ChangeTimeout).IsDoneAsync();
     }
 
     [SimulatedFact]
@@ -196,7 +197,7 @@ public sealed class MembershipTests
     {
         var cluster = await StartAsync(3, shards: 1);
         await cluster[2].KillAsync();
-        await cluster[0].Changes.RemoveNodeAsync(Id(1), ShardChoice.All, 2 * Patience)
+        await cluster[0].Changes.RemoveNodeAsync(Id(1), ShardChoice.All, 2 * ChangeTimeout)
             .EndsAsync(ChangeCode.WouldStop, "n3 can't be reached");
         await cluster[0].Gateway.WriteAsync("k", "v");
         Assert.Equal(3, cluster[0].Gateway.View.Shards[0].Voters.Count);
@@ -213,7 +214,7 @@ public sealed class MembershipTests
         WholeNode[] followers = [.. new[] { cluster[0], cluster[1], cluster[2] }.Except([leader])];
         Array.ForEach(followers, static node => node.Host.DiskHangs = true);
         await BeginRemovalAsync();
-        await leader.Changes.AddNodeAsync(Id(3), joined.Rpc, ShardChoice.All, 2 * Patience)
+        await leader.Changes.AddNodeAsync(Id(3), joined.Rpc, ShardChoice.All, 2 * ChangeTimeout)
             .EndsAsync(ChangeCode.Busy, "another change of its members is under way");
         await BeginRemovalAsync(); // The same change again is no second change.
         Array.ForEach(followers, static node => node.Host.DiskHangs = false);
@@ -240,15 +241,15 @@ public sealed class MembershipTests
     {
         var cluster = await StartAsync(3, shards: 2);
         var other = (cluster.LeaderOf(Shard) + 1) % 3;
-        await cluster[(other + 1) % 3].Changes.TransferAsync(Shard, Id(other), Patience).IsDoneAsync();
+        await cluster[(other + 1) % 3].Changes.TransferAsync(Shard, Id(other), ChangeTimeout).IsDoneAsync();
         Assert.Equal(other, cluster.LeaderOf(Shard));
-        await cluster[0].Changes.TransferAsync(Shard, default, Patience).IsDoneAsync();
+        await cluster[0].Changes.TransferAsync(Shard, default, ChangeTimeout).IsDoneAsync();
         Assert.DoesNotContain(cluster.LeaderOf(Shard), new[] { -1, other });
 
         await Claim.WithinAsync(
             0.5, () => cluster.Nodes().All(static node => node.Replicas.All(static one => one.LastApplied > LogIndex.Zero)),
             "all have begun");
-        var taken = await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        var taken = await cluster[0].Changes.SnapshotAsync(ShardChoice.All, ChangeTimeout).IsDoneAsync();
         Assert.Equal(2, taken.Shards.Count);
         Assert.All(taken.Shards, done => Assert.Contains(
             cluster[cluster.LeaderOf(done.Shard)].Gateway.View.Local, r => r.Shard == done.Shard && r.SnapshotIndex > LogIndex.Zero));

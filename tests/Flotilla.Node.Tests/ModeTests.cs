@@ -19,21 +19,21 @@ public sealed class ModeTests
     [SimulatedFact]
     public async Task A_switch_to_sync_is_done_once_writes_are_taken_and_until_then_names_the_node_that_is_missing()
     {
-        var (_, asked, dead) = (await StartAsync(ShardMode.Raft)).Roles();
+        var (_, queried, dead) = (await StartAsync(ShardMode.Raft)).Roles();
         await dead.KillAsync();
-        var begun = await asked.Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Second);
+        var begun = await queried.Changes.SetModeAsync(ShardMode.Sync, shards: null, force: false, Second);
         Assert.Equal(ChangeCode.UnderWay, begun.Code);
         Assert.Contains($"writes are refused: {dead.Options.NodeId} does not answer", begun.Shards[0].Detail, StringComparison.Ordinal);
-        await asked.SwitchAsync(ShardMode.Sync, HealAfter - 0.5);
-        await asked.Gateway.WriteAsync("a", "1");
+        await queried.SwitchAsync(ShardMode.Sync, HealAfter - 0.5);
+        await queried.Gateway.WriteAsync("a", "1");
 
         Incident? pause = null;
         await Claim.WithinAsync(
             1,
             () =>
             {
-                asked.Reports.Ask();
-                pause = asked.Reports.All.SelectMany(static process => process.Report.Incidents)
+                queried.Reports.Ask();
+                pause = queried.Reports.All.SelectMany(static process => process.Report.Incidents)
                     .FirstOrDefault(incident => incident.Kind == IncidentKind.Pause && incident.Node == dead.Options.NodeId);
                 return pause is not null;
             },

@@ -101,10 +101,10 @@ public sealed class OkToStopTests
         Assert.Contains(words, text, StringComparison.Ordinal);
     }
 
-    private static async Task<OkToStopDocument> AskAsync(WholeNode asked, params WholeNode[] stopping)
+    private static async Task<OkToStopDocument> AskAsync(WholeNode queried, params WholeNode[] stopping)
     {
         var names = string.Join(',', stopping.Select(static node => node.Options.NodeId));
-        var (status, text) = await asked.HttpGetAsync($"/raft/ok-to-stop?node={names}");
+        var (status, text) = await queried.HttpGetAsync($"/raft/ok-to-stop?node={names}");
         var answer = JsonSerializer.Deserialize(text, DocumentsJson.Default.OkToStopDocument)!;
         Assert.Equal(answer.OkToStop ? HttpStatusCode.OK : HttpStatusCode.Conflict, status);
         return answer;

@@ -18,7 +18,7 @@ public sealed class ProgressTests
     private const int QuotaExceeded = 122;
 
     private static readonly string Long = new('v', 50_000);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     public enum Fault
     {
@@ -218,7 +218,7 @@ public sealed class ProgressTests
 
         await cluster.StartAllAsync();
         await cluster[0].Gateway.WriteKeysAsync(5, Long, "cold");
-        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         await Claim.PassAsync(1);
         return cluster;
     }

@@ -18,7 +18,7 @@ public sealed class RecordsOnDiskTests
 
     private static readonly string Value = new('v', 1000);
     private static readonly string Long = new('v', 200_000);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     [SimulatedTheory(Seeds = "1"), Slow]
     [InlineData(ShardMode.Raft), InlineData(ShardMode.Sync), InlineData(ShardMode.Chain)]
@@ -124,7 +124,7 @@ public sealed class RecordsOnDiskTests
             using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
             Assert.Equal($":{step}", await redis.AskAsync("INCR", "counter"));
             node.Host.Disk.PowerOffAfter(step - 1);
-            _ = node.Changes.SnapshotAsync(ShardChoice.All, Patience);
+            _ = node.Changes.SnapshotAsync(ShardChoice.All, Timeout);
             await Claim.PassAsync(0.1);
             await node.KillAsync(losesPower: true);
             await node.StartAsync();
@@ -204,12 +204,12 @@ public sealed class RecordsOnDiskTests
         var cluster = await FilledAsync(1);
         var node = cluster[0];
         await node.Gateway.WriteKeysAsync(20, Long, "long");
-        await node.Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         using var http = cluster.HttpTo(0);
         _ = await http.CreateViewAsync(); // A view that nobody reads ends after 30 s.
         Command[] deletes = [.. Enumerable.Range(0, 20).Select(static key => Command.Delete(GatewayText.Bytes($"long{key}")))];
         _ = await node.Gateway.ExecuteManyAsync(deletes, CallOptions.Default);
-        await node.Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         var freed = node.Host.Records!.Bytes - (19L * Long.Length);
         await Claim.ThroughoutAsync(28, () => node.Host.Records.Bytes > freed, "the older view keeps the records");
         _ = await http.CreateViewAsync();
@@ -247,7 +247,7 @@ public sealed class RecordsOnDiskTests
         await Claim.PassAsync(0.3);
         await node.Gateway.RefusesAsync(ResultCode.Overloaded, "the memory of n1 is full");
 
-        await node.Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await node.Changes.FinishUpgradeAsync(Timeout).IsDoneAsync();
         await Claim.WithinAsync(0.1, () => !HasSnapshot(node), "a checkpoint replaces the snapshot");
         await node.KillAsync(losesPower: true);
         await node.StartAsync();
@@ -333,9 +333,9 @@ public sealed class RecordsOnDiskTests
         using var http = cluster.HttpTo(0);
         var backup = http.GetStringAsync("/backup?shard=1");
         await Claim.PassAsync(0.02);
-        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         await cluster[0].Gateway.WriteAsync("~last", "later");
-        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         Assert.False(backup.IsCompleted);
         Assert.DoesNotContain("~last", await backup, StringComparison.Ordinal);
 
@@ -372,7 +372,7 @@ public sealed class RecordsOnDiskTests
         await Claim.PassAsync(1.1);
         var isNoted = false;
         node.Host.Disk.Observer = (operation, name) => isNoted |= operation == DiskOperation.Rename && name == "identity.json.tmp";
-        await node.Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await node.Changes.FinishUpgradeAsync(Timeout).IsDoneAsync();
         await Claim.WithinAsync(0.1, () => !HasSnapshot(node), "a checkpoint replaces the snapshot");
         Assert.True(isNoted);
     }
@@ -432,7 +432,7 @@ public sealed class RecordsOnDiskTests
             Replica = options.Replica with { MaxCacheBytes = CacheBytes, Raft = options.Replica.Raft with { LogTailBytes = 0 } },
         });
         await cluster[0].Gateway.WriteKeysAsync(Keys, Value);
-        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Patience).IsDoneAsync();
+        await cluster[0].Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         return cluster;
     }
 }

@@ -19,15 +19,15 @@ public sealed class RecoverTests
         var cluster = await SimulatedCluster.StartAsync(3);
         var (survivor, keys) = (cluster[2], Enumerable.Range(0, 12).Select(static k => $"k{k}").ToArray());
         await Task.WhenAll(keys.Select(key => survivor.Gateway.WriteAsync(key, "v")));
-        await survivor.Changes.RecoverAsync(Shard, confirmed: false, Patience).EndsAsync(ChangeCode.Refused);
+        await survivor.Changes.RecoverAsync(Shard, confirmed: false, ChangeTimeout).EndsAsync(ChangeCode.Refused);
         await LoseTwoAsync(cluster);
         Assert.NotEqual(ResultCode.Ok, (await survivor.Gateway.PutAsync("in vain", "v")).Result.Code);
         foreach (var shard in survivor.Gateway.View.Shards.Select(static shard => shard.Shard))
         {
-            var plan = await survivor.Changes.RecoverAsync(shard, confirmed: false, Patience);
+            var plan = await survivor.Changes.RecoverAsync(shard, confirmed: false, ChangeTimeout);
             Assert.Equal((ChangeCode.UnderWay, -1), (plan.Code, cluster.LeaderOf(shard)));
             Assert.Matches("n3 has the newest log.*(n1, n2|n2, n1) are shut out for good", plan.Shards[0].Detail);
-            await survivor.Changes.RecoverAsync(shard, confirmed: true, Patience).EndsAsync(ChangeCode.Done);
+            await survivor.Changes.RecoverAsync(shard, confirmed: true, ChangeTimeout).EndsAsync(ChangeCode.Done);
         }
 
         await ReplaceAllAsync(survivor, "v", "w");
@@ -92,14 +92,14 @@ public sealed class RecoverTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await cluster[0].Gateway.WriteAsync("k", "v");
         await LoseTwoAsync(cluster);
-        var shown = (await cluster[2].Changes.RecoverAsync(Shard, confirmed: false, Patience)).Shards[0].Plan;
+        var shown = (await cluster[2].Changes.RecoverAsync(Shard, confirmed: false, ChangeTimeout)).Shards[0].Plan;
         await cluster[2].KillAsync();
         await cluster[0].StartAsync();
         var changes = cluster[0].Changes;
-        await changes.RecoverAsync(Shard, confirmed: true, Patience, shown)
+        await changes.RecoverAsync(Shard, confirmed: true, ChangeTimeout, shown)
             .EndsAsync(ChangeCode.Refused, "no longer those that were shown");
-        shown = (await changes.RecoverAsync(Shard, confirmed: false, Patience)).Shards[0].Plan;
-        await changes.RecoverAsync(Shard, confirmed: true, Patience, shown).EndsAsync(ChangeCode.Done);
+        shown = (await changes.RecoverAsync(Shard, confirmed: false, ChangeTimeout)).Shards[0].Plan;
+        await changes.RecoverAsync(Shard, confirmed: true, ChangeTimeout, shown).EndsAsync(ChangeCode.Done);
     }
 
     [SimulatedTheory(Seeds = "1"), InlineData(false), InlineData(true), Trait("Hazard", "72")]
@@ -118,7 +118,7 @@ public sealed class RecoverTests
 
         await cluster.InTurnAsync(static node => node.KillAsync(), 0, 1);
         await survivor.StartAsync();
-        var recovered = await survivor.Changes.RecoverAsync(Shard, confirmed: true, Patience);
+        var recovered = await survivor.Changes.RecoverAsync(Shard, confirmed: true, ChangeTimeout);
         Assert.Equal(ChangeCode.Done, recovered.Code);
         Assert.DoesNotContain("given again", recovered.Shards[0].Detail, StringComparison.Ordinal);
         Assert.All(await PutAsync(survivor, "lock", 30), version => Assert.True(held.Max().CompareTo(version) < 0, $"{version}"));
@@ -141,7 +141,7 @@ public sealed class RecoverTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options => options with { Mode = mode });
         await cluster[2].Gateway.WriteAsync("k", "v");
         await LoseTwoAsync(cluster);
-        await cluster[2].Changes.RecoverAsync(Shard, confirmed: true, Patience).EndsAsync(ChangeCode.Done);
+        await cluster[2].Changes.RecoverAsync(Shard, confirmed: true, ChangeTimeout).EndsAsync(ChangeCode.Done);
         await cluster[2].Gateway.WriteAsync("other", "w");
         Assert.Equal("v", await cluster[2].Gateway.ReadAsync("k", CallOptions.Default with { Stale = mode == ShardMode.Async }));
     }

@@ -101,7 +101,7 @@ public sealed class RegisterDiskTests
         var cluster = await SimulatedCluster.StartAsync(nodes, shards, change: options => options with
         {
             Mode = mode,
-            RetiredPatience = TimeSpan.FromSeconds(1),
+            RetiredTimeout = TimeSpan.FromSeconds(1),
             Wal = new WalOptions { SegmentBytes = 32 << 10 },
             Replica = options.Replica with { SnapshotLogBytes = 64 << 10 },
         });

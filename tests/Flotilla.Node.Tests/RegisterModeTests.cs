@@ -169,10 +169,10 @@ public sealed class RegisterModeTests
         // The first voter never issues a name. The write with the name of the second one gets no answer.
         var write = gateway.PutAsync("k", "v").AsTask();
         var (silent, _) = await NextAsync<WriteIdentity.NameWanted>(valueBytes: 0);
-        var (asked, wanted) = await NextAsync<WriteIdentity.NameWanted>(valueBytes: 0);
-        Assert.NotSame(silent, asked);
+        var (queried, wanted) = await NextAsync<WriteIdentity.NameWanted>(valueBytes: 0);
+        Assert.NotSame(silent, queried);
         var name = new RegisterName(new Data.Version(1, 1, 2, 1), 0);
-        asked.Reply(wanted.Id, CommandResult.OfDrawn(name));
+        queried.Reply(wanted.Id, CommandResult.OfDrawn(name));
         var (_, first) = await NextAsync<WriteIdentity.ByRegister>(valueBytes: 1);
         var (last, again) = await NextAsync<WriteIdentity.SameWrite>(valueBytes: 1);
         Assert.Equal(name, ((WriteIdentity.ByRegister)first.Command.WriteIdentity!).Name);

@@ -17,7 +17,7 @@ public sealed class RetiredShardTests
     public async Task A_retired_shard_goes_from_every_disk_also_from_that_of_a_node_that_was_down_and_never_comes_back()
     {
         // Genesis made this shard: a node that starts with an empty disk would begin it again, with its first slots.
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 2, change: static o => o with { RetiredPatience = TimeSpan.Zero });
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 2, change: static o => o with { RetiredTimeout = TimeSpan.Zero });
         await cluster[0].StoreKeysAsync(50);
         await cluster[0].Changes.SnapshotAsync(ShardChoice.One(Second), TimeSpan.FromSeconds(1));
         await cluster[2].KillAsync();
@@ -44,7 +44,7 @@ public sealed class RetiredShardTests
     [SimulatedTheory(Seeds = "1"), InlineData(true), InlineData(false)]
     public async Task A_crash_in_the_midst_of_the_removal_leaves_nothing_that_the_next_start_takes_for_a_shard(bool losesPower)
     {
-        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1, static o => o with { RetiredPatience = TimeSpan.Zero });
+        var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1, static o => o with { RetiredTimeout = TimeSpan.Zero });
         var node = cluster[0];
         await node.StoreKeysAsync(50);
         await node.AddShardAsync(2);

@@ -15,19 +15,19 @@ public sealed class RevokedTokenTests
     {
         var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
         var (process, router) = await cluster.StartRouterAsync();
-        var asked = cluster[(cluster.LeaderOf(new ShardId(1)) + behindLeader) % 4];
-        var (users, timeout) = (new UserChanges(asked.Access), TimeSpan.FromSeconds(3));
+        var queried = cluster[(cluster.LeaderOf(new ShardId(1)) + behindLeader) % 4];
+        var (users, timeout) = (new UserChanges(queried.Access), TimeSpan.FromSeconds(3));
         await users.SetAsync("ann", [], timeout);
         var token = (await users.AddTokenAsync("ann", life: null, timeout)).Token!;
         IAccess[] others =
-            [WholeNode.In(process, router.Access), .. cluster.Running.Where(i => cluster[i] != asked).Select(i => cluster[i].Access)];
+            [WholeNode.In(process, router.Access), .. cluster.Running.Where(i => cluster[i] != queried).Select(i => cluster[i].Access)];
         await Claim.WithinAsync(1, () => others.All(Accepts), "the token begins everywhere");
 
         await users.RevokeAsync("ann", exceptNewest: false, timeout);
-        Assert.False(Accepts(asked.Access));
+        Assert.False(Accepts(queried.Access));
         if (losesPower)
         {
-            await asked.KillAsync(losesPower);
+            await queried.KillAsync(losesPower);
             await Claim.WithinAsync(2, () => !others.Any(Accepts) || cluster.HasLeaders(), "another leader is elected");
         }
 

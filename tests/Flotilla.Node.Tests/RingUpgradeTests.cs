@@ -13,15 +13,16 @@ public sealed class RingUpgradeTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, change: static options => options with { Ring = Ring.First });
         var changes = cluster[0].Changes;
-        await changes.SetRingAsync(Ring.Newest, isPaused: false, 2 * Patience).EndsAsync(ChangeCode.Refused, "flotilla upgrade finish");
-        await changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await changes.SetRingAsync(
+            Ring.Newest, isPaused: false, 2 * ChangeTimeout).EndsAsync(ChangeCode.Refused, "flotilla upgrade finish");
+        await changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
         var load = await CheckedLoad.StartAsync(cluster, keys: 300);
 
         // The moves are paused first, so the new ring alone moves nothing.
         var before = Ranges();
-        await cluster[1].Changes.SetRingAsync(Ring.Newest, isPaused: true, Patience).IsDoneAsync();
+        await cluster[1].Changes.SetRingAsync(Ring.Newest, isPaused: true, ChangeTimeout).IsDoneAsync();
         await cluster.AllSeeAsync(0.05, static view => view.Shards.All(static s => s is { Ring: Ring.Newest, IsPaused: true }), "all know");
-        var waits = await changes.SetRingAsync(Ring.Newest, isPaused: null, Patience);
+        var waits = await changes.SetRingAsync(Ring.Newest, isPaused: null, ChangeTimeout);
         Assert.Equal(ChangeCode.UnderWay, waits.Code);
         Assert.All(waits.Shards, static shard => Assert.EndsWith("; moves are paused", shard.Detail, StringComparison.Ordinal));
         Assert.Equal(before, Ranges());
@@ -30,7 +31,7 @@ public sealed class RingUpgradeTests
         await cluster.HaveSharesAsync(0.05, 1, 2, 3);
         await load.CheckAsync();
         Assert.Empty(load.Failures);
-        await changes.SetRingAsync(Ring.First, isPaused: false, 2 * Patience).EndsAsync(ChangeCode.Refused);
+        await changes.SetRingAsync(Ring.First, isPaused: false, 2 * ChangeTimeout).EndsAsync(ChangeCode.Refused);
 
         // A new shard uses the new ring from the beginning.
         Assert.Equal(ChangeCode.Done, (await changes.AddShardAsync(new ShardId(4), null)).Code);

@@ -72,7 +72,7 @@ public sealed class SecondBootstrapTests
         await AllHaveKeysAsync(survivors, "old");
         await AllHaveKeysAsync(wiped, "second");
         Assert.Equal("old", await routed.ReadAsync("k0"));
-        await survivors[0].Changes.AddNodeAsync(wiped[1].Options.NodeId, wiped[1].Rpc, ShardChoice.All, Patience)
+        await survivors[0].Changes.AddNodeAsync(wiped[1].Options.NodeId, wiped[1].Rpc, ShardChoice.All, ChangeTimeout)
             .EndsAsync(ChangeCode.OtherCluster);
         foreach (var path in (string[])["/raft/status?node=n1", "/backup?shard=1&node=n1"])
         {
@@ -179,7 +179,7 @@ public sealed class SecondBootstrapTests
         async Task UpgradeAndStopAsync(string who)
         {
             await cluster[0].Gateway.WriteAsync("who", who);
-            await cluster[0].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+            await cluster[0].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
             await Claim.PassAsync(2.1);
             Assert.All(cluster.Nodes(), node => Assert.Equal(clusterId, node.Gateway.View.ClusterId));
             await cluster.InTurnAsync(static node => node.StopAsync());
@@ -191,7 +191,7 @@ public sealed class SecondBootstrapTests
     {
         var cluster = await GrowAsync(firstNodes: 3, EarlierLevel);
         WholeNode[] survivors = [cluster[3], cluster[4]];
-        await survivors[0].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await survivors[0].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(2.1);
         var twins = await BootstrapTwinAsync(cluster, survivors);
 
@@ -208,10 +208,10 @@ public sealed class SecondBootstrapTests
         var cluster = await GrowAsync(firstNodes: 3, EarlierLevel);
         WholeNode[] survivors = [cluster[3], cluster[4]];
         var early = await StartRouterAsync();
-        await survivors[0].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await survivors[0].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(2.1);
         var twins = await BootstrapTwinAsync(cluster, survivors);
-        await twins[0].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await twins[0].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(2.1);
 
         var late = await StartRouterAsync();
@@ -236,7 +236,7 @@ public sealed class SecondBootstrapTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with { Level = EarlierLevel });
         await cluster[0].Gateway.WriteAsync("k", "before");
-        await cluster[0].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await cluster[0].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
         await cluster[2].KillAsync();
         await Claim.PassAsync(3);
         await cluster.InTurnAsync(static node => node.KillAsync(), 0, 1);

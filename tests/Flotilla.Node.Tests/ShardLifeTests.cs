@@ -10,7 +10,7 @@ namespace Flotilla.Node.Tests;
 public sealed class ShardLifeTests
 {
     private static readonly ShardId Fourth = new(4);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     [SimulatedFact, Slow]
     public async Task A_removal_that_was_answered_outlasts_the_power_of_all_nodes()
@@ -28,7 +28,7 @@ public sealed class ShardLifeTests
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         await cluster[0].StoreKeysAsync(300);
-        await using var writers = new Writers(cluster[0].Gateway, cluster[1].Gateway, cluster[2].Gateway) { Pause = Patience / 10 };
+        await using var writers = new Writers(cluster[0].Gateway, cluster[1].Gateway, cluster[2].Gateway) { Pause = Timeout / 10 };
         var added = await cluster[1].Changes.AddShardAsync(Fourth, cluster[2].Http);
         Assert.Equal((ChangeCode.Done, "joining", SimulatedCluster.Id(2)), (added.Code, added.State, added.Node));
         await Claim.WithinAsync(0.02, () => cluster.Running.All(i => cluster[i].ViewOf(4) is not null), "all hear of it with one sync");
@@ -37,7 +37,7 @@ public sealed class ShardLifeTests
         await IsRefusedAsync("exists already");
         await cluster[2].HasKeysAsync(300);
 
-        var removed = await cluster[0].Changes.RemoveShardAsync(Fourth, Patience);
+        var removed = await cluster[0].Changes.RemoveShardAsync(Fourth, Timeout);
         Assert.Equal((ChangeCode.Done, "leaving"), (removed.Code, removed.State));
         await cluster.HaveSharesAsync(Shrinking, 1, 2, 3);
         await IsRefusedAsync("not used twice");
@@ -63,7 +63,7 @@ public sealed class ShardLifeTests
         await gateway.WriteAsync("first", "1");
         var (random, owners, shards) = (cluster.World.Random, new SlotOwners(), new List<int> { 1, 2, 3 });
         await using var sampler = new Repeated(1, 0.05, _ => owners.SampleAsync(cluster[random.Next(3)], random.Next(1, 7)));
-        await using var writers = new Writers(gateway) { Pause = Patience / 10 };
+        await using var writers = new Writers(gateway) { Pause = Timeout / 10 };
         foreach (var shard in new[] { 4, 5, 6, 6, 5, 4, 3 })
         {
             var (slots, leaves) = (cluster[0].ViewOf(shard).SlotCount(), shards.Remove(shard));
@@ -111,10 +111,10 @@ public sealed class ShardLifeTests
     public async Task The_last_active_shard_stays_and_unknown_ones_are_named()
     {
         var changes = (await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1))[0].Changes;
-        var last = await changes.RemoveShardAsync(new ShardId(1), Patience);
+        var last = await changes.RemoveShardAsync(new ShardId(1), Timeout);
         Assert.Equal(ChangeCode.Refused, last.Code);
         Assert.Contains("last active shard", last.Detail, StringComparison.Ordinal);
-        Assert.Equal(ChangeCode.Unknown, (await changes.RemoveShardAsync(new ShardId(9), Patience)).Code);
+        Assert.Equal(ChangeCode.Unknown, (await changes.RemoveShardAsync(new ShardId(9), Timeout)).Code);
         var nowhere = await changes.AddShardAsync(new ShardId(2), new Contracts.HostPort("127.0.0.1", 1));
         Assert.Equal(ChangeCode.Unknown, nowhere.Code);
         Assert.Contains("n1 (HTTP", nowhere.Detail, StringComparison.Ordinal);

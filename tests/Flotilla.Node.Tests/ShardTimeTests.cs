@@ -78,7 +78,7 @@ public sealed class ShardTimeTests
         var firstId = await AskAsync(cluster[0], "XADD s * f v");
         await AskAsync(cluster[0], "XREADGROUP GROUP g c STREAMS s >");
 
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(10);
         Assert.DoesNotContain(cluster.Nodes(), static node => node.Warns());
         await AssertRightTimeAsync(cluster[1]);
@@ -92,7 +92,7 @@ public sealed class ShardTimeTests
     public async Task Expiry_times_stay_in_moves_transactions_restarts_and_register_modes_although_the_offsets_of_shards_differ()
     {
         var cluster = await StartSkewedAsync();
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(0.1);
         var endMs = NowMs + HourMs;
         await ForAllKeysAsync(key => AskAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
@@ -120,7 +120,7 @@ public sealed class ShardTimeTests
     public async Task A_new_shard_whose_first_voter_has_a_wrong_clock_ends_no_record_that_moves_there()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: AtEarlierLevel);
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         var endMs = NowMs + HourMs;
         await ForAllKeysAsync(key => AskAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
         cluster[0].Host.ClockOffset = Day;

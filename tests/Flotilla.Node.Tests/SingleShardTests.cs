@@ -80,7 +80,7 @@ public sealed class SingleShardTests
         await ComesBackEmptyAsync(first, "Shard 1: node 1-1");
         Assert.Equal("1", await first.Gateway.ReadAsync("a"));
         await third.RemoveAsync(first).IsDoneAsync();
-        await third.Changes.AddNodeAsync(first.Options.NodeId, first.Rpc, ShardChoice.Hosted, Patience).IsDoneAsync();
+        await third.Changes.AddNodeAsync(first.Options.NodeId, first.Rpc, ShardChoice.Hosted, ChangeTimeout).IsDoneAsync();
 
         // Shard 2 has only one node, so its records are gone for good. The other nodes know the shard, so no empty shard replaces it.
         await ComesBackEmptyAsync(second, "Shard 2: node 2-1");
@@ -142,8 +142,8 @@ public sealed class SingleShardTests
         Assert.Equal(ChangeCode.OtherShard, (await changes.AddShardAsync(five, fourth.Http)).Code);
 
         // The node refuses to join another shard. Asked to join all shards, it joins its own.
-        await changes.AddNodeAsync(born.Node, null, ShardChoice.One(new ShardId(1)), Patience).EndsAsync(ChangeCode.OtherShard);
-        var all = await changes.AddNodeAsync(born.Node, null, ShardChoice.All, Patience).IsDoneAsync();
+        await changes.AddNodeAsync(born.Node, null, ShardChoice.One(new ShardId(1)), ChangeTimeout).EndsAsync(ChangeCode.OtherShard);
+        var all = await changes.AddNodeAsync(born.Node, null, ShardChoice.All, ChangeTimeout).IsDoneAsync();
         Assert.Equal(four, Assert.Single(all.Shards).Shard);
     }
 
@@ -198,7 +198,7 @@ public sealed class SingleShardTests
     private async Task AddToShardAsync(WholeNode member, WholeNode node)
     {
         await _cluster.WaitsAsync(node.StartAsync(), 3002, $"Node {node.Options.NodeId} belongs");
-        var added = await member.Changes.AddNodeAsync(node.Options.NodeId, node.Rpc, ShardChoice.Hosted, Patience).IsDoneAsync();
+        var added = await member.Changes.AddNodeAsync(node.Options.NodeId, node.Rpc, ShardChoice.Hosted, ChangeTimeout).IsDoneAsync();
         Assert.Single(added.Shards);
     }
 }

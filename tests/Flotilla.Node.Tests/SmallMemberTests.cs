@@ -13,7 +13,7 @@ public sealed class SmallMemberTests
     /// <summary>Half of it is for data, and an eighth for the records of one command.</summary>
     private const int SmallHeapBytes = 8 << 20;
 
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     [SimulatedFact(Seeds = "1")]
     public async Task An_absent_member_bounds_commands_also_after_a_restart_of_the_others_until_it_is_removed()
@@ -31,7 +31,7 @@ public sealed class SmallMemberTests
         await Claim.WithinAsync(5, cluster.HasLeaders, "a leader");
         Assert.Contains("more than 1 MiB", await AskAsync(cluster, ["DEL", .. keys]), StringComparison.Ordinal);
 
-        await cluster[0].Changes.RemoveNodeAsync(SimulatedCluster.Id(2), ShardChoice.All, Patience).IsDoneAsync();
+        await cluster[0].Changes.RemoveNodeAsync(SimulatedCluster.Id(2), ShardChoice.All, Timeout).IsDoneAsync();
         await Claim.PassAsync(0.5);
         Assert.Equal($":{keys.Length}", await AskAsync(cluster, ["DEL", .. keys]));
     }

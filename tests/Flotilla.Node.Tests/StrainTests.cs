@@ -63,12 +63,12 @@ public sealed class StrainTests
         _ = await AskAsync(await cluster.RedisToAsync(1), "GET hot");
         cluster[1].Process.IsFrozen = true;
         var hasty = TrafficAsync("1S");
-        var patient = TrafficAsync("30S");
+        var withLongTimeout = TrafficAsync("30S");
         await Claim.PassAsync(6);
         cluster[1].Process.IsFrozen = false;
 
         Assert.Equal(["n2"], (await hasty).Missing);
-        Assert.Equal("hot", Assert.Single((await patient).Keys).Key);
+        Assert.Equal("hot", Assert.Single((await withLongTimeout).Keys).Key);
 
         async Task<TrafficDocument> TrafficAsync(string timeout)
         {

@@ -41,7 +41,7 @@ public sealed class StuckTransactionTests
     {
         var cluster = await LoseTwoInATransferAsync();
         await RecoverAsync(cluster[2], 2);
-        await cluster[2].Changes.SnapshotAsync(ShardChoice.One(new ShardId(2)), Patience).IsDoneAsync();
+        await cluster[2].Changes.SnapshotAsync(ShardChoice.One(new ShardId(2)), ChangeTimeout).IsDoneAsync();
         var added = await cluster.JoinThroughAsync(2);
         await Claim.WithinAsync(
             10, () => added.Gateway.View.Local.Any(static r => r is { Standing: Standing.Voter, Transactions.Open: 1 }), "n4 has the part");
@@ -55,7 +55,7 @@ public sealed class StuckTransactionTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
         await cluster[0].TouchAllAsync();
-        await cluster[2].Changes.TransferAsync(new ShardId(2), SimulatedCluster.Id(2), Patience).IsDoneAsync();
+        await cluster[2].Changes.TransferAsync(new ShardId(2), SimulatedCluster.Id(2), ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(0.2);
         cluster.World.Network.Hold(cluster[2].Host, cluster[0].Host);
         _ = cluster[0].Gateway.TransferAsync(cluster[0].AccountIn(1), cluster[0].AccountIn(2), 5);
@@ -67,7 +67,7 @@ public sealed class StuckTransactionTests
 
     private static async Task RecoverAsync(WholeNode survivor, int shard)
     {
-        var answer = await survivor.Changes.RecoverAsync(new ShardId(shard), confirmed: true, Patience).IsDoneAsync();
+        var answer = await survivor.Changes.RecoverAsync(new ShardId(shard), confirmed: true, ChangeTimeout).IsDoneAsync();
         Assert.Contains("may be left half", answer.Shards[0].Detail, StringComparison.Ordinal);
     }
 }

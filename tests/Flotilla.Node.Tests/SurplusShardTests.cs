@@ -10,7 +10,7 @@ public sealed class SurplusShardTests
     [SimulatedFact(Seeds = "1"), Slow]
     public async Task Of_two_groups_born_under_one_number_one_retires_and_the_other_gets_its_share()
     {
-        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static o => o with { RetiredPatience = TimeSpan.Zero });
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static o => o with { RetiredTimeout = TimeSpan.Zero });
         await cluster[0].StoreKeysAsync(50);
 
         // Neither side can know which shard the other creates.

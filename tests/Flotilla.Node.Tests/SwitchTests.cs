@@ -69,14 +69,14 @@ public sealed class SwitchTests
                 await load.CheckAsync(); // All modes before are linearizable.
             }
 
-            var ((leader, asked, _), failures) = (cluster.Roles(), writers.Failures.Count);
-            var switching = asked.SwitchAsync(to, seconds: 4);
+            var ((leader, queried, _), failures) = (cluster.Roles(), writers.Failures.Count);
+            var switching = queried.SwitchAsync(to, seconds: 4);
             await Claim.PassAsync(cluster.World.Random.NextDouble() * 0.02); // The leader's part takes about that long.
             await leader.KillAsync();
             await Claim.PassAsync(0.5);
             await leader.StartAsync();
             await switching;
-            await Claim.WithinAsync(0.5, () => cluster.HasLeaders() && leader.Applied().SequenceEqual(asked.Applied()), "it is back");
+            await Claim.WithinAsync(0.5, () => cluster.HasLeaders() && leader.Applied().SequenceEqual(queried.Applied()), "it is back");
             await writers.MoreAsync(8);
             var put = (await router.PutAsync("k", "v")).Result;
             Assert.True(put.Code == ResultCode.Ok && put.Version.CompareTo(version) > 0, $"{from} to {to}: {put} after {version}");

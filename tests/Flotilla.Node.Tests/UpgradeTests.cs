@@ -27,9 +27,9 @@ public sealed class UpgradeTests
         await cluster[2].StartAsync();
         await cluster.AllSeeAsync(0.1, static view => view.Upgrade is { InTheWay: [] }, "nobody is in the way");
 
-        await cluster[1].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await cluster[1].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
         Assert.All(cluster[1].Gateway.View.Shards, static shard => Assert.Equal(FormatLevel.Newest, shard.Level));
-        await cluster[2].Changes.FinishUpgradeAsync(Patience).IsDoneAsync();
+        await cluster[2].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
 
         // A new shard begins at the first level, and then follows the others.
         Assert.Equal(ChangeCode.Done, (await node.Changes.AddShardAsync(new ShardId(4), null)).Code);

@@ -9,7 +9,7 @@ public sealed class WatchMoveTests
     public async Task Each_write_comes_once_and_in_order_while_its_slot_goes_to_a_new_shard_and_back(bool spreadsLeaders)
     {
         var cluster = await SimulatedCluster.StartAsync(
-            3, change: o => o with { SpreadsLeaders = spreadsLeaders, RetiredPatience = TimeSpan.FromSeconds(1) });
+            3, change: o => o with { SpreadsLeaders = spreadsLeaders, RetiredTimeout = TimeSpan.FromSeconds(1) });
         var (process, router) = await cluster.StartRouterAsync();
         await using var atNode = await WatchLog.StartAsync(cluster[0].Watches);
         await using var atRouter = await WatchLog.StartAsync(WholeNode.In(process, router.Watches));

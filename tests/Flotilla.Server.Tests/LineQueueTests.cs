@@ -4,7 +4,7 @@ namespace Flotilla.Server.Tests;
 
 public sealed class LineQueueTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(30);
 
     [Fact]
     public void Nobody_waits_for_a_reader_who_does_not_read_and_the_newest_lines_are_kept()
@@ -13,7 +13,7 @@ public sealed class LineQueueTests
         using (var queue = new LineQueue(pipe))
         {
             queue.WriteLine("first");
-            Assert.True(pipe.IsWritten.Wait(Patience, TestContext.Current.CancellationToken));
+            Assert.True(pipe.IsWritten.Wait(Timeout, TestContext.Current.CancellationToken));
 
             // Three times what may wait; a writer that waited would never come to the end.
             var line = new string('x', 1000);
@@ -70,7 +70,7 @@ public sealed class LineQueueTests
         public override void Write(ReadOnlySpan<byte> buffer)
         {
             IsWritten.Set();
-            _released.Wait(Patience);
+            _released.Wait(Timeout);
             base.Write(buffer);
         }
     }

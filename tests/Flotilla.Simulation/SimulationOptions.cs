@@ -389,7 +389,7 @@ public sealed record SimulationOptions
             CheckpointBytes = hand.Hit(0.3) ? 16 << 20 : hand.Between(500, 20_000),
             Replica = options.Replica with
             {
-                MergePatienceMs = (int)hand.Between(200, 1_500),
+                MergeTimeoutMs = (int)hand.Between(200, 1_500),
                 LogWishMs = (int)hand.Between(100, 1_000),
                 Registers = new Registers.RegisterOptions
                 {
@@ -443,7 +443,7 @@ public sealed record SimulationOptions
                 RoundMs = hand.Between(1, 30),
                 RetryMs = hand.Between(30, 200),
                 SlowRetryMs = hand.Between(200, 2_000),
-                PatienceMs = hand.Between(1_000, 6_000),
+                TimeoutMs = hand.Between(1_000, 6_000),
                 FrozenMs = hand.Between(40, 1_500),
             }),
         },

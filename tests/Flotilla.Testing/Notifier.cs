@@ -4,7 +4,7 @@ namespace Flotilla.Testing;
 public sealed class Notifier
 {
     // It only ends waits that never succeed.
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(90);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(90);
 
     private TaskCompletionSource? _next;
 
@@ -12,13 +12,13 @@ public sealed class Notifier
     public void Notify() => Interlocked.Exchange(ref _next, null)?.SetResult();
 
     /// <summary>Checks a condition now and after each <see cref="Notify"/>, until it is true.</summary>
-    /// <exception cref="TimeoutException">It is still false after <paramref name="patience"/>, or 90 s.</exception>
-    public Task UntilAsync(Func<bool> condition, string what, TimeSpan? patience = null) => UntilAsync(condition, () => what, patience);
+    /// <exception cref="TimeoutException">It is still false after <paramref name="timeout"/>, or 90 s.</exception>
+    public Task UntilAsync(Func<bool> condition, string what, TimeSpan? timeout = null) => UntilAsync(condition, () => what, timeout);
 
     /// <inheritdoc cref="UntilAsync(Func{bool}, string, TimeSpan?)"/>
-    public async Task UntilAsync(Func<bool> condition, Func<string> what, TimeSpan? patience = null)
+    public async Task UntilAsync(Func<bool> condition, Func<string> what, TimeSpan? timeout = null)
     {
-        using var limit = new CancellationTokenSource(patience ?? Patience);
+        using var limit = new CancellationTokenSource(timeout ?? Timeout);
 
         // The next notification is taken before the check, so that none is missed in between.
         for (var notified = Next(); !condition(); notified = Next())
@@ -26,7 +26,7 @@ public sealed class Notifier
             await notified.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (limit.IsCancellationRequested)
             {
-                throw new TimeoutException($"not within {(patience ?? Patience).TotalSeconds} s: {what()}");
+                throw new TimeoutException($"not within {(timeout ?? Timeout).TotalSeconds} s: {what()}");
             }
         }
     }

@@ -13,20 +13,20 @@ public sealed class RedisConnection : IDisposable
 {
     private readonly RespReplyReader _replies = new();
     private readonly LoopSocket _socket;
-    private readonly TimeSpan _patience;
+    private readonly TimeSpan _timeout;
     private Stream _stream;
 
-    private RedisConnection(LoopSocket socket, TimeSpan patience) => (_socket, _stream, _patience) = (socket, socket, patience);
+    private RedisConnection(LoopSocket socket, TimeSpan timeout) => (_socket, _stream, _timeout) = (socket, socket, timeout);
 
     /// <summary>Connects to a port of this machine.</summary>
     /// <param name="port">The port.</param>
     /// <param name="protocol">The version of the protocol, 2 or 3.</param>
     public static Task<RedisConnection> OpenAsync(int port, int protocol = 2) => OpenAsync(new HostPort("127.0.0.1", port), protocol);
 
-    /// <summary>Connects to any address, also in the simulator. Each wait ends after <paramref name="patience"/>, or a minute.</summary>
-    public static async Task<RedisConnection> OpenAsync(HostPort address, int protocol = 2, TimeSpan? patience = null)
+    /// <summary>Connects to any address, also in the simulator. Each wait ends after <paramref name="timeout"/>, or a minute.</summary>
+    public static async Task<RedisConnection> OpenAsync(HostPort address, int protocol = 2, TimeSpan? timeout = null)
     {
-        var limit = patience ?? TimeSpan.FromMinutes(1);
+        var limit = timeout ?? TimeSpan.FromMinutes(1);
         var socket = await Machine.Current.ConnectAsync(address, limit);
         var connection = new RedisConnection(Machine.Current.SharedLoops.Next().Add(socket), limit);
         if (protocol != 2)
@@ -74,7 +74,7 @@ public sealed class RedisConnection : IDisposable
     /// <summary>Sends any text.</summary>
     public async Task WriteAsync(string text)
     {
-        await _stream.WriteAsync(Encoding.UTF8.GetBytes(text)).AsTask().Within(_patience);
+        await _stream.WriteAsync(Encoding.UTF8.GetBytes(text)).AsTask().Within(_timeout);
         await Task.Yield(); // The caller must not continue on the loop.
     }
 
@@ -90,7 +90,7 @@ public sealed class RedisConnection : IDisposable
             int count;
             try
             {
-                count = await _stream.ReadAsync(_replies.Room(16 << 10)).AsTask().Within(_patience);
+                count = await _stream.ReadAsync(_replies.Room(16 << 10)).AsTask().Within(_timeout);
             }
             catch (IOException)
             {

@@ -5,7 +5,7 @@
 #   tests/acceptance/installed.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
-patience_s=120
+timeout_s=120
 logs="data/dev/logs/*.log dev.log samples/*/log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
@@ -73,7 +73,7 @@ run() {
 # run_with_logs SAMPLE: each line of its file "prints-among" must begin a line of its output, which also has the logs of libraries.
 run_with_logs() {
     local expected
-    step "timeout $patience_s dotnet samples/$1/bin/Debug/net10.0/$1.dll"
+    step "timeout $timeout_s dotnet samples/$1/bin/Debug/net10.0/$1.dll"
     [ "$code" -eq 0 ] || fail "the sample $1 exited with code $code"
     while read -r expected; do
         [[ $'\n'$said == *$'\n'"$expected"* ]] || fail "the sample $1 did not print '$expected'"

@@ -7,7 +7,7 @@
 #   tests/acceptance/kv-on-raft-library.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
-patience_s=60
+timeout_s=60
 logs="node*.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 export FLOTILLA_REQUEST_TIMEOUT=30s # The README's curl commands run once, however busy the machine is.

@@ -6,7 +6,7 @@
 #   tests/acceptance/manual.sh          exit code 0 and "accepted", or what did not work and exit code 1
 set -euo pipefail
 
-patience_s=60
+timeout_s=60
 logs="said bench.log flotilla-?.log machines/*/var/lib/flotilla.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
@@ -46,7 +46,7 @@ run() {
     local began=$SECONDS code=0
     printf '%% %s: %s' "$1" "$2"
     : > said
-    FLOTILLA_TIMEOUT=${patience_s}s eval "$2" >> said 2>&1 < /dev/null || code=$?
+    FLOTILLA_TIMEOUT=${timeout_s}s eval "$2" >> said 2>&1 < /dev/null || code=$?
     cat said >> heard
     if [ "$code" -ne 0 ]; then
         wrong+=("$1 ended with exit code $code: $2$(tail -n 5 said)")

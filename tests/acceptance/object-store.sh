@@ -7,7 +7,7 @@
 set -euo pipefail
 
 records=${RECORDS:-24000} nodes=${NODES:-1}
-patience_s=120
+timeout_s=120
 logs="n?.log store.log proxy.log backup.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
@@ -26,7 +26,7 @@ ports=$((1000 + RANDOM % 1000))
 trap 'stop KILL; rm -f /tmp/seaweedfs-*-grpc-$((ports + 1000))[1-4].sock' EXIT
 umask 077
 export FLOTILLA_S3_ENDPOINT=http://127.0.0.1:8300 FLOTILLA_S3_ACCESS_KEY=ann FLOTILLA_S3_SECRET_KEY_FILE=secret
-export FLOTILLA_TIMEOUT=${patience_s}s no_proxy=127.0.0.1
+export FLOTILLA_TIMEOUT=${timeout_s}s no_proxy=127.0.0.1
 nightly='s3://shop/every night+ü/'
 
 s3() { curl -fsS --aws-sigv4 aws:amz:us-east-1:s3 --user ann:sesame -X "$1" "http://127.0.0.1:${ports}4/$2" "${@:3}"; }

@@ -4,7 +4,7 @@
 #   tests/acceptance/runner.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
-patience_s=120
+timeout_s=120
 logs="output"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 needs git

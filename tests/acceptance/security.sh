@@ -5,7 +5,7 @@
 #   tests/acceptance/security.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
-patience_s=60
+timeout_s=60
 logs="n?.log bench.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 

@@ -6,7 +6,7 @@
 #   tests/acceptance/workers.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
-patience_s=120
+timeout_s=120
 logs="logs/*.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 

@@ -7,7 +7,7 @@
 #   tests/release/debian.sh EARLIER.deb    upgrades from this package to that of scripts/release.sh instead
 set -euo pipefail
 
-patience_s=60
+timeout_s=60
 logs="bench.log machines/*/copy/var/lib/flotilla.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/../acceptance/shared/prelude.sh"
 processor=$(dpkg --print-architecture)
@@ -176,7 +176,7 @@ if [ "${1:-}" != --inside ]; then
 fi
 
 [ $$ -eq 1 ] || fail "this needs namespaces"
-export machines=$PWD/machines machines_functions=$root/tests/acceptance/shared/machines/functions.sh FLOTILLA_TIMEOUT=${patience_s}s
+export machines=$PWD/machines machines_functions=$root/tests/acceptance/shared/machines/functions.sh FLOTILLA_TIMEOUT=${timeout_s}s
 PATH=$(dirname "$machines_functions"):$PATH
 . "$machines_functions"
 begin_network

@@ -8,7 +8,7 @@
 #   tests/release/stock-debian.sh [root|user [STEP…]]        the logs stay in artifacts/stock-debian
 set -euo pipefail
 
-patience_s=1200
+timeout_s=1200
 logs="dev.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/../acceptance/shared/prelude.sh"
 libraries=ca-certificates,libicu72,libssl3,libstdc++6

@@ -5,7 +5,7 @@
 #   tests/release/suites.sh ['COMMAND']        SUITES='Cli manual' runs only these suites, and SUITES='' none
 set -euo pipefail
 
-patience_s=60
+timeout_s=60
 logs="dev.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/../acceptance/shared/prelude.sh"
 

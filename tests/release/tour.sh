@@ -5,7 +5,7 @@
 #   tests/release/tour.sh [archive] [tool] [clone]        exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
-patience_s=60
+timeout_s=60
 logs="dev.log data/dev/logs/*.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/../acceptance/shared/prelude.sh"
 

@@ -43,14 +43,14 @@ internal static class NewVersions
 
     /// <summary>
     /// Asks until all shards have begun new versions, or one says that it can't. Returns a warning if versions may repeat, and the last
-    /// answer if the cluster refuses this client, or was unavailable for all of <paramref name="patience"/>.
+    /// answer if the cluster refuses this client, or was unavailable for all of <paramref name="timeout"/>.
     /// </summary>
     /// <param name="options">How to reach the cluster.</param>
     /// <param name="above">The highest mode epoch in the backup.</param>
-    /// <param name="patience">How long to ask.</param>
+    /// <param name="timeout">How long to ask.</param>
     /// <param name="stop">Cancels the request.</param>
     public static async Task<(string? Warning, DocumentResult<ChangeDocument>? Failure)> BeginAsync(
-        FlotillaClientOptions options, uint above, TimeSpan patience, CancellationToken stop)
+        FlotillaClientOptions options, uint above, TimeSpan timeout, CancellationToken stop)
     {
         using var client = new FlotillaClient(options with { Timeout = AttemptTimeout, ReadAttemptTimeout = AttemptTimeout });
         var started = options.TimeProvider.GetTimestamp();
@@ -68,7 +68,7 @@ internal static class NewVersions
             }
 
             var isOpen = result.Document is not null || result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown;
-            if (isOpen && options.TimeProvider.GetElapsedTime(started) < patience)
+            if (isOpen && options.TimeProvider.GetElapsedTime(started) < timeout)
             {
                 await Task.Delay(Pause, options.TimeProvider, stop);
                 continue;

@@ -26,7 +26,7 @@ internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source,
     /// </summary>
     public async Task<string?> FetchAsync(ulong clusterId, IReadOnlyList<int> shards, CancellationToken stop)
     {
-        var (time, patience) = (client.Options.TimeProvider, client.Options.Timeout);
+        var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
         var most = MaxRounds * shards.Count;
         var lastNew = time.MonotonicMs();
         while (true)
@@ -47,7 +47,7 @@ internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source,
                 return null;
             }
 
-            if (source.Cover.Images >= most || time.MonotonicMs() - lastNew > patience.TotalMilliseconds)
+            if (source.Cover.Images >= most || time.MonotonicMs() - lastNew > timeout.TotalMilliseconds)
             {
                 return $"{missing.Count} slots kept moving while the shards were read: try again when flotilla status shows no moves";
             }
@@ -67,7 +67,7 @@ internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source,
     /// <summary>Fetches one shard. Also returns null if the shard is gone, because then other shards have its slots.</summary>
     private async Task<string?> FetchAsync(BackupShard shard, CancellationToken stop)
     {
-        var (time, patience) = (client.Options.TimeProvider, client.Options.Timeout);
+        var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
         for (var begun = time.MonotonicMs(); ;)
         {
             var reason = "no node is known that has it";
@@ -88,7 +88,7 @@ internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source,
                 reason = $"node {node.Id}: {reason}";
             }
 
-            if (time.MonotonicMs() - Math.Max(begun, source.LastNews) > patience.TotalMilliseconds)
+            if (time.MonotonicMs() - Math.Max(begun, source.LastNews) > timeout.TotalMilliseconds)
             {
                 return $"shard {shard.Shard} could not be read: {status.Error?.Message ?? reason}";
             }

@@ -229,7 +229,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         var answer = await OfTheNode(_http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, silence.Token), cancel);
         if (answer.IsSuccessStatusCode)
         {
-            return new PatientStream(await answer.Content.ReadAsStreamAsync(cancel), options.Timeout, options.TimeProvider);
+            return new ReadTimeoutStream(await answer.Content.ReadAsStreamAsync(cancel), options.Timeout, options.TimeProvider);
         }
 
         using (answer)

@@ -20,7 +20,7 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
 
     private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan RenewEvery = TimeSpan.FromSeconds(8);
-    private static readonly TimeSpan TellPatience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan NotifyTimeout = TimeSpan.FromSeconds(1);
 
     private readonly FlotillaClientOptions _options = client.Options;
 
@@ -138,7 +138,7 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     {
         foreach (var way in Ways.Prepend(first).Distinct().Take(2))
         {
-            using var answer = await SendAsync(method, $"http://{way}/backup?view={view.View}", TellPatience, default);
+            using var answer = await SendAsync(method, $"http://{way}/backup?view={view.View}", NotifyTimeout, default);
             if (answer is { IsSuccessStatusCode: true })
             {
                 return;
@@ -146,9 +146,9 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
         }
     }
 
-    private async Task<HttpResponseMessage?> SendAsync(HttpMethod method, string url, TimeSpan patience, CancellationToken stop)
+    private async Task<HttpResponseMessage?> SendAsync(HttpMethod method, string url, TimeSpan timeout, CancellationToken stop)
     {
-        using var limit = new TimeLimit(patience, _options.TimeProvider, stop);
+        using var limit = new TimeLimit(timeout, _options.TimeProvider, stop);
         using var request = new HttpRequestMessage(method, url);
         try
         {

@@ -116,7 +116,7 @@ internal sealed class BenchCommand : CliCommand
             shell.Err.WriteLine($"/config can't be read, so the report has no write gaps by shard: {config.Error?.Message}");
         }
 
-        using var patient =
+        using var retrying =
             new FlotillaClient(CommonFlags.ClientOptions(invocation) with { DirectRouting = IsDirect(invocation), ExactlyOnce = false });
         using var grpc = isGrpc
             ? new GrpcTransport(client, shards!, IsDirect(invocation), invocation.Get(Connections), invocation.Get(OperationTimeout))
@@ -124,11 +124,11 @@ internal sealed class BenchCommand : CliCommand
         await using var history = recorded ? new HistoryWriter(historyFile) : null;
         IBenchTransport transport = grpc is null ? new HttpTransport(client) : grpc;
         var run = new BenchRun(
-            plan, new HttpTransport(patient), transport, shards ?? ShardMap.Empty, history, shell.Err.WriteLine, shell.Time);
+            plan, new HttpTransport(retrying), transport, shards ?? ShardMap.Empty, history, shell.Err.WriteLine, shell.Time);
         var report = await run.RunAsync(shell.Stop);
         if (!recorded && !invocation.Get(NoFill))
         {
-            await BenchRecords.RemoveAsync(patient, new KeyChooser(plan.Keys, plan.KeyBytes, Popularity.Uniform), shell.Err.WriteLine);
+            await BenchRecords.RemoveAsync(retrying, new KeyChooser(plan.Keys, plan.KeyBytes, Popularity.Uniform), shell.Err.WriteLine);
         }
 
         if (run.Refusal is { } refusal)

@@ -49,7 +49,7 @@ internal static class CommonFlags
     /// Options for a command that looks at a cluster, which may be overloaded. A longer timeout then allows slower answers, instead of
     /// more attempts. Each endpoint still gets its turn.
     /// </summary>
-    public static FlotillaClientOptions Patient(FlotillaClientOptions options)
+    public static FlotillaClientOptions WithAttemptTimeout(FlotillaClientOptions options)
     {
         var share = options.Timeout * 0.8 / Math.Max(1, options.Endpoints.Count);
         return options with

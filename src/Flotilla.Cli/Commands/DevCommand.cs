@@ -230,7 +230,7 @@ internal sealed class DevCommand : CliCommand
 
     /// <summary>Switches an existing cluster to the given mode, and reports the flags that no longer have an effect.</summary>
     private static async Task FollowAsync(
-        Invocation invocation, GenesisFlags earlier, GenesisFlags given, FlotillaClientOptions options, TimeSpan patience)
+        Invocation invocation, GenesisFlags earlier, GenesisFlags given, FlotillaClientOptions options, TimeSpan timeout)
     {
         var shell = invocation.Shell;
         var asked = earlier with
@@ -245,7 +245,7 @@ internal sealed class DevCommand : CliCommand
 
         if (invocation.Has(NodeFlags.Mode))
         {
-            using var limit = new TimeLimit(patience, shell.Time, shell.Stop);
+            using var limit = new TimeLimit(timeout, shell.Time, shell.Stop);
             await ModeAtStart.SwitchAsync(options, ShardModes.NameOf(given.Mode), shell.Err, limit.Token);
         }
     }

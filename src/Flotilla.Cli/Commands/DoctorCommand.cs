@@ -19,7 +19,7 @@ internal sealed class DoctorCommand : CliCommand
         "--max-backup-age", "TIME", "Warn if the last backup is older", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(3650)),
         "26h");
 
-    private static readonly Flag<TimeSpan> Patience = new(
+    private static readonly Flag<TimeSpan> TimeoutFlag = new(
         "--timeout", "TIME", "How long it waits for the cluster, and for each node",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "4s");
 
@@ -49,7 +49,7 @@ internal sealed class DoctorCommand : CliCommand
             option.Hidden = true; // The help of flotilla node lists them.
         }
 
-        Use(EnvFile, MaxBackupAge, Patience, AsJson);
+        Use(EnvFile, MaxBackupAge, TimeoutFlag, AsJson);
         Use(CommonFlags.Client.Except([CommonFlags.Timeout]));
     }
 
@@ -102,7 +102,7 @@ internal sealed class DoctorCommand : CliCommand
             return [Diagnosis.Unchecked("status", "This needs a running node with these settings, or another one as --endpoint.")];
         }
 
-        var options = CommonFlags.Patient(ClientOptions(invocation, settings.Options));
+        var options = CommonFlags.WithAttemptTimeout(ClientOptions(invocation, settings.Options));
         var result = await ClusterProbe.MeasureAsync(options, invocation.Shell.Stop);
         return result.Document is not { } facts ? [ClusterChecks.Unreachable(result.Error)]
             : [.. ClusterChecks.Of(facts, invocation.Get(MaxBackupAge)).Select(finding =>
@@ -119,7 +119,7 @@ internal sealed class DoctorCommand : CliCommand
             Endpoints = node is null || invocation.Has(CommonFlags.Endpoint) ? given.Endpoints
                 : [AddressCheck.IsAny(node.Http.Host) ? node.Http with { Host = "localhost" } : node.Http],
             Credentials = signsIn ? given.Credentials : node?.Credentials ?? given.Credentials,
-            Timeout = invocation.Get(Patience),
+            Timeout = invocation.Get(TimeoutFlag),
         };
     }
 

@@ -14,7 +14,7 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
     /// <summary>A cache evicts down to about this part of its quota.</summary>
     private const double Kept = 0.9;
 
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(10);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(10);
 
     /// <summary>What the operator must know before a quota is set, or with null removed. Null if no record is at stake.</summary>
     public async Task<string?> OfAsync(string prefix, Quota? next)
@@ -60,8 +60,8 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
     private async Task<QuotaDocument> MeasureAsync(string prefix)
     {
         var options = CommonFlags.ClientOptions(invocation);
-        var patience = invocation.Has(CommonFlags.Timeout) ? options.Timeout : Patience;
-        using var client = new FlotillaClient(options with { Timeout = patience, ReadAttemptTimeout = patience });
+        var timeout = invocation.Has(CommonFlags.Timeout) ? options.Timeout : WaitTimeout;
+        using var client = new FlotillaClient(options with { Timeout = timeout, ReadAttemptTimeout = timeout });
         var (_, sizes, error) = await client.SizesAsync(Encoding.UTF8.GetBytes(prefix), limit: 1, invocation.Shell.Stop);
         invocation.Shell.Stop.ThrowIfCancellationRequested();
         if (sizes is null)

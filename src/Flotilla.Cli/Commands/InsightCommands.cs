@@ -46,7 +46,7 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
     {
         // The node waits for the others during most of an attempt.
         var shell = invocation.Shell;
-        var options = CommonFlags.Patient(CommonFlags.ClientOptions(invocation));
+        var options = CommonFlags.WithAttemptTimeout(CommonFlags.ClientOptions(invocation));
         using var client = new FlotillaClient(options with { ReadAttemptTimeout = options.Timeout * 0.7 });
         var (outcome, traffic, error) = await client.TrafficAsync(PrefixOf(invocation), invocation.Get(Limit), shell.Stop);
         if (traffic is null)
@@ -156,8 +156,8 @@ internal sealed class SizesCommand() : InsightCommand(
             return CommonFlags.Explain(invocation, failed.Outcome, failed.Error); // Nobody wants to wait an hour for this.
         }
 
-        var patience = invocation.Has(CommonFlags.Timeout) ? options.Timeout : TimeSpan.FromHours(1);
-        using var client = new FlotillaClient(options with { Timeout = patience, ReadAttemptTimeout = patience });
+        var timeout = invocation.Has(CommonFlags.Timeout) ? options.Timeout : TimeSpan.FromHours(1);
+        using var client = new FlotillaClient(options with { Timeout = timeout, ReadAttemptTimeout = timeout });
         var (outcome, sizes, error) = await client.SizesAsync(PrefixOf(invocation), invocation.Get(Limit), shell.Stop);
         if (sizes is null)
         {

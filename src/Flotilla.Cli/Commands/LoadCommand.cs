@@ -58,7 +58,7 @@ internal sealed class LoadCommand : CliCommand
         var encoding = invocation.TryGet(Encoding, out var name) ? name : null;
         var clients = invocation.Get(Clients);
         var skipBad = invocation.Get(SkipBad);
-        var patience = invocation.Get(GiveUpAfter);
+        var timeout = invocation.Get(GiveUpAfter);
 
         // No idempotency keys by default: the loader repeats a put safely, since the same value twice is the same as once. Keys
         // for millions of records would only cost the cluster time and memory.
@@ -118,7 +118,7 @@ internal sealed class LoadCommand : CliCommand
 
         var acks = new AckTracker(new LoadPosition(begin.Line, begin.Records, reader.Digest));
         var bar = new ProgressLine(shell, total, begin.Records);
-        var loader = new Loader(client, clients, skipBad, patience, warning => bar.Say($"flotilla load: {warning}"));
+        var loader = new Loader(client, clients, skipBad, timeout, warning => bar.Say($"flotilla load: {warning}"));
         var loading = loader.RunAsync(reader, acks, shell.Stop);
         await ReportAsync(loading, acks, bar, progress, shell.Time);
         await loading;

@@ -7,7 +7,7 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla recover</c>.</summary>
 internal sealed class RecoverCommand : CliCommand
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(5);
 
     private static readonly Flag<int> Shard = new("--shard", "N", "The shard whose majority is lost", Readers.Number(1, 1_000_000));
     private static readonly Toggle AllShards = new("--all-shards", "Every shard that has no leader");
@@ -89,8 +89,8 @@ internal sealed class RecoverCommand : CliCommand
         foreach (var (shard, plan) in shards)
         {
             var result = plan is null
-                ? await client.RecoverAsync(shard, confirm, Patience, invocation.Shell.Stop)
-                : await client.ConfirmRecoveryAsync(shard, plan, Patience, invocation.Shell.Stop);
+                ? await client.RecoverAsync(shard, confirm, WaitTimeout, invocation.Shell.Stop)
+                : await client.ConfirmRecoveryAsync(shard, plan, WaitTimeout, invocation.Shell.Stop);
             if (result.Document is not { } change)
             {
                 var failure = CommonFlags.Explain(invocation, result.Outcome, result.Error, "flotilla status shows the shard's members");

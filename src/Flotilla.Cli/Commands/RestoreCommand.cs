@@ -181,14 +181,14 @@ internal sealed class RestoreCommand : CliCommand
     }
 
     /// <summary>Waits for a cluster that is still starting.</summary>
-    private static async Task<DocumentResult<ConfigDocument>> ConfigAsync(FlotillaClient client, TimeSpan patience, CancellationToken stop)
+    private static async Task<DocumentResult<ConfigDocument>> ConfigAsync(FlotillaClient client, TimeSpan timeout, CancellationToken stop)
     {
         var time = client.Options.TimeProvider;
         var started = time.GetTimestamp();
         while (true)
         {
             var config = await client.ConfigAsync(stop);
-            if (config.Outcome != CallOutcome.Unavailable || time.GetElapsedTime(started) >= patience)
+            if (config.Outcome != CallOutcome.Unavailable || time.GetElapsedTime(started) >= timeout)
             {
                 return config;
             }

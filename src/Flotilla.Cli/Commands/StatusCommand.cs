@@ -24,7 +24,7 @@ internal sealed class StatusCommand : CliCommand
     {
         var shell = invocation.Shell;
         var json = CommonFlags.Json(invocation);
-        using var client = new FlotillaClient(CommonFlags.Patient(CommonFlags.ClientOptions(invocation)));
+        using var client = new FlotillaClient(CommonFlags.WithAttemptTimeout(CommonFlags.ClientOptions(invocation)));
         var result = await ClusterOverview.CollectAsync(client, shell.Stop, waitsForSlowNodes: true);
         if (result.Document is not { } overview)
         {

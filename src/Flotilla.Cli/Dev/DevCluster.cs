@@ -12,7 +12,7 @@ namespace Flotilla.Cli.Dev;
 internal sealed class DevCluster(
     IReadOnlyList<DevProcess> plan, string logDir, TextWriter say, FlotillaClientOptions options) : IDisposable
 {
-    private static readonly TimeSpan EndPatience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan EndTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan GonePause = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan Probe = TimeSpan.FromMilliseconds(500);
     private readonly Lock _gate = new();
@@ -114,9 +114,9 @@ internal sealed class DevCluster(
     }
 
     /// <summary>Waits until every process of the plan is ready. Returns null, or what is wrong.</summary>
-    public async Task<string?> WaitReadyAsync(TimeSpan patience, CancellationToken stop)
+    public async Task<string?> WaitReadyAsync(TimeSpan timeout, CancellationToken stop)
     {
-        using var deadline = new TimeLimit(patience, Time, stop);
+        using var deadline = new TimeLimit(timeout, Time, stop);
         var children = Children.FindAll(child => plan.Contains(child.Plan));
         var waiting = children.ToDictionary(c => c, c => ReadyAsync(c.Plan, deadline.Token));
         while (waiting.Count > 0)
@@ -137,7 +137,7 @@ internal sealed class DevCluster(
                 stop.ThrowIfCancellationRequested();
                 if (!await ready)
                 {
-                    return $"{child.Plan.Name} was not ready within {patience.TotalSeconds:0} s; see {LogOf(child.Plan)}";
+                    return $"{child.Plan.Name} was not ready within {timeout.TotalSeconds:0} s; see {LogOf(child.Plan)}";
                 }
 
                 _ = waiting.Remove(child);
@@ -249,7 +249,7 @@ internal sealed class DevCluster(
 
     private async Task<bool> EndsInTimeAsync(Task ending)
     {
-        await ending.WaitAsync(EndPatience, Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await ending.WaitAsync(EndTimeout, Time).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return ending.IsCompleted;
     }
 
@@ -264,7 +264,7 @@ internal sealed class DevCluster(
         Processes.Terminate(pid);
         for (var asked = Time.GetTimestamp(); node.Pid is not null; await Task.Delay(GonePause, Time))
         {
-            if (Time.GetElapsedTime(asked) > EndPatience)
+            if (Time.GetElapsedTime(asked) > EndTimeout)
             {
                 Processes.Kill(pid);
             }

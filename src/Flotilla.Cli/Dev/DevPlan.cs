@@ -80,9 +80,9 @@ internal static class DevPlan
     /// is just ending.
     /// </summary>
     public static async Task<string?> BusyPortAsync(
-        IReadOnlyList<DevProcess> processes, TimeSpan patience, TimeProvider time, CancellationToken cancel)
+        IReadOnlyList<DevProcess> processes, TimeSpan timeout, TimeProvider time, CancellationToken cancel)
     {
-        var deadline = time.MonotonicMs() + (long)patience.TotalMilliseconds;
+        var deadline = time.MonotonicMs() + (long)timeout.TotalMilliseconds;
         while (true)
         {
             string? busy = null;

@@ -14,7 +14,7 @@ internal static class DiskProbe
     private const int PageBytes = 4096;
 
     private static readonly TimeSpan Enough = TimeSpan.FromMilliseconds(500);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     public static async Task<DiskFacts> MeasureAsync(string dataDir, TimeProvider time, CancellationToken stop)
     {
@@ -22,7 +22,7 @@ internal static class DiskProbe
         var facts = new DiskFacts(wanted);
         try
         {
-            await Task.Run(Measure, stop).WaitAsync(Patience, time, stop);
+            await Task.Run(Measure, stop).WaitAsync(Timeout, time, stop);
             return facts;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or TimeoutException)

@@ -12,7 +12,7 @@ namespace Flotilla.Cli.Doctor;
 /// <summary>Measures this machine. <see cref="MachineChecks"/> judges the result.</summary>
 internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     public async Task<MachineFacts> MeasureAsync(NodeSettings settings)
     {
@@ -80,7 +80,7 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
         try
         {
             _ = IPAddress.TryParse(address.Host, out _) ? [] : await ResolveAsync(address.Host, stop);
-            using var socket = await Dial.ConnectAsync(address, Patience, stop, time);
+            using var socket = await Dial.ConnectAsync(address, Timeout, stop, time);
             return (address, null);
         }
         catch (SocketException failure)
@@ -94,7 +94,7 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
     {
         try
         {
-            return await Dns.GetHostAddressesAsync(host, cancel).WaitAsync(Patience, time, cancel);
+            return await Dns.GetHostAddressesAsync(host, cancel).WaitAsync(Timeout, time, cancel);
         }
         catch (TimeoutException)
         {

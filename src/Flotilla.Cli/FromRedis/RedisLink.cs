@@ -24,7 +24,7 @@ namespace Flotilla.Cli.FromRedis;
 internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence, CopyRetries retries) : IDisposable
 {
     private const int ChunkBytes = 64 << 10;
-    private static readonly TimeSpan DialPatience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan DialTimeout = TimeSpan.FromSeconds(10);
     private readonly HashSet<string> _refused = new(StringComparer.Ordinal);
     private Stream? _stream;
 
@@ -138,7 +138,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
     private async Task ConnectAsync()
     {
-        _stream = new NetworkStream(await Dial.ConnectAsync(Address, DialPatience, retries.Stop, Time), ownsSocket: true);
+        _stream = new NetworkStream(await Dial.ConnectAsync(Address, DialTimeout, retries.Stop, Time), ownsSocket: true);
         if (tls is null)
         {
             return;

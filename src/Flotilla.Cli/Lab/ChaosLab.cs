@@ -105,8 +105,8 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
 
     private async Task WaitAsync(DevProcess node)
     {
-        using var patience = new CancellationTokenSource(TimeSpan.FromMinutes(1), cluster.Time);
-        _ = await cluster.ReadyAsync(node, patience.Token);
+        using var timeout = new CancellationTokenSource(TimeSpan.FromMinutes(1), cluster.Time);
+        _ = await cluster.ReadyAsync(node, timeout.Token);
         _ = _starting.TryRemove(node.Name, out _);
     }
 

@@ -14,12 +14,12 @@ namespace Flotilla.Cli.Scaling;
 internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
 {
     private const string IsItRunning = "Is the cluster running? --endpoint names another.";
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(5);
 
     private readonly HttpClient _http =
         DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
 
-    private readonly FlotillaClient _client = new(options with { ReadAttemptTimeout = Patience });
+    private readonly FlotillaClient _client = new(options with { ReadAttemptTimeout = WaitTimeout });
     private IReadOnlyList<HostPort> _known = [];
 
     /// <summary>The clock.</summary>
@@ -112,7 +112,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         {
             try
             {
-                using var limit = new TimeLimit(Patience, Time, stop);
+                using var limit = new TimeLimit(WaitTimeout, Time, stop);
                 var answer = await ask(at, limit.Token);
                 if (answer.StatusCode == HttpStatusCode.OK)
                 {

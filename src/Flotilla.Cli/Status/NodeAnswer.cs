@@ -11,7 +11,7 @@ namespace Flotilla.Cli.Status;
 /// <param name="Refusal">Why a connection to its address can't be used, such as an expired certificate; else null.</param>
 internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, string? Refusal)
 {
-    private static readonly TimeSpan LeastPatience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan MinTimeout = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan EndpointFirst = TimeSpan.FromMilliseconds(300);
 
     /// <summary>Whether the node has answered, or at least shown a certificate.</summary>
@@ -43,15 +43,15 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         FlotillaClient client, string clusterId, NodeDocument node, TimeSpan allowed, CancellationToken cancel)
     {
         var time = client.Options.TimeProvider;
-        var patience = allowed > LeastPatience ? allowed : LeastPatience;
-        using var enough = new TimeLimit(patience, time, cancel);
+        var timeout = allowed > MinTimeout ? allowed : MinTimeout;
+        using var enough = new TimeLimit(timeout, time, cancel);
         List<Task<NodeAnswer>> asked = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token), isDirect: false)];
         await ((Task)asked[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!(asked[0].IsCompleted && await asked[0] is { Raft: not null }) && HostPort.TryParse(node.Http, out var address, out _))
         {
             // A node that the cluster does not hear may have been bootstrapped again, with the same name and address.
             var toVerify = node.Alive ? null : clusterId;
-            asked.Add(AnswerAsync(node, () => AskDirectlyAsync(address, toVerify, client.Options, patience, enough.Token), isDirect: true));
+            asked.Add(AnswerAsync(node, () => AskDirectlyAsync(address, toVerify, client.Options, timeout, enough.Token), isDirect: true));
         }
 
         var best = new NodeAnswer(node, Raft: null, Refusal: null);
@@ -67,7 +67,7 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
             if (answer.Refusal is not null)
             {
                 best = answer;
-                enough.Restart(LeastPatience); // The node is not slow, so the endpoint needs no more time either.
+                enough.Restart(MinTimeout); // The node is not slow, so the endpoint needs no more time either.
             }
         }
 
@@ -77,14 +77,14 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
     }
 
     private static async ValueTask<DocumentResult<RaftStatusDocument>> AskDirectlyAsync(
-        HostPort address, string? clusterId, FlotillaClientOptions options, TimeSpan patience, CancellationToken cancel)
+        HostPort address, string? clusterId, FlotillaClientOptions options, TimeSpan timeout, CancellationToken cancel)
     {
         using var client = new FlotillaClient(options with
         {
             Endpoints = [address],
-            Timeout = patience,
-            ConnectTimeout = patience,
-            ReadAttemptTimeout = patience,
+            Timeout = timeout,
+            ConnectTimeout = timeout,
+            ReadAttemptTimeout = timeout,
         });
         var replicas = await client.RaftStatusAsync(cancel);
         if (clusterId is not null && replicas.Document is not null

@@ -11,18 +11,18 @@ internal static class TlsDial
     /// <param name="to">Whom to reach.</param>
     /// <param name="credentials">Null for a plain connection.</param>
     /// <param name="protocol">The protocol to speak.</param>
-    /// <param name="patience">The time for the connection, and then for the handshake.</param>
+    /// <param name="timeout">The time for the connection, and then for the handshake.</param>
     /// <param name="cancellation">Gives up.</param>
     /// <param name="time">Measures the time limits; null for this machine's clock.</param>
     /// <returns>The socket, and the TLS stream over it; null for a plain connection.</returns>
     /// <exception cref="SocketException">Nobody was reached, as in <see cref="Dial"/>.</exception>
     /// <exception cref="HandshakeException">The other side has no TLS, or its certificate is refused.</exception>
     public static async ValueTask<(Socket Socket, SslStream? Tls)> ConnectAsync(
-        HostPort to, Credentials? credentials, SslApplicationProtocol protocol, TimeSpan patience, CancellationToken cancellation,
+        HostPort to, Credentials? credentials, SslApplicationProtocol protocol, TimeSpan timeout, CancellationToken cancellation,
         TimeProvider? time = null)
     {
         ThrowIfTokenIsExposed(to, credentials);
-        var socket = await Dial.ConnectAsync(to, patience, cancellation, time).ConfigureAwait(false);
+        var socket = await Dial.ConnectAsync(to, timeout, cancellation, time).ConfigureAwait(false);
         if (credentials is null or { IsPlain: true })
         {
             return (socket, null);
@@ -30,7 +30,7 @@ internal static class TlsDial
 
         var handshake = new ClientHandshake(to, credentials, protocol);
         var tls = new SslStream(StreamOf(socket));
-        using var life = new TimeLimit(patience, time ?? TimeProvider.System, cancellation);
+        using var life = new TimeLimit(timeout, time ?? TimeProvider.System, cancellation);
         try
         {
             await tls.AuthenticateAsClientAsync(handshake.Options, life.Token).ConfigureAwait(false);
@@ -41,9 +41,9 @@ internal static class TlsDial
             await tls.DisposeAsync().ConfigureAwait(false);
             cancellation.ThrowIfCancellationRequested();
             return e is OperationCanceledException or ObjectDisposedException
-                    ? throw new SocketException((int)SocketError.TimedOut, $"no TLS handshake within {patience.TotalSeconds:0.###} s")
+                    ? throw new SocketException((int)SocketError.TimedOut, $"no TLS handshake within {timeout.TotalSeconds:0.###} s")
                 : credentials.AlsoPlain && handshake.MayBePlain
-                    ? (await Dial.ConnectAsync(to, patience, cancellation, time).ConfigureAwait(false), null)
+                    ? (await Dial.ConnectAsync(to, timeout, cancellation, time).ConfigureAwait(false), null)
                 : throw handshake.Explain(e);
         }
     }
@@ -51,11 +51,11 @@ internal static class TlsDial
     /// <summary>The same for an HTTP client: its <see cref="SocketsHttpHandler.ConnectCallback"/>. Its URLs begin with <c>http://</c>
     /// all the same.</summary>
     public static Func<SocketsHttpConnectionContext, CancellationToken, ValueTask<Stream>> ForHttp(
-        Credentials? credentials, SslApplicationProtocol protocol, TimeSpan patience, TimeProvider? time = null) =>
+        Credentials? credentials, SslApplicationProtocol protocol, TimeSpan timeout, TimeProvider? time = null) =>
         async (context, cancellation) =>
         {
             var to = new HostPort(context.DnsEndPoint.Host, context.DnsEndPoint.Port);
-            var (socket, tls) = await ConnectAsync(to, credentials, protocol, patience, cancellation, time).ConfigureAwait(false);
+            var (socket, tls) = await ConnectAsync(to, credentials, protocol, timeout, cancellation, time).ConfigureAwait(false);
             return tls ?? (Stream)StreamOf(socket);
         };
 

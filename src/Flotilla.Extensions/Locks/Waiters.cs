@@ -36,12 +36,12 @@ internal sealed class Waiters : IDisposable
         }
 
         using var limit = new CancellationTokenSource(timeout, Watch.Time);
-        using var patience = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token, limit.Token);
+        using var waitTimeout = CancellationTokenSource.CreateLinkedTokenSource(cancel, _closed.Token, limit.Token);
         var queue = Enter(folder, claim);
-        var (ticket, turn) = (queue.Ticket, queue.Turn.Wait(0, CancellationToken.None) ? null : queue.Turn.WaitAsync(patience.Token));
+        var (ticket, turn) = (queue.Ticket, queue.Turn.Wait(0, CancellationToken.None) ? null : queue.Turn.WaitAsync(waitTimeout.Token));
         try
         {
-            RecordVersion? place = turn is null ? null : await ticket!.DrawAsync(patience.Token);
+            RecordVersion? place = turn is null ? null : await ticket!.DrawAsync(waitTimeout.Token);
             await (turn ?? Task.CompletedTask);
             while (true)
             {
@@ -52,9 +52,9 @@ internal sealed class Waiters : IDisposable
                 }
 
                 Watch.Start();
-                patience.Token.ThrowIfCancellationRequested();
-                await (ticket is null ? freed.WaitAsync(patience.Token)
-                    : KeepPlaceAsync(ticket, place ??= await ticket.DrawAsync(patience.Token), freed, patience.Token));
+                waitTimeout.Token.ThrowIfCancellationRequested();
+                await (ticket is null ? freed.WaitAsync(waitTimeout.Token)
+                    : KeepPlaceAsync(ticket, place ??= await ticket.DrawAsync(waitTimeout.Token), freed, waitTimeout.Token));
             }
         }
         catch (OperationCanceledException)
@@ -65,7 +65,7 @@ internal sealed class Waiters : IDisposable
         }
         finally
         {
-            await patience.CancelAsync();
+            await waitTimeout.CancelAsync();
             await LeaveAsync(folder, queue, turn ?? Task.CompletedTask);
         }
     }

@@ -25,7 +25,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
     /// <summary>The first byte of a TLS connection: a record with a handshake (RFC 8446, section 5.1).</summary>
     internal const byte FirstByte = 22;
 
-    private static readonly TimeSpan HandshakePatience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan HandshakeTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan Farewell = TimeSpan.FromSeconds(1);
 
     /// <summary>Adds this to an address of a <see cref="LimitedTransport"/>.</summary>
@@ -54,7 +54,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
                 return (socket, new ConnectionSecurity { From = from?.Address });
             }
 
-            using var patience = socket.AbortAfter((int)HandshakePatience.TotalMilliseconds);
+            using var timeout = socket.AbortAfter((int)HandshakeTimeout.TotalMilliseconds);
             var tls = new SslStream(socket);
             _ = closed.UnsafeRegister(_ => tls.Dispose(), null);
             return (tls, await ShakeHandsAsync(tls, from, endAsUntrusted, closed));

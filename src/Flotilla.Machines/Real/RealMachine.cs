@@ -86,8 +86,8 @@ internal sealed class RealMachine : Machine
         Dns.GetHostAddressesAsync(host, cancellation);
 
     // A thread waits for the connection. After an awaited connect, .NET's own thread for sockets would wake for each message too.
-    public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan patience) => Task.Factory.StartNew(
-        TcpSocket () => KernelSocket.Of(Dial.Connect(to, patience)),
+    public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan timeout) => Task.Factory.StartNew(
+        TcpSocket () => KernelSocket.Of(Dial.Connect(to, timeout)),
         CancellationToken.None,
         TaskCreationOptions.LongRunning,
         TaskScheduler.Default);
@@ -97,7 +97,7 @@ internal sealed class RealMachine : Machine
     public override Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation) =>
         KestrelListener.StartAsync(port, application, cancellation);
 
-    public override HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan patience) => settings;
+    public override HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan timeout) => settings;
 
     public override IDirectory OpenDirectory(string path) => FileDisk.Guarded(path, static root =>
     {

@@ -53,8 +53,8 @@ public sealed class GuardedWatches(IWatches watches, Gate gate) : IWatches
             return _isRefused ? null : stream.TryTake();
         }
 
-        public ValueTask<bool> WaitAsync(TimeSpan patience, CancellationToken cancellation) =>
-            _isRefused ? new(true) : stream.WaitAsync(patience < LongestWait ? patience : LongestWait, cancellation);
+        public ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
+            _isRefused ? new(true) : stream.WaitAsync(timeout < LongestWait ? timeout : LongestWait, cancellation);
 
         public ValueTask DisposeAsync() => stream.DisposeAsync();
     }

@@ -62,8 +62,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         (user?.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) != false);
 
     /// <summary>Creates a user, or replaces the rights of one. The database is as in <see cref="RightsDocument"/>.</summary>
-    public Task<UserChange> SetAsync(string name, IReadOnlyList<Right> rights, TimeSpan patience, string? redisDatabase = null) =>
-        ChangeAsync(name, patience, (_, user) => (user ?? new StoredUser { Name = name }) with
+    public Task<UserChange> SetAsync(string name, IReadOnlyList<Right> rights, TimeSpan timeout, string? redisDatabase = null) =>
+        ChangeAsync(name, timeout, (_, user) => (user ?? new StoredUser { Name = name }) with
         {
             Rights = [.. rights.Select(static right => right.ToString())],
             RedisDatabase = redisDatabase == "0" ? null : redisDatabase ?? user?.RedisDatabase,
@@ -74,13 +74,13 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// </summary>
     /// <param name="name">The user.</param>
     /// <param name="life">After this time the token ends by itself; null for never.</param>
-    /// <param name="patience">How long to wait.</param>
-    public async Task<UserChange> AddTokenAsync(string name, TimeSpan? life, TimeSpan patience)
+    /// <param name="timeout">How long to wait.</param>
+    public async Task<UserChange> AddTokenAsync(string name, TimeSpan? life, TimeSpan timeout)
     {
         var token = $"{name}.{Base64Url.EncodeToString(Machine.Current.Secret(SecretBytes))}";
         var now = Now;
         ChangeAnswer? refusal = null;
-        var change = await ChangeAsync(name, patience, (edit, user) =>
+        var change = await ChangeAsync(name, timeout, (edit, user) =>
         {
             var valid = Valid(user).ToArray();
             refusal = !edit.HasPages && life is not null ? NeedsUpgrade("tokens that end by themselves")
@@ -98,15 +98,15 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <summary>Ends the tokens of a user.</summary>
     /// <param name="name">The user.</param>
     /// <param name="exceptNewest">The newest one that has not ended stays valid.</param>
-    /// <param name="patience">How long to wait.</param>
-    public Task<UserChange> RevokeAsync(string name, bool exceptNewest, TimeSpan patience) =>
-        ChangeAsync(name, patience, (_, user) => WithoutTokens(user!, exceptNewest), mustExist: true);
+    /// <param name="timeout">How long to wait.</param>
+    public Task<UserChange> RevokeAsync(string name, bool exceptNewest, TimeSpan timeout) =>
+        ChangeAsync(name, timeout, (_, user) => WithoutTokens(user!, exceptNewest), mustExist: true);
 
     /// <summary>Ends the tokens and certificates of a user in one change. Certificates are also refused if the user is gone.</summary>
-    public async Task<UserChange> RevokeWithCertificatesAsync(string name, bool exceptNewest, TimeSpan patience)
+    public async Task<UserChange> RevokeWithCertificatesAsync(string name, bool exceptNewest, TimeSpan timeout)
     {
         StoredUser? next = null;
-        var answer = await RevokeCertificatesAsync([new Identity(IdentityKind.User, name)], patience, edit =>
+        var answer = await RevokeCertificatesAsync([new Identity(IdentityKind.User, name)], timeout, edit =>
         {
             next = edit.Find(name) is { } user ? WithoutTokens(user, exceptNewest) : null;
             if (next is not null)
@@ -126,8 +126,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         user with { Tokens = exceptNewest ? [.. Valid(user).TakeLast(1)] : [] };
 
     /// <summary>Removes a user, also if there is none.</summary>
-    public async Task<UserChange> RemoveAsync(string name, TimeSpan patience) => new(
-        await ReplaceAsync(patience, edit =>
+    public async Task<UserChange> RemoveAsync(string name, TimeSpan timeout) => new(
+        await ReplaceAsync(timeout, edit =>
         {
             edit.Remove(name);
             return null;
@@ -135,14 +135,14 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         null);
 
     /// <summary>Lets a node get replicas although no operator has added it: it has shown a join token.</summary>
-    public Task<ChangeAnswer> AdmitAsync(string node, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    public Task<ChangeAnswer> AdmitAsync(string node, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         edit.Admit(node);
         return null;
     });
 
     /// <summary>Pauses or resumes healing and balancing.</summary>
-    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         edit.NoteOfCluster(page => page with { PlacementPaused = isPaused });
         return null;
@@ -160,7 +160,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     });
 
     /// <summary>Puts a node into maintenance for a time from now on. A time of zero ends its maintenance.</summary>
-    public Task<ChangeAnswer> SetMaintenanceAsync(string node, TimeSpan duration, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    public Task<ChangeAnswer> SetMaintenanceAsync(string node, TimeSpan duration, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         edit.NoteOfCluster(page =>
         {
@@ -175,14 +175,14 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     });
 
     /// <summary>Changes <see cref="KeyspaceEvents"/> for the whole cluster.</summary>
-    public Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    public Task<ChangeAnswer> SetKeyspaceEventsAsync(KeyEventKinds kinds, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         edit.NoteOfCluster(page => page with { KeyspaceEvents = KeyEventSetting.TextOf(kinds) });
         return null;
     });
 
     /// <summary>Sets the quota of a prefix, or with null removes it.</summary>
-    public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         var present = edit.Quotas.All.FirstOrDefault(other => other.Prefix == prefix);
         if (present == quota)
@@ -203,7 +203,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     });
 
     /// <summary>Takes over a table of quotas from the log of a shard, if a recovery has left an older one here.</summary>
-    public Task<ChangeAnswer> AdoptQuotasAsync(QuotaTable table, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    public Task<ChangeAnswer> AdoptQuotasAsync(QuotaTable table, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         if (table.Version > edit.Quotas.Version)
         {
@@ -221,14 +221,14 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// Refuses every certificate of these names that was made until now. Later ones are accepted. Returns once a new certificate is certain
     /// to count as later, up to a second from now.
     /// </summary>
-    public Task<ChangeAnswer> RevokeCertificatesAsync(IReadOnlyList<Identity> identities, TimeSpan patience) =>
-        RevokeCertificatesAsync(identities, patience, alsoEdit: null);
+    public Task<ChangeAnswer> RevokeCertificatesAsync(IReadOnlyList<Identity> identities, TimeSpan timeout) =>
+        RevokeCertificatesAsync(identities, timeout, alsoEdit: null);
 
     private async Task<ChangeAnswer> RevokeCertificatesAsync(
-        IReadOnlyList<Identity> identities, TimeSpan patience, Action<AccessEdit>? alsoEdit)
+        IReadOnlyList<Identity> identities, TimeSpan timeout, Action<AccessEdit>? alsoEdit)
     {
         var until = Revocations.Until(Now);
-        var answer = await ReplaceAsync(patience, edit =>
+        var answer = await ReplaceAsync(timeout, edit =>
         {
             if (!edit.HasPages)
             {
@@ -256,7 +256,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// Brings back users from a backup, with their rights and tokens, and revoked certificates. Users of the same names are replaced, all
     /// others stay.
     /// </summary>
-    public Task<ChangeAnswer> RestoreAsync(StoredUsersDocument backup, TimeSpan patience) => ReplaceAsync(patience, edit =>
+    public Task<ChangeAnswer> RestoreAsync(StoredUsersDocument backup, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
         foreach (var user in backup.Users ?? [])
         {
@@ -286,16 +286,16 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     });
 
     /// <summary>Records that the backup with this id begins.</summary>
-    public Task<ChangeAnswer> BeginBackupAsync(string id, TimeSpan patience) => RecordAsync(patience, page => page.WithBegun(id));
+    public Task<ChangeAnswer> BeginBackupAsync(string id, TimeSpan timeout) => RecordAsync(timeout, page => page.WithBegun(id));
 
     /// <summary>Records that a backup of this size is complete now.</summary>
     /// <remarks>The cluster takes the <paramref name="series"/> if it has none, or that of <paramref name="replaces"/>.</remarks>
     public Task<ChangeAnswer> RecordBackupAsync(
-        long bytes, TimeSpan patience, string? series = null, string? id = null, string? replaces = null, string? folder = null) =>
-        RecordAsync(patience, page => page.WithComplete(new(Now.ToUnixTimeMilliseconds(), bytes, series, id), replaces, folder));
+        long bytes, TimeSpan timeout, string? series = null, string? id = null, string? replaces = null, string? folder = null) =>
+        RecordAsync(timeout, page => page.WithComplete(new(Now.ToUnixTimeMilliseconds(), bytes, series, id), replaces, folder));
 
     // One at a time, and after a pause. Otherwise a flood of them could keep an administrator from revoking its sender.
-    private async Task<ChangeAnswer> RecordAsync(TimeSpan patience, Func<AccessDocument, AccessDocument> change)
+    private async Task<ChangeAnswer> RecordAsync(TimeSpan timeout, Func<AccessDocument, AccessDocument> change)
     {
         if (Interlocked.Exchange(ref _isRecording, true))
         {
@@ -305,7 +305,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         try
         {
             await Machine.Current.Delay(RecordPauseMs);
-            return await ReplaceAsync(patience, edit =>
+            return await ReplaceAsync(timeout, edit =>
             {
                 edit.NoteOfCluster(change);
                 return null;
@@ -344,10 +344,10 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         $"Nodes of earlier releases don't know {what}: finish the upgrade first, with flotilla upgrade finish. Nothing was changed.");
 
     private async Task<UserChange> ChangeAsync(
-        string name, TimeSpan patience, Func<AccessEdit, StoredUser?, StoredUser?> change, bool mustExist = false)
+        string name, TimeSpan timeout, Func<AccessEdit, StoredUser?, StoredUser?> change, bool mustExist = false)
     {
         StoredUser? next = null;
-        var answer = await ReplaceAsync(patience, edit =>
+        var answer = await ReplaceAsync(timeout, edit =>
         {
             var before = edit.Find(name);
             if (before is null && mustExist)
@@ -366,11 +366,11 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         return new UserChange(answer, answer.Code == ChangeCode.Done ? new AccessUser(next!) : null);
     }
 
-    private Task<ChangeAnswer> ReplaceAsync(TimeSpan patience, Func<AccessEdit, ChangeAnswer?> make)
+    private Task<ChangeAnswer> ReplaceAsync(TimeSpan timeout, Func<AccessEdit, ChangeAnswer?> make)
     {
         lock (_gate)
         {
-            var made = ReplaceAsync(_last, NodeClock.Now.PlusMs(patience.TotalMilliseconds), make);
+            var made = ReplaceAsync(_last, NodeClock.Now.PlusMs(timeout.TotalMilliseconds), make);
             _last = made;
             return made;
         }

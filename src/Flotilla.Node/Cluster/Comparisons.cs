@@ -16,7 +16,7 @@ internal sealed class Comparisons(ClusterState cluster, PeerTransport transport,
 {
     private const int PollMs = 5;
     private const int PollsPerExchange = 10;
-    private const int PatienceMs = 500;
+    private const int TimeoutMs = 500;
 
     private readonly ConcurrentDictionary<NodeId, Instant> _comparedAt = [];
 
@@ -31,7 +31,7 @@ internal sealed class Comparisons(ClusterState cluster, PeerTransport transport,
     public async Task<bool> CatchUpAsync()
     {
         var began = NodeClock.Now;
-        for (var polls = 0; NodeClock.Now.MsSince(began) < PatienceMs; polls++)
+        for (var polls = 0; NodeClock.Now.MsSince(began) < TimeoutMs; polls++)
         {
             var open = transport.Links
                 .Where(link => !link.IsRouter && transport.IsAlive(link.Peer) && !IsCompared(link.Peer))

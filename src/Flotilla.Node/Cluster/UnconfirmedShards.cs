@@ -13,7 +13,7 @@ namespace Flotilla.Node.Cluster;
 internal sealed class UnconfirmedShards(GossipTable kept)
 {
     /// <summary>After this time routers get the shards anyway. Without a majority there is no leader to wait for.</summary>
-    private const int PatienceMs = 3000;
+    private const int TimeoutMs = 3000;
 
     private readonly Instant _began = NodeClock.Now;
     private IReadOnlyList<GossipItem>? _kept = [.. kept.Items().Where(static item => item is not NodeItem)];
@@ -39,7 +39,7 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     /// Answers a digest until then. A difference without shards would mean that there are none, so the answer is of the kind news.
     /// </summary>
     public GossipMessage Answer(Hello asker, ulong clusterId, GossipTable table) => new GossipMessage.News(
-        clusterId, [.. asker.IsRouter && NodeClock.Now.MsSince(_began) >= PatienceMs ? With(table).Items() : table.Nodes]);
+        clusterId, [.. asker.IsRouter && NodeClock.Now.MsSince(_began) >= TimeoutMs ? With(table).Items() : table.Nodes]);
 
     /// <summary>Removes shards and users from a router's message. A router knows them only from nodes.</summary>
     public static GossipMessage OfRouter(GossipMessage message) => message switch

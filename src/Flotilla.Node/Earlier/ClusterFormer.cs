@@ -21,7 +21,7 @@ public static class ClusterFormer
 {
     private const int RetryMs = 250;
     private const int ReplicasAtMost = 3;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
     private static readonly NodeId Caller = new("master");
 
     /// <summary>
@@ -226,7 +226,7 @@ public static class ClusterFormer
     {
         for (var isTold = false; ; isTold = true)
         {
-            var adoption = await inviter.TellAsync(visit.Node, rpc.ToString(), Patience);
+            var adoption = await inviter.TellAsync(visit.Node, rpc.ToString(), Timeout);
             switch (adoption?.Code)
             {
                 case ChangeCode.Done:

@@ -53,7 +53,7 @@ internal sealed class OwnShard(
     : PeriodicTask("the search for this process's shard")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(50);
-    private static readonly TimeSpan JoinPatience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan JoinTimeout = TimeSpan.FromSeconds(5);
 
     private string? _said;
 
@@ -82,7 +82,7 @@ internal sealed class OwnShard(
         }
         else if (isKnown && asked)
         {
-            var answer = await changes.AddNodeAsync(single.Name, rpc, ShardChoice.One(single.Shard), JoinPatience).Until(stop);
+            var answer = await changes.AddNodeAsync(single.Name, rpc, ShardChoice.One(single.Shard), JoinTimeout).Until(stop);
             if (answer.Code is not (ChangeCode.Done or ChangeCode.UnderWay))
             {
                 Say(answer.Detail ?? answer.Code.ToString());

@@ -97,12 +97,12 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         await others;
     }
 
-    /// <summary>Closes the sessions, for at most <paramref name="patience"/>. Sessions that are still open then expire.</summary>
-    public Task CloseSessionsAsync(TimeSpan patience)
+    /// <summary>Closes the sessions, for at most <paramref name="timeout"/>. Sessions that are still open then expire.</summary>
+    public Task CloseSessionsAsync(TimeSpan timeout)
     {
         lock (_gate)
         {
-            book.Close(NodeClock.Now.PlusMs(patience.TotalMilliseconds));
+            book.Close(NodeClock.Now.PlusMs(timeout.TotalMilliseconds));
             return Task.WhenAll(Housekeep());
         }
     }
@@ -115,8 +115,8 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     {
         if (ms > 0 && !task.IsCompleted && !HasEnded)
         {
-            var patience = TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(ms, int.MaxValue)));
-            await task.Within(patience, _ended.Token).Quietly();
+            var timeout = TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(ms, int.MaxValue)));
+            await task.Within(timeout, _ended.Token).Quietly();
         }
     }
 

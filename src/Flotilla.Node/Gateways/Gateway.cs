@@ -195,8 +195,8 @@ internal sealed class Gateway : IGateway, IDisposable
         return WithMissing(answer);
     }
 
-    /// <summary>Closes this process's sessions at the shards before it stops. Takes at most <paramref name="patience"/>.</summary>
-    public Task CloseSessionsAsync(TimeSpan patience) => _runner.CloseSessionsAsync(patience);
+    /// <summary>Closes this process's sessions at the shards before it stops. Takes at most <paramref name="timeout"/>.</summary>
+    public Task CloseSessionsAsync(TimeSpan timeout) => _runner.CloseSessionsAsync(timeout);
 
     /// <summary>The process stops: ends the waiting calls, because no attempt gets an answer any more.</summary>
     public void Dispose() => _runner.Dispose();

@@ -69,8 +69,8 @@ internal sealed class LongWrites(long maxBytes)
 
     private static async ValueTask<bool> WaitAsync(TaskCompletionSource<bool> turn, Instant deadline)
     {
-        var patience = TimeSpan.FromMilliseconds(Math.Clamp(Math.Ceiling(deadline.MsSince(NodeClock.Now)), 0, int.MaxValue));
-        await ((Task)turn.Task).Within(patience).Quietly();
+        var timeout = TimeSpan.FromMilliseconds(Math.Clamp(Math.Ceiling(deadline.MsSince(NodeClock.Now)), 0, int.MaxValue));
+        await ((Task)turn.Task).Within(timeout).Quietly();
         return !turn.TrySetResult(false) && await turn.Task;
     }
 

@@ -87,11 +87,11 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 
         if (target.IsOpen)
         {
-            return OfVoterAsync(stream, route, ask, target.PatienceMs!.Value, more);
+            return OfVoterAsync(stream, route, ask, target.TimeoutMs!.Value, more);
         }
 
-        var patient = target.PatienceMs is { } ms ? ask with { Deadline = Instant.Min(ask.Deadline, NodeClock.Now.PlusMs(ms)) } : ask;
-        return Attempts.RemoteAsync(stream, route, patient, hops: 0, target.AnyReplica, more);
+        var limited = target.TimeoutMs is { } ms ? ask with { Deadline = Instant.Min(ask.Deadline, NodeClock.Now.PlusMs(ms)) } : ask;
+        return Attempts.RemoteAsync(stream, route, limited, hops: 0, target.AnyReplica, more);
     }
 
     /// <inheritdoc/>
@@ -112,7 +112,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     /// or slow for a multiple of that. The caller then asks another voter.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private static async ValueTask<Outcome> OfVoterAsync(PeerSession stream, ShardRoute route, Ask ask, double patienceMs, bool more)
+    private static async ValueTask<Outcome> OfVoterAsync(PeerSession stream, ShardRoute route, Ask ask, double timeoutMs, bool more)
     {
         var began = NodeClock.Now;
         var answer = Attempts.RemoteAsync(stream, route, ask, hops: 0, anyReplica: true, more);
@@ -122,10 +122,10 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         }
 
         var task = answer.AsTask();
-        for (var waitMs = patienceMs; ;)
+        for (var waitMs = timeoutMs; ;)
         {
-            var patience = TimeSpan.FromMilliseconds(Math.Ceiling(waitMs));
-            await ((Task)task).Within(patience).Quietly();
+            var timeout = TimeSpan.FromMilliseconds(Math.Ceiling(waitMs));
+            await ((Task)task).Within(timeout).Quietly();
             if (task.IsCompleted)
             {
                 return await task;
@@ -133,8 +133,8 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 
             var now = NodeClock.Now;
             var silentMs = Math.Min(now.MsSince(stream.LastHeard), now.MsSince(began));
-            var isSilent = silentMs >= patienceMs;
-            if (isSilent || now.MsSince(began) >= patienceMs * SlowFactor)
+            var isSilent = silentMs >= timeoutMs;
+            if (isSilent || now.MsSince(began) >= timeoutMs * SlowFactor)
             {
                 if (isSilent)
                 {
@@ -145,7 +145,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
                 return Outcome.Of(ResultCode.Indeterminate, $"node {node} did not answer in {(long)now.MsSince(began)} ms", node);
             }
 
-            waitMs = Math.Max(patienceMs - silentMs, 1);
+            waitMs = Math.Max(timeoutMs - silentMs, 1);
         }
     }
 }

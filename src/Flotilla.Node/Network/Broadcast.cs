@@ -55,15 +55,15 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
 
     /// <summary>Names the nodes that should connect after the start. Clients may have come before them.</summary>
     /// <param name="nodes">The other nodes of the cluster.</param>
-    /// <param name="patience">Completes when publishers should wait for them no longer; null for as long as for a silent node.</param>
-    public void Expect(IEnumerable<NodeId> nodes, Task? patience = null)
+    /// <param name="timeout">Completes when publishers should wait for them no longer; null for as long as for a silent node.</param>
+    public void Expect(IEnumerable<NodeId> nodes, Task? timeout = null)
     {
         lock (_receiving)
         {
             _publishers.Expect(nodes, NodeClock.Now);
             if (_publishers.ExpectsAny)
             {
-                _start = Waits.Any(_allMet.Task, patience ?? Machine.Current.Delay(TimeSpan.FromMilliseconds(OpenQuestions.SilenceMs)));
+                _start = Waits.Any(_allMet.Task, timeout ?? Machine.Current.Delay(TimeSpan.FromMilliseconds(OpenQuestions.SilenceMs)));
             }
         }
     }

@@ -18,14 +18,14 @@ internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
     /// <summary>It belongs to no cluster yet.</summary>
     public bool Waits { get; init; }
 
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
     /// <summary>Asks an address for its node. Never throws.</summary>
     /// <returns>The node; or null and a reason, and whether a node may be there that starts or is too busy to answer.</returns>
     public static async Task<(NodeProbe? Node, string Reason, bool IsLate)> ProbeAsync(HostPort address, Credentials? credentials = null)
     {
-        using var http = Machine.Current.HttpClient(Patience, credentials);
-        using var limit = new TimeLimit(Patience, Machine.Current, CancellationToken.None);
+        using var http = Machine.Current.HttpClient(Timeout, credentials);
+        using var limit = new TimeLimit(Timeout, Machine.Current, CancellationToken.None);
         try
         {
             using var answer = await http.GetAsync($"http://{address}/status", limit.Token);

@@ -219,7 +219,7 @@ internal sealed partial class PeerSession : IPublicationStream
     }
 
     /// <summary>Whether the other process answers a ping sent now. Only for releases that know pings.</summary>
-    public async Task<bool> AnswersAsync(TimeSpan patience)
+    public async Task<bool> AnswersAsync(TimeSpan timeout)
     {
         Task answered;
         lock (_gate)
@@ -231,7 +231,7 @@ internal sealed partial class PeerSession : IPublicationStream
         }
 
         KickIfDirty();
-        await Waits.Any(answered, Ended, Machine.Current.Delay(patience));
+        await Waits.Any(answered, Ended, Machine.Current.Delay(timeout));
         return answered.IsCompleted;
     }
 

@@ -33,7 +33,7 @@ internal sealed partial class PeerTransport
 
         var asking = AskAsync();
         Own(asking);
-        await ((Task)asking).Within(_options.AnswerPatience).Quietly();
+        await ((Task)asking).Within(_options.ResponseTimeout).Quietly();
         return !asking.IsCompleted || await asking;
 
         // A proxy without a process behind it closes every connection. A process that wakes up may close one.
@@ -67,7 +67,7 @@ internal sealed partial class PeerTransport
 
     private Task<Presence> KnockAsync(string address) => _options.IsCutOff()
         ? Task.FromResult(Presence.Absent)
-        : TcpProbe.CallAsync(address, _options.CallPatience);
+        : TcpProbe.CallAsync(address, _options.CallTimeout);
 
     /// <summary>Where a node may be: at the address that it has told last, or at one from this start's flags.</summary>
     private string[] AddressesOf(PeerLink link) =>
@@ -124,7 +124,7 @@ internal sealed partial class PeerTransport
 
         if (link.Session is { } stands && stands.Remote.Name == first.Name)
         {
-            if (await stands.AnswersAsync(_options.AnswerPatience))
+            if (await stands.AnswersAsync(_options.ResponseTimeout))
             {
                 return first;
             }

@@ -32,7 +32,7 @@ namespace Flotilla.Node.Network;
 internal sealed class Publishers
 {
     /// <summary>How long a node may have no stream. A broken one usually returns within a second.</summary>
-    public const double PatienceMs = 5000;
+    public const double TimeoutMs = 5000;
 
     private readonly Dictionary<NodeId, Publisher> _known = [];
     private readonly Dictionary<NodeId, Instant> _expected = [];
@@ -120,7 +120,7 @@ internal sealed class Publishers
     {
         foreach (var (node, known) in _known)
         {
-            if (known is { Streams: 0, HasEnded: false, IsReported: false } && now.MsSince(known.AloneSince) >= PatienceMs)
+            if (known is { Streams: 0, HasEnded: false, IsReported: false } && now.MsSince(known.AloneSince) >= TimeoutMs)
             {
                 known.IsReported = true;
                 return $"node {node} is not connected";
@@ -129,7 +129,7 @@ internal sealed class Publishers
 
         foreach (var (node, since) in _expected)
         {
-            if (now.MsSince(since) >= PatienceMs)
+            if (now.MsSince(since) >= TimeoutMs)
             {
                 _expected.Remove(node);
                 return $"node {node} is not connected";

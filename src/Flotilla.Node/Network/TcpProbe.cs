@@ -10,12 +10,12 @@ internal static class TcpProbe
     /// <summary>The kernel repeats a lost packet only after a second. So a silent machine gets this many connects.</summary>
     private const int Attempts = 3;
 
-    private static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan Timeout = TimeSpan.FromMilliseconds(500);
 
     /// <summary>True if the host answered that nobody listens there.</summary>
     public static async Task<bool> IsRefusedAsync(string? address, CancellationToken cancellation)
     {
-        var attempt = HostPort.TryParse(address, out var target, out _) ? ConnectAsync(target, Patience) : null;
+        var attempt = HostPort.TryParse(address, out var target, out _) ? ConnectAsync(target, Timeout) : null;
         await (attempt ?? Task.CompletedTask).Until(cancellation).Quietly();
         return attempt is { IsCompleted: true } && await attempt == Presence.Absent;
     }
@@ -25,18 +25,18 @@ internal static class TcpProbe
     /// throws.
     /// </summary>
     /// <param name="address">Its RPC address.</param>
-    /// <param name="patience">How long its machine may be silent, from the first packet on.</param>
-    public static Task<Presence> CallAsync(string address, TimeSpan patience) => !HostPort.TryParse(address, out var target, out _)
+    /// <param name="timeout">How long its machine may be silent, from the first packet on.</param>
+    public static Task<Presence> CallAsync(string address, TimeSpan timeout) => !HostPort.TryParse(address, out var target, out _)
         ? Task.FromResult(Presence.Doubtful)
-        : CallAsync(target, patience);
+        : CallAsync(target, timeout);
 
-    private static async Task<Presence> CallAsync(HostPort target, TimeSpan patience)
+    private static async Task<Presence> CallAsync(HostPort target, TimeSpan timeout)
     {
         var attempts = new List<Task<Presence?>>();
         for (var left = Attempts; left > 0 && !attempts.Exists(static attempt => attempt.IsCompleted); left--)
         {
-            attempts.Add(ConnectAsync(target, patience * left / Attempts));
-            await Waits.Any([.. attempts, Machine.Current.Delay(patience / Attempts)]);
+            attempts.Add(ConnectAsync(target, timeout * left / Attempts));
+            await Waits.Any([.. attempts, Machine.Current.Delay(timeout / Attempts)]);
         }
 
         await foreach (var attempt in Waits.Each(attempts))
@@ -51,11 +51,11 @@ internal static class TcpProbe
     }
 
     /// <summary>Null for silence.</summary>
-    private static async Task<Presence?> ConnectAsync(HostPort target, TimeSpan patience)
+    private static async Task<Presence?> ConnectAsync(HostPort target, TimeSpan timeout)
     {
         try
         {
-            (await Machine.Current.ConnectAsync(target, patience)).Dispose();
+            (await Machine.Current.ConnectAsync(target, timeout)).Dispose();
             return Presence.Present;
         }
         catch (Exception e)

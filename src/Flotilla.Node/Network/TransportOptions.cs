@@ -35,10 +35,10 @@ internal sealed record TransportOptions
     /// How long one attempt waits for a process whose port accepts connections. Without an answer it counts as running. Twice this is
     /// below <see cref="OpenTimeout"/>, within which a second process with the same data directory needs its answer. Default 2 s.
     /// </summary>
-    public TimeSpan AnswerPatience { get; init; } = TimeSpan.FromSeconds(2);
+    public TimeSpan ResponseTimeout { get; init; } = TimeSpan.FromSeconds(2);
 
     /// <summary>A machine that does not answer a connect within this time counts as down. Default 600 ms.</summary>
-    public TimeSpan CallPatience { get; init; } = TimeSpan.FromMilliseconds(new RaftOptions().ListenMs);
+    public TimeSpan CallTimeout { get; init; } = TimeSpan.FromMilliseconds(new RaftOptions().ListenMs);
 
     /// <summary>
     /// How long to wait for the answer to a forwarded request after another node has become leader. An old leader that is alive

@@ -65,7 +65,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
             new ShardController(cluster, gossip, replicas, state.Flags.Replicas, isSingle, log),
             new LevelKeeper(cluster, replicas.Host, Changes),
-            new RetiredShards(cluster, replicas, options.RetiredPatience),
+            new RetiredShards(cluster, replicas, options.RetiredTimeout),
             views.Survey.Silences,
             disk,
         ];

@@ -37,7 +37,7 @@ internal sealed class RollbackWatch(
     : PeriodicTask("the check of the data directory")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
     private const int LooksUntilForeign = 10; // Enough for the node that is the member to return from a restart.
 
     private readonly ConcurrentDictionary<GroupId, IReadOnlyList<KnownPromise>> _promises = [];
@@ -201,7 +201,7 @@ internal sealed class RollbackWatch(
         }
 
         // Another cluster's directory removes any directory, because the one that is the member has been away for a while.
-        var answer = await changes.RemoveNodeAsync(self, ShardChoice.All, Patience, IsForeign ? default : files.Incarnation, atOnce: true);
+        var answer = await changes.RemoveNodeAsync(self, ShardChoice.All, Timeout, IsForeign ? default : files.Incarnation, atOnce: true);
         stop.ThrowIfCancellationRequested();
         _obstacle = answer.Code switch
         {

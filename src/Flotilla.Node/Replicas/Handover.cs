@@ -41,11 +41,11 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
 
     /// <summary>
     /// Hands over every shard that another living voter can lead. Returns when the new leaders are known, or after
-    /// <paramref name="patience"/>. The caller must have made this node's replicas reluctant, or they might be elected again.
+    /// <paramref name="timeout"/>. The caller must have made this node's replicas reluctant, or they might be elected again.
     /// </summary>
-    public async Task FinishAsync(TimeSpan patience)
+    public async Task FinishAsync(TimeSpan timeout)
     {
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         var pending = new List<ShardRoute>();
         Instant askAgain = default;
         while (true)
@@ -81,10 +81,10 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
     /// other nodes are sent.
     /// </summary>
     /// <param name="underWay">Returns how many requests of its own clients have no answer.</param>
-    /// <param name="patience">The longest time to wait.</param>
-    public async Task SettleAsync(Func<int> underWay, TimeSpan patience)
+    /// <param name="timeout">The longest time to wait.</param>
+    public async Task SettleAsync(Func<int> underWay, TimeSpan timeout)
     {
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
 
         // Two checks in a row: answers given before the first check have been sent and read by the second.
         for (var quiet = 0; quiet < 2 && NodeClock.Now < deadline;)

@@ -4,7 +4,7 @@ namespace Flotilla.Raft.Snapshots;
 internal abstract class SnapshotTransfer(SnapshotMeta snapshot, Instant now)
 {
     /// <summary>A transfer that has come far outlasts a longer silence: 8 s more for each GiB.</summary>
-    private const int BytesPerMsOfPatience = 128 << 10;
+    private const int BytesPerMsOfTimeout = 128 << 10;
 
     public SnapshotMeta Snapshot { get; } = snapshot;
 
@@ -20,7 +20,7 @@ internal abstract class SnapshotTransfer(SnapshotMeta snapshot, Instant now)
     public Instant LastAnswer { get; protected set; } = now;
 
     /// <summary>How long either side waits for the other, once so many bytes are stored.</summary>
-    public static double PatienceMs(RaftOptions options, long offset) => options.SnapshotTimeoutMs + (offset / BytesPerMsOfPatience);
+    public static double TimeoutMs(RaftOptions options, long offset) => options.SnapshotTimeoutMs + (offset / BytesPerMsOfTimeout);
 
-    public bool IsSilent(RaftOptions options, Instant now) => now.MsSince(LastAnswer) > PatienceMs(options, Offset);
+    public bool IsSilent(RaftOptions options, Instant now) => now.MsSince(LastAnswer) > TimeoutMs(options, Offset);
 }

@@ -30,7 +30,7 @@ public sealed class StreamReceiver
 
     /// <summary>When the present stream ends unless its sender is heard.</summary>
     internal Instant Deadline =>
-        _snapshot is null || _isInstalling ? Instant.Never : _heardAt.PlusMs(SnapshotTransfer.PatienceMs(_options, _storedBytes));
+        _snapshot is null || _isInstalling ? Instant.Never : _heardAt.PlusMs(SnapshotTransfer.TimeoutMs(_options, _storedBytes));
 
     /// <summary>The host has imported the chunks before an offset. They need not be durable.</summary>
     public void Stored(StreamId id, long offset)

@@ -22,7 +22,7 @@ public sealed class StreamSender
     private const double MaxHoldMs = 1000;
 
     /// <summary>A stream that keeps little log may stand still so many times as long, such as for a large merge.</summary>
-    private const int PatienceWithLittleLog = 12;
+    private const int TimeoutWithLittleLog = 12;
 
     private readonly Raft _raft;
     private readonly RaftOptions _options;
@@ -185,8 +185,8 @@ public sealed class StreamSender
     {
         // A stream that waits for its turn at the follower is replaced from time to time, so that it keeps no old log.
         var isCostly = stream.Offset == 0 || stream.LeadOf(_raft.Log) > _options.StreamLeadBytes;
-        var patienceMs = SnapshotTransfer.PatienceMs(_options, stream.Offset) * (isCostly ? 1 : PatienceWithLittleLog);
-        return now.MsSince(stream.AdvancedAt) > patienceMs || stream.IsSilent(_options, now);
+        var timeoutMs = SnapshotTransfer.TimeoutMs(_options, stream.Offset) * (isCostly ? 1 : TimeoutWithLittleLog);
+        return now.MsSince(stream.AdvancedAt) > timeoutMs || stream.IsSilent(_options, now);
     }
 
     private Follower? FollowerWith(ulong id) =>

@@ -16,7 +16,7 @@ namespace Flotilla.Registers.Async;
 /// </remarks>
 internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor, Voter to)
 {
-    private const int PatientTries = 2;
+    private const int TriesAtFullTimeout = 2;
 
     private readonly Queue<ReadOnlyMemory<byte>> _queue = new();
     private readonly SortedSet<ReadOnlyMemory<byte>> _queued = new(KeyOrder.Instance);
@@ -40,7 +40,7 @@ internal sealed class Outbox(RegisterContext context, RegisterAcceptor acceptor,
         }
     }
 
-    private bool IsSilent => _underWay.Count > 0 && _underWay[0].Tries > PatientTries;
+    private bool IsSilent => _underWay.Count > 0 && _underWay[0].Tries > TriesAtFullTimeout;
 
     private bool CanSend => _queue.Count > 0 && _underWay.Count < context.Options.MaxBatches && !IsSilent;
 

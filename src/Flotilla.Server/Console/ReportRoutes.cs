@@ -11,7 +11,7 @@ namespace Flotilla.Server.Console;
 /// <param name="reports">The reports of all processes; null if it collects none.</param>
 internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
 {
-    private const int PatienceMs = 1000;
+    private const int TimeoutMs = 1000;
     private const int LookMs = 20;
 
     /// <summary>Asks every node. Answers when all live nodes have answered, at the latest after a second.</summary>
@@ -25,7 +25,7 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
 
         var asked = Machine.Current.GetTimestamp();
         told.Ask();
-        while (Machine.Current.GetElapsedTime(asked).TotalMilliseconds is < PatienceMs and var ms && !HaveAnswered(told.All, ms))
+        while (Machine.Current.GetElapsedTime(asked).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(told.All, ms))
         {
             await Machine.Current.Delay(LookMs);
         }

@@ -268,9 +268,9 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
 
         // The change continues after the caller's deadline. Answer before it, so that the caller learns the state.
-        var patience = call.Remaining is { } left && left - AnswerTime < MaxAddNodeTime ? left - AnswerTime : MaxAddNodeTime;
+        var timeout = call.Remaining is { } left && left - AnswerTime < MaxAddNodeTime ? left - AnswerTime : MaxAddNodeTime;
         var answer = await changes.AddNodeAsync(
-            new NodeId(request.Id), address, ShardChoice.Hosted, patience < TimeSpan.Zero ? TimeSpan.Zero : patience);
+            new NodeId(request.Id), address, ShardChoice.Hosted, timeout < TimeSpan.Zero ? TimeSpan.Zero : timeout);
         served.Gate?.Note(CallerOf(call), $"{call.Path} {request.Id} at {address}", Problems.StatusOf(answer.Code));
         return answer.Code == ChangeCode.Done ? new AddNodeResponse() : KvStatus.Of(answer);
     }

@@ -94,20 +94,20 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
             case Route.ConfigMode:
                 var (mode, badMode) = await ModeRequest.ReadAsync(exchange);
                 return mode is null ? (null, badMode)
-                    : (new($"{mode}", default, () => changes!.SetModeAsync(mode.Mode, mode.Shards, mode.Force, request.Patience)), null);
+                    : (new($"{mode}", default, () => changes!.SetModeAsync(mode.Mode, mode.Shards, mode.Force, request.Timeout)), null);
             case Route.ConfigQuota when fields["shard"] is not null:
                 return (null, "\"shard\" has no meaning here: a quota is for the whole cluster.");
             case Route.ConfigQuota when exchange.Verb == Verbs.Delete:
                 return fields["prefix"] is not { } prefix ? (null, "\"prefix\" is needed: that of the quota to remove.")
-                    : (new(Quota.NameOf(prefix), default, () => changes!.SetQuotaAsync(prefix, null, request.Patience)), null);
+                    : (new(Quota.NameOf(prefix), default, () => changes!.SetQuotaAsync(prefix, null, request.Timeout)), null);
             case Route.ConfigQuota:
                 var (quota, badQuota) = await QuotaRequest.ReadAsync(exchange);
                 return quota is null ? (null, badQuota)
-                    : (new(QuotaRequest.ActOf(quota), default, () => changes!.SetQuotaAsync(quota.Prefix, quota, request.Patience)), null);
+                    : (new(QuotaRequest.ActOf(quota), default, () => changes!.SetQuotaAsync(quota.Prefix, quota, request.Timeout)), null);
             case Route.ConfigRing:
                 var (ring, badRing) = await RingRequest.ReadAsync(exchange);
                 return ring is null ? (null, badRing)
-                    : (new($"{ring}", default, () => changes!.SetRingAsync(ring.Version, ring.IsPaused, request.Patience)), null);
+                    : (new($"{ring}", default, () => changes!.SetRingAsync(ring.Version, ring.IsPaused, request.Timeout)), null);
             case Route.RaftLeave when (fields["dryRun"] ?? fields["dry-run"]) is not null:
                 return (null, "The dry run has a route of its own, since earlier releases ignore unknown fields: POST /raft/plan-leave.");
             case Route.Maintenance:
@@ -130,7 +130,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
             return (null, "\"shard\" has no meaning here: maintenance is for a whole node.");
         }
 
-        Task<ChangeAnswer> RunAsync() => changes!.SetMaintenanceAsync(request.Node, TimeSpan.FromSeconds(seconds), request.Patience);
+        Task<ChangeAnswer> RunAsync() => changes!.SetMaintenanceAsync(request.Node, TimeSpan.FromSeconds(seconds), request.Timeout);
         return (new($"{request.Node} for {seconds} s", request.Node, RunAsync), null);
     }
 
@@ -175,16 +175,16 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
 
     private Task<ChangeAnswer> CarryOut(Route route, Request request) => route switch
     {
-        Route.RaftJoin or Route.AddVoter => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Patience),
-        Route.RaftLeave when request.Revokes => removal!.RunAsync(request.Node, request.Patience),
-        Route.RaftLeave => changes!.RemoveNodeAsync(request.Node, request.Shards, request.Patience),
+        Route.RaftJoin or Route.AddVoter => changes!.AddNodeAsync(request.Node, request.Address, request.Shards, request.Timeout),
+        Route.RaftLeave when request.Revokes => removal!.RunAsync(request.Node, request.Timeout),
+        Route.RaftLeave => changes!.RemoveNodeAsync(request.Node, request.Shards, request.Timeout),
         Route.PlanLeave => Task.FromResult(changes!.PlanRemoval(request.Node, request.Shards, atOnce: request.Revokes)),
-        Route.RaftRecover => changes!.RecoverAsync(request.Shards.Only!.Value, request.IsConfirmed, request.Patience, request.Plan),
-        Route.RaftTransfer => changes!.TransferAsync(request.Shards.Only!.Value, request.Node, request.Patience),
-        Route.PausePlacement or Route.ResumePlacement => changes!.PausePlacementAsync(route == Route.PausePlacement, request.Patience),
-        Route.FinishUpgrade => changes!.FinishUpgradeAsync(request.Patience),
-        Route.RenewVersions => changes!.RenewVersionsAsync(request.Above, request.Patience),
-        _ => changes!.SnapshotAsync(request.Shards, request.Patience),
+        Route.RaftRecover => changes!.RecoverAsync(request.Shards.Only!.Value, request.IsConfirmed, request.Timeout, request.Plan),
+        Route.RaftTransfer => changes!.TransferAsync(request.Shards.Only!.Value, request.Node, request.Timeout),
+        Route.PausePlacement or Route.ResumePlacement => changes!.PausePlacementAsync(route == Route.PausePlacement, request.Timeout),
+        Route.FinishUpgrade => changes!.FinishUpgradeAsync(request.Timeout),
+        Route.RenewVersions => changes!.RenewVersionsAsync(request.Above, request.Timeout),
+        _ => changes!.SnapshotAsync(request.Shards, request.Timeout),
     };
 
     private string? Read(Route route, string path, FormFields fields, out Request request)
@@ -282,7 +282,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
     /// <param name="Run">Carries it out.</param>
     private sealed record Change(string Act, NodeId Node, Func<Task<ChangeAnswer>> Run);
 
-    private readonly record struct Request(NodeId Node, HostPort? Address, ShardChoice Shards, TimeSpan Patience, bool IsConfirmed)
+    private readonly record struct Request(NodeId Node, HostPort? Address, ShardChoice Shards, TimeSpan Timeout, bool IsConfirmed)
     {
         /// <summary>For new versions.</summary>
         public uint Above { get; init; }

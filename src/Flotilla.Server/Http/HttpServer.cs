@@ -138,9 +138,9 @@ public sealed class HttpServer : IAsyncDisposable
         await Machine.Current.CancelAsync(_stopping);
         if (_server is { } server)
         {
-            using var patience = new TimeLimit(grace, Machine.Current, _disposed.Token);
-            await Machine.Current.Delay(_options.Farewell, patience.Token).Quietly();
-            await server.StopAsync(patience.Token);
+            using var timeout = new TimeLimit(grace, Machine.Current, _disposed.Token);
+            await Machine.Current.Delay(_options.Farewell, timeout.Token).Quietly();
+            await server.StopAsync(timeout.Token);
         }
     }
 

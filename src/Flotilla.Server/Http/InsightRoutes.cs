@@ -75,8 +75,8 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
 
         async Task<SizesDocument> SizesAsync()
         {
-            var patience = TimeSpan.FromMilliseconds(call.TimeoutMs > 0 ? call.TimeoutMs : UsualTimeoutMs);
-            using var time = new TimeLimit(patience, Machine.Current, exchange.Gone);
+            var timeout = TimeSpan.FromMilliseconds(call.TimeoutMs > 0 ? call.TimeoutMs : UsualTimeoutMs);
+            using var time = new TimeLimit(timeout, Machine.Current, exchange.Gone);
             return await _cluster.SizesAsync(sight, limit, time.Token);
         }
     }

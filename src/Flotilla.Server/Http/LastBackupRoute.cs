@@ -11,7 +11,7 @@ namespace Flotilla.Server.Http;
 internal static class LastBackupRoute
 {
     /// <summary>Shorter than an attempt of the client, which would otherwise give up before it learns the reason.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(700);
+    private static readonly TimeSpan Timeout = TimeSpan.FromMilliseconds(700);
 
     private static readonly string[] HexFields = ["id", "series", "replaces", "folder"];
 
@@ -42,8 +42,8 @@ internal static class LastBackupRoute
 
         exchange.Act = begins ? $"begun as {id}" : $"complete with {bytes} bytes";
         var answer = begins
-            ? await keeper.BeginBackupAsync(id!, Patience)
-            : await keeper.RecordBackupAsync(bytes, Patience, series, id, replaces, folder);
+            ? await keeper.BeginBackupAsync(id!, Timeout)
+            : await keeper.RecordBackupAsync(bytes, Timeout, series, id, replaces, folder);
         await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
             : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Its record was not confirmed in time.")
             : exchange.Fail(Problems.Of(answer.Code), answer.Detail));

@@ -23,7 +23,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     private const int PartBytes = 64 << 10;
 
     /// <summary>How long the node may send nothing, also in the middle of its answer.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(10);
 
     private readonly HttpClient _nodes = Machine.Current.HttpClient(TimeSpan.FromSeconds(1), credentials);
 
@@ -68,8 +68,8 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
 
     private static async Task<int> ReadAsync(Stream body, byte[] part, CancellationToken gone)
     {
-        using var patience = new TimeLimit(Patience, Machine.Current, gone);
-        return await body.ReadAsync(part, patience.Token);
+        using var timeout = new TimeLimit(WaitTimeout, Machine.Current, gone);
+        return await body.ReadAsync(part, timeout.Token);
     }
 
     private async Task PassOnAsync(HttpExchange exchange, string node, Uri target, byte[]? content)
@@ -77,11 +77,11 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         using var request = new HttpRequestMessage(content is null ? HttpMethod.Get : HttpMethod.Post, target);
         request.Headers.Add(ClusterHeader, ClusterOf(gateway.View));
         request.Content = content is null ? null : new ByteArrayContent(content);
-        using var patience = new TimeLimit(Patience, Machine.Current, exchange.Gone);
+        using var timeout = new TimeLimit(WaitTimeout, Machine.Current, exchange.Gone);
         try
         {
-            using var answer = await _nodes.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, patience.Token);
-            patience.Restart(Timeout.InfiniteTimeSpan);
+            using var answer = await _nodes.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, timeout.Token);
+            timeout.Restart(Timeout.InfiniteTimeSpan);
             if (answer.Headers.RetryAfter is { } retryAfter)
             {
                 exchange.ResponseHeaders.RetryAfter = retryAfter.ToString();
@@ -110,7 +110,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         }
         catch (OperationCanceledException) when (exchange.Status == 0 && !exchange.Gone.IsCancellationRequested)
         {
-            await exchange.Fail(Problems.ReplicaUnavailable, $"Node {node} did not answer within {Patience.TotalSeconds} s.");
+            await exchange.Fail(Problems.ReplicaUnavailable, $"Node {node} did not answer within {WaitTimeout.TotalSeconds} s.");
         }
         catch (Exception e) when (e is HttpRequestException or IOException or OperationCanceledException)
         {

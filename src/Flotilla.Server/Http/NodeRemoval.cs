@@ -14,17 +14,17 @@ namespace Flotilla.Server.Http;
 /// </remarks>
 internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IGateway gateway)
 {
-    private static readonly TimeSpan RevokePatience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan RevokeTimeout = TimeSpan.FromSeconds(5);
 
     /// <summary>Removes the node and revokes its certificates. Repeated, it revokes those made since too.</summary>
-    public async Task<ChangeAnswer> RunAsync(NodeId node, TimeSpan patience)
+    public async Task<ChangeAnswer> RunAsync(NodeId node, TimeSpan timeout)
     {
         if (users.RefusalToRevoke is { } tooEarly)
         {
             return tooEarly;
         }
 
-        var removal = await changes.RemoveNodeAsync(node, ShardChoice.All, patience, atOnce: true);
+        var removal = await changes.RemoveNodeAsync(node, ShardChoice.All, timeout, atOnce: true);
         if (removal.Code != ChangeCode.Done && IsNeeded(gateway.View, node))
         {
             return removal.Code == ChangeCode.UnderWay ? removal : removal with
@@ -35,7 +35,7 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
         }
 
         var revoked = await users.RevokeCertificatesAsync(
-            [new Identity(IdentityKind.Node, node.Value), new Identity(IdentityKind.Router, node.Value)], RevokePatience);
+            [new Identity(IdentityKind.Node, node.Value), new Identity(IdentityKind.Router, node.Value)], RevokeTimeout);
         return (removal.Code, revoked.Code) switch
         {
             // A router, or a node that was forgotten since. There is nothing to remove, which is as good as done.

@@ -7,7 +7,7 @@ namespace Flotilla.Server.Http;
 /// <summary>Routes that read or write one record: <c>/kv/{key}</c> and <c>/kv?keyBase64=</c>.</summary>
 internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions options)
 {
-    private const int MemoryPatienceMs = 5000;
+    private const int MemoryTimeoutMs = 5000;
     private const int MemoryPauseMs = 20;
 
     private const string Bytes = "application/octet-stream";
@@ -194,7 +194,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         {
             // It waits for memory without the value, and then reads again.
             answer = default;
-            for (var ms = 0; ms < MemoryPatienceMs && !exchange.ClientIsGone && !exchange.Permit.TryHold(bytes); ms += MemoryPauseMs)
+            for (var ms = 0; ms < MemoryTimeoutMs && !exchange.ClientIsGone && !exchange.Permit.TryHold(bytes); ms += MemoryPauseMs)
             {
                 await Machine.Current.Delay(MemoryPauseMs);
             }

@@ -21,7 +21,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
     private const int MostBytes = 64 << 10;
     private const int MostRestoredBytes = 256 << 10;
     private const double MostTtlSeconds = 36_500 * 86_400.0;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     /// <summary>Answers a request.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target)
@@ -66,7 +66,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         {
             (Route.Users, _) => RestoreAsync(exchange),
             (Route.User, Verbs.Put) => SetAsync(exchange, name),
-            (Route.User, _) => Made(users!.RemoveAsync(name, Patience)),
+            (Route.User, _) => Made(users!.RemoveAsync(name, Timeout)),
             (_, Verbs.Post) => AddTokenAsync(exchange, name),
             _ => RevokeAsync(exchange, name, query),
         });
@@ -100,7 +100,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         }
 
         exchange.Act = $"{name}: {string.Join(", ", rights)}" + (database is null ? "" : $"; Redis database {database}");
-        return (await users!.SetAsync(name, rights, Patience, database), null);
+        return (await users!.SetAsync(name, rights, Timeout, database), null);
     }
 
     // Once one shard has the level, no process of an earlier release can connect.
@@ -125,7 +125,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         }
 
         TimeSpan? life = wish.TtlSeconds is { } seconds ? TimeSpan.FromSeconds(seconds) : null;
-        return (await users!.AddTokenAsync(name, life, Patience), null);
+        return (await users!.AddTokenAsync(name, life, Timeout), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> RevokeAsync(HttpExchange exchange, string name, string query)
@@ -139,11 +139,11 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
 
         if (certificates != "true")
         {
-            return (await users!.RevokeAsync(name, newest == "true", Patience), null);
+            return (await users!.RevokeAsync(name, newest == "true", Timeout), null);
         }
 
         exchange.Act = $"{name} and certificates";
-        return (await users!.RevokeWithCertificatesAsync(name, newest == "true", Patience), null);
+        return (await users!.RevokeWithCertificatesAsync(name, newest == "true", Timeout), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> RestoreAsync(HttpExchange exchange)
@@ -170,7 +170,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         }
 
         exchange.Act = $"restored {string.Join(", ", (backup.Users ?? []).Select(static user => user.Name))}";
-        return (new UserChange(await users!.RestoreAsync(backup, Patience), null), null);
+        return (new UserChange(await users!.RestoreAsync(backup, Timeout), null), null);
     }
 
     private static List<Right>? RightsOf(IReadOnlyList<string?>? texts, out string? problem)

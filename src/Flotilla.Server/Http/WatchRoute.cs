@@ -203,21 +203,21 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 break;
             }
 
-            var patience = form.Heartbeat - Machine.Current.GetElapsedTime(beatAt);
-            if (patience > TimeSpan.Zero)
+            var timeout = form.Heartbeat - Machine.Current.GetElapsedTime(beatAt);
+            if (timeout > TimeSpan.Zero)
             {
-                await WaitAsync(stream, patience, ended);
+                await WaitAsync(stream, timeout, ended);
             }
         }
 
         return true;
     }
 
-    private static async ValueTask WaitAsync(IWatchStream stream, TimeSpan patience, CancellationToken ended)
+    private static async ValueTask WaitAsync(IWatchStream stream, TimeSpan timeout, CancellationToken ended)
     {
         try
         {
-            await stream.WaitAsync(patience, ended);
+            await stream.WaitAsync(timeout, ended);
         }
         catch (OperationCanceledException) when (ended.IsCancellationRequested)
         {

@@ -187,7 +187,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     public async Task EndAsync(bool dropsRest)
     {
         Dispose();
-        using var patience = socket.AbortAfter(StalledMs);
+        using var timeout = socket.AbortAfter(StalledMs);
         if (stream is SslStream tls)
         {
             await tls.ShutdownAsync();

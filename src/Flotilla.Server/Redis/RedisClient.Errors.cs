@@ -22,7 +22,7 @@ internal sealed partial class RedisClient
     /// </summary>
     private const int PacketBytes = 1024;
 
-    private const int NodePatienceMs = 20_000;
+    private const int NodeTimeoutMs = 20_000;
     private const int NodeLookMs = 100;
 
     private (int Commands, int Replies, bool MayHaveWrite) _arrival; // A write behind its first command.
@@ -182,7 +182,7 @@ internal sealed partial class RedisClient
         await FlushAsync();
         for (var waitedMs = 0; _server.IsLoading || !_server.Options.KnowsUsers(); waitedMs += NodeLookMs)
         {
-            if (waitedMs >= NodePatienceMs || HasEnded)
+            if (waitedMs >= NodeTimeoutMs || HasEnded)
             {
                 _failure = _server.IsLoading ? RedisErrors.Loading : "LOADING this node has not learned yet who may do what";
                 return false;

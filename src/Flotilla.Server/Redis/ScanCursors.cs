@@ -10,7 +10,7 @@ namespace Flotilla.Server.Redis;
 internal sealed class ScanCursors
 {
     /// <summary>How long a cursor of another node may be on its way here. Its client can be faster.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     private const int HeadBytes = 2 * sizeof(long);
 
@@ -79,7 +79,7 @@ internal sealed class ScanCursors
                 news = (_news ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
             }
 
-            await Waits.Any(late ??= Machine.Current.Delay(Patience), news);
+            await Waits.Any(late ??= Machine.Current.Delay(Timeout), news);
             if (late.IsCompleted)
             {
                 return null;

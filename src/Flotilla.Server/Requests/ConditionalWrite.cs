@@ -35,7 +35,7 @@ internal static class ConditionalWrite
     public static async ValueTask<Answer> ExecuteAsync(IGateway gateway, Command command, Func<Version, bool> holds, CallOptions call)
     {
         var began = Machine.Current.GetTimestamp();
-        var patienceMs = call.TimeoutMs > 0 ? call.TimeoutMs : DefaultMs;
+        var timeoutMs = call.TimeoutMs > 0 ? call.TimeoutMs : DefaultMs;
         while (true)
         {
             var read = await gateway.GetAsync(command.Key, call with { Stale = false });
@@ -62,7 +62,7 @@ internal static class ConditionalWrite
                 return answer;
             }
 
-            if (Machine.Current.GetElapsedTime(began).TotalMilliseconds >= patienceMs)
+            if (Machine.Current.GetElapsedTime(began).TotalMilliseconds >= timeoutMs)
             {
                 return answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = TooBusy };
             }

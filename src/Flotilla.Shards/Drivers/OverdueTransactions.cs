@@ -20,14 +20,14 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
     {
         var held = modes.HeldByAll ?? LastApplied;
         _looks.Add((now, LastApplied));
-        _looks.RemoveRange(0, Math.Max(0, _looks.FindLastIndex(look => now.MsSince(look.At) >= TransactionAttempt.MaxPatienceMs)));
+        _looks.RemoveRange(0, Math.Max(0, _looks.FindLastIndex(look => now.MsSince(look.At) >= TransactionAttempt.MaxTimeoutMs)));
         return !Leads ? ([], []) : (
             [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index) || IsOld(part))],
             [.. Machine.Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))]);
 
         bool IsOverdue(TransactionAttempt attempt, LogIndex index) =>
-            index <= held && index <= _looks.FindLast(look => now.MsSince(look.At) >= attempt.PatienceMs).Applied;
+            index <= held && index <= _looks.FindLast(look => now.MsSince(look.At) >= attempt.TimeoutMs).Applied;
 
-        bool IsOld(Part part) => part.Index <= held && Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.PatienceMs;
+        bool IsOld(Part part) => part.Index <= held && Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.TimeoutMs;
     }
 }

@@ -62,7 +62,7 @@ public sealed record ReplicaOptions
     /// A leader reopens an async epoch if its merge has made no progress for this long, because a voter does not
     /// answer. Milliseconds, default 1,000.
     /// </summary>
-    public int MergePatienceMs { get; init; } = 1000;
+    public int MergeTimeoutMs { get; init; } = 1000;
 
     /// <summary>No register epoch opens for this long after a request for entries that it forbids. Milliseconds, default 1,000.</summary>
     public int LogWishMs { get; init; } = 1000;

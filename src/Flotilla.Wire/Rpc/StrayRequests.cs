@@ -14,7 +14,7 @@ internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
     private const int Most = 64;
 
     private const int BeginBytes = 4;
-    private const int PatienceMs = 2000;
+    private const int TimeoutMs = 2000;
 
     private int _open;
 
@@ -47,7 +47,7 @@ internal sealed class StrayRequests(Func<string>? answer, EventLoops loops)
             var body = JsonSerializer.SerializeToUtf8Bytes(problem, DocumentsJson.Default.Problem);
             var head = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n"
                 + $"Content-Type: application/problem+json\r\nContent-Length: {body.Length}\r\n\r\n";
-            using var patience = socket.AbortAfter(PatienceMs);
+            using var timeout = socket.AbortAfter(TimeoutMs);
             await socket.WriteAsync((byte[])[.. Encoding.ASCII.GetBytes(head), .. body]);
             socket.EndWriting();
 

@@ -66,12 +66,12 @@ public sealed class Probing
         await using var cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 1);
         await cluster.WithinAsync(2, static nodes => nodes[0].Access.State.IsKnown, "the node knows its users");
         var file = Path.Combine(_folder, "backup");
-        var patience = TimeSpan.FromMinutes(1);
-        var recorded = await cluster.Nodes.RunAsync(nodes => new UserChanges(nodes[0].Access).RecordBackupAsync(7, patience));
+        var timeout = TimeSpan.FromMinutes(1);
+        var recorded = await cluster.Nodes.RunAsync(nodes => new UserChanges(nodes[0].Access).RecordBackupAsync(7, timeout));
         Assert.Equal(Wire.Peers.ChangeCode.Done, recorded.Code);
         Assert.DoesNotContain("admin:", await UsersInBackupAsync(), StringComparison.Ordinal);
 
-        _ = await cluster.Nodes.RunAsync(nodes => new UserChanges(nodes[0].Access).AddTokenAsync("admin", life: null, patience));
+        _ = await cluster.Nodes.RunAsync(nodes => new UserChanges(nodes[0].Access).AddTokenAsync("admin", life: null, timeout));
         Assert.Contains("admin:", await UsersInBackupAsync(), StringComparison.Ordinal);
 
         async Task<string> UsersInBackupAsync()

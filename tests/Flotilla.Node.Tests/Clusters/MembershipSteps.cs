@@ -14,7 +14,7 @@ internal static class MembershipSteps
     public const double Placement = 4;
 
     /// <summary>The time for an operator's command: an election, and the longest pause between two looks at the change.</summary>
-    public static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+    public static readonly TimeSpan ChangeTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>Starts another node with <c>--join</c>.</summary>
     public static async Task<WholeNode> JoinThroughAsync(
@@ -66,12 +66,12 @@ internal static class MembershipSteps
     }
 
     /// <summary>Adds another node to all shards, by its address.</summary>
-    public static Task<ChangeAnswer> AddAsync(this WholeNode asked, WholeNode node) =>
-        asked.Changes.AddNodeAsync(node.Options.NodeId, node.Rpc, ShardChoice.All, Patience);
+    public static Task<ChangeAnswer> AddAsync(this WholeNode queried, WholeNode node) =>
+        queried.Changes.AddNodeAsync(node.Options.NodeId, node.Rpc, ShardChoice.All, ChangeTimeout);
 
     /// <summary>Removes a node from all shards.</summary>
-    public static Task<ChangeAnswer> RemoveAsync(this WholeNode asked, WholeNode node) =>
-        asked.Changes.RemoveNodeAsync(node.Options.NodeId, ShardChoice.All, Patience);
+    public static Task<ChangeAnswer> RemoveAsync(this WholeNode queried, WholeNode node) =>
+        queried.Changes.RemoveNodeAsync(node.Options.NodeId, ShardChoice.All, ChangeTimeout);
 
     /// <summary>The view of every running node soon meets a condition.</summary>
     public static Task AllSeeAsync(this SimulatedCluster cluster, double seconds, Func<ClusterView, bool> condition, string what) =>

@@ -39,8 +39,8 @@ internal static class FleetSteps
     public static Redundancy Redundancy(this WholeNode node) => node.Process.Enter(node.Gateway.View.Redundancy)!;
 
     /// <summary>The number of shards in which a node votes, as another node knows them.</summary>
-    public static int VotesOf(this WholeNode asked, WholeNode node) =>
-        asked.Gateway.View.Shards.Count(shard => shard.Voters.Contains(node.Options.NodeId));
+    public static int VotesOf(this WholeNode queried, WholeNode node) =>
+        queried.Gateway.View.Shards.Count(shard => shard.Voters.Contains(node.Options.NodeId));
 
     /// <summary>The replicas soon are where they belong, on the running nodes, and no further copy is planned.</summary>
     public static async Task RestsAsync(this SimulatedCluster cluster, double seconds)
@@ -72,8 +72,8 @@ internal static class FleetSteps
         Claim.WithinAsync(Deletion, () => node.Gateway.View.Local.Count == 0, $"{node.Host} deletes its replicas");
 
     /// <summary>Removes a node, with time for the copies.</summary>
-    public static Task<ChangeAnswer> DrainAsync(this WholeNode asked, WholeNode node, double seconds = 10) =>
-        asked.Changes.RemoveNodeAsync(node.Options.NodeId, ShardChoice.All, TimeSpan.FromSeconds(seconds));
+    public static Task<ChangeAnswer> DrainAsync(this WholeNode queried, WholeNode node, double seconds = 10) =>
+        queried.Changes.RemoveNodeAsync(node.Options.NodeId, ShardChoice.All, TimeSpan.FromSeconds(seconds));
 
     private static NodeOptions In(char zone, NodeOptions options) =>
         options with { Zone = zone == '.' ? null : $"{zone}", ReplaceAfter = TimeSpan.FromSeconds(ReplaceAfter) };

@@ -99,7 +99,7 @@ public sealed class RemovedReplicaTests
             await cluster.JoinInAsync('a');
             await Claim.ThroughoutAsync(2 * ReplaceAfter, () => cluster.LeaderOf(Shard) < 0, "nobody recovers the shard unasked");
         });
-        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await Task.WhenAll(first.StartAsync(), second.StartAsync());
         await survivor.DrainAsync(first).IsDoneAsync();
         await survivor.DrainAsync(second).IsDoneAsync();
@@ -120,7 +120,7 @@ public sealed class RemovedReplicaTests
         await Task.WhenAll(first.KillAsync(), second.KillAsync(), unknown.KillAsync());
         await survivor.StartAsync();
         await Claim.PassAsync(2);
-        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await unknown.StartAsync();
         await Claim.WithinAsync(2, () => unknown.Voters() == survivor.Voters(), "the recovery overrules its later configuration");
         Assert.Null(await unknown.Gateway.ReadAsync("k"));
@@ -139,7 +139,7 @@ public sealed class RemovedReplicaTests
         await Task.WhenAll(leader.KillAsync(), fourth.KillAsync());
         await survivor.StartAsync();
         await Claim.PassAsync(2);
-        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await StayAsync(cluster, removed);
     }
 
@@ -160,7 +160,7 @@ public sealed class RemovedReplicaTests
         await Task.WhenAll(leader.KillAsync(), fourth.KillAsync(), fifth.KillAsync());
         await survivor.StartAsync();
         await Claim.PassAsync(2);
-        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await survivor.AddAsync(removed).IsDoneAsync();
         await survivor.KillAsync();
         await survivor.StartAsync();

@@ -18,14 +18,14 @@ public sealed class RepairTests
     {
         var cluster = await StartAsync("aaaaa", shards: 10, change: static options => options with { SpreadsLeaders = true });
         await cluster.RestsAsync(10);
-        await cluster[0].Changes.PausePlacementAsync(true, MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.PausePlacementAsync(true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         var lost = cluster[0].VotesOf(cluster[4]);
         await cluster[4].KillAsync();
         await cluster.JoinInAsync('b');
         await cluster.JoinInAsync('c');
         await Claim.PassAsync(2 * ReplaceAfter);
         var before = cluster.Log.Count(SwapBegins);
-        await cluster[0].Changes.PausePlacementAsync(false, MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.PausePlacementAsync(false, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await cluster.RestsAsync(30);
 
         var swaps = cluster.Log.Lines.FindAll(static line => line.Id.Id == SwapBegins)[before..];
@@ -40,8 +40,8 @@ public sealed class RepairTests
         var cluster = await SimulatedCluster.StartAsync(nodes: 3, shards: 2);
         var leader = cluster[0];
         await Claim.PassAsync(3);
-        await leader.Changes.TransferAsync(new ShardId(1), leader.Options.NodeId, MembershipSteps.Patience).IsDoneAsync();
-        await leader.Changes.TransferAsync(new ShardId(2), leader.Options.NodeId, MembershipSteps.Patience).IsDoneAsync();
+        await leader.Changes.TransferAsync(new ShardId(1), leader.Options.NodeId, MembershipSteps.ChangeTimeout).IsDoneAsync();
+        await leader.Changes.TransferAsync(new ShardId(2), leader.Options.NodeId, MembershipSteps.ChangeTimeout).IsDoneAsync();
         var slow = await cluster.JoinSpareAsync();
         slow.Host.DiskTime = TimeSpan.FromSeconds(2);
         await leader.Changes.RemoveNodeAsync(cluster[1].Options.NodeId, ShardChoice.One(new ShardId(1)), TimeSpan.Zero)
@@ -49,7 +49,8 @@ public sealed class RepairTests
         await Claim.WithinAsync(2, () => leader.Gateway.View.Shards[0].Learners.Count == 1, "the voluntary copy begins");
         await cluster.JoinSpareAsync();
         await cluster[2].KillAsync();
-        await leader.Changes.RemoveNodeAsync(cluster[2].Options.NodeId, ShardChoice.One(new ShardId(degraded)), MembershipSteps.Patience)
+        await leader.Changes.RemoveNodeAsync(
+            cluster[2].Options.NodeId, ShardChoice.One(new ShardId(degraded)), MembershipSteps.ChangeTimeout)
             .IsDoneAsync();
 
         await Claim.WithinAsync(2, () => cluster.Log.Has(CopyYieldsToRepair, "Shard 1:"), "the voluntary copy is dropped");
@@ -89,9 +90,9 @@ public sealed class RepairTests
         await cluster.RestsAsync(10);
         var serviced = cluster[3];
         var votes = cluster[0].VotesOf(serviced);
-        await cluster[0].Changes.SetMaintenanceAsync(new NodeId("n9"), TimeSpan.FromSeconds(40), MembershipSteps.Patience)
+        await cluster[0].Changes.SetMaintenanceAsync(new NodeId("n9"), TimeSpan.FromSeconds(40), MembershipSteps.ChangeTimeout)
             .EndsAsync(ChangeCode.Unknown);
-        await cluster[0].Changes.SetMaintenanceAsync(serviced.Options.NodeId, TimeSpan.FromSeconds(40), MembershipSteps.Patience)
+        await cluster[0].Changes.SetMaintenanceAsync(serviced.Options.NodeId, TimeSpan.FromSeconds(40), MembershipSteps.ChangeTimeout)
             .IsDoneAsync();
         await cluster[4].KillAsync();
         await Claim.WithinAsync(ReplaceAfter + 5, () => cluster[0].VotesOf(cluster[4]) == 0, "the other node is replaced");

@@ -104,7 +104,7 @@ public sealed class SwapTests
         await leader.DrainAsync(old, seconds: 3).EndsAsync(ChangeCode.NotLeader);
         await Task.WhenAll(leader.KillAsync(), old.KillAsync());
         await Claim.ThroughoutAsync(3, () => cluster.LeaderOf(Shard) < 0, "two of the three new voters elect nobody");
-        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.Patience).IsDoneAsync();
+        await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         Assert.Equal("v", await successor.Gateway.ReadAsync("k"));
 
         void CutInJointConfiguration(object? sender, EventArgs args)

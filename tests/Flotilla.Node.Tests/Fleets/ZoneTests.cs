@@ -67,7 +67,7 @@ public sealed class ZoneTests
     {
         var cluster = await StartAsync("aaaa", shards: 4);
         await cluster.RestsAsync(10);
-        await cluster[0].Changes.PausePlacementAsync(true, MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.PausePlacementAsync(true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await cluster.CopiesNothingAsync(async () =>
         {
             await cluster.InTurnAsync(static node => node.KillAsync());
@@ -75,7 +75,7 @@ public sealed class ZoneTests
             await Claim.PassAsync(2 * ReplaceAfter);
         });
         Assert.Contains("flotilla placement resume", (await cluster[1].HttpGetAsync("/status")).Text, StringComparison.Ordinal);
-        await cluster[1].Changes.PausePlacementAsync(false, MembershipSteps.Patience).IsDoneAsync();
+        await cluster[1].Changes.PausePlacementAsync(false, MembershipSteps.ChangeTimeout).IsDoneAsync();
         await cluster.RestsAsync(10);
     }
 
@@ -117,7 +117,8 @@ public sealed class ZoneTests
     {
         var cluster = await StartAsync("abc", shards: 1);
         var fourth = await cluster.JoinInAsync('a');
-        await cluster[0].Changes.AddNodeAsync(fourth.Options.NodeId, fourth.Rpc, ShardChoice.One(new ShardId(1)), MembershipSteps.Patience)
+        await cluster[0].Changes.AddNodeAsync(
+            fourth.Options.NodeId, fourth.Rpc, ShardChoice.One(new ShardId(1)), MembershipSteps.ChangeTimeout)
             .IsDoneAsync();
         await Claim.PassAsync(1);
         Assert.Matches("remove-node --shard 1 n[14]$", Assert.Single(cluster[1].Placement().Obstacles));

@@ -202,11 +202,11 @@ public sealed class BroadcastTests
     [InlineData(false)]
     public async Task The_first_publisher_after_a_start_waits_a_while_for_the_other_nodes(bool connects)
     {
-        var (starting, other, patience) = (new Member(1, Release.Own), new Member(2, EarlierRelease), new TaskCompletionSource());
-        starting.Broadcast.Expect([other.Hello.Node], patience.Task);
+        var (starting, other, timeout) = (new Member(1, Release.Own), new Member(2, EarlierRelease), new TaskCompletionSource());
+        starting.Broadcast.Expect([other.Hello.Node], timeout.Task);
         var published = starting.PublishAsync("a");
         Assert.False(published.IsCompleted);
-        (connects ? () => Connect(starting, other) : (Action)patience.SetResult)();
+        (connects ? () => Connect(starting, other) : (Action)timeout.SetResult)();
         await published;
         Assert.Equal(connects ? 2 : 0, starting.Links.Sum(static link => link.Carry()));
     }

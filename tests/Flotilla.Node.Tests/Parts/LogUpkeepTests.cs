@@ -80,8 +80,8 @@ public sealed class LogUpkeepTests
         {
             Assert.Equal(expected, upkeep.Next(pins, 0, 0, isWriting: false, now)!.Value.How);
             upkeep.Refused(new GroupId(1));
-            Assert.Null(upkeep.Next(pins, 0, 0, isWriting: false, now.PlusMs(LogUpkeep.PatienceMs - 1)));
-            now = now.PlusMs(LogUpkeep.PatienceMs);
+            Assert.Null(upkeep.Next(pins, 0, 0, isWriting: false, now.PlusMs(LogUpkeep.TimeoutMs - 1)));
+            now = now.PlusMs(LogUpkeep.TimeoutMs);
         }
     }
 
@@ -105,7 +105,7 @@ public sealed class LogUpkeepTests
             new(new GroupId(2), new LogIndex(9), 7, Bytes: 20 << 20, Segment: 4)];
         var now = new Instant(1_000_000);
         Assert.Equal((new GroupId(1), Relief.Release), Chosen(upkeep.Next(pins, 0, 0, isWriting: false, now)));
-        Assert.Null(upkeep.Next(pins, 0, 0, isWriting: true, now.PlusMs(2 * LogUpkeep.PatienceMs)));
+        Assert.Null(upkeep.Next(pins, 0, 0, isWriting: true, now.PlusMs(2 * LogUpkeep.TimeoutMs)));
         Assert.Equal((new GroupId(2), Relief.Release), Chosen(upkeep.Next(pins[1..], 0, 0, isWriting: false, now.PlusMs(1))));
     }
 

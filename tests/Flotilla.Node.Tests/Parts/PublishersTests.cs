@@ -117,8 +117,8 @@ public sealed class PublishersTests
     {
         _publishers.Up(N2);
         _publishers.Down(N2, Start);
-        Assert.Null(_publishers.FindAbsent(Start.PlusMs(Publishers.PatienceMs - 1)));
-        Assert.Equal("node n2 is not connected", _publishers.FindAbsent(Start.PlusMs(Publishers.PatienceMs)));
+        Assert.Null(_publishers.FindAbsent(Start.PlusMs(Publishers.TimeoutMs - 1)));
+        Assert.Equal("node n2 is not connected", _publishers.FindAbsent(Start.PlusMs(Publishers.TimeoutMs)));
         Assert.Null(_publishers.FindAbsent(Start.PlusMs(60_000)));
         Assert.Null(_publishers.Up(N2));
         Assert.Equal((false, true), Take(N2, 1, PublicationKind.Count));
@@ -130,8 +130,8 @@ public sealed class PublishersTests
         _publishers.Expect([N2.Node, new NodeId("n3"), new NodeId("n4")], Start);
         _publishers.Up(N2);
         _publishers.Up(Process("n4", 41) with { Release = Release.BeforeLevels });
-        Assert.Null(_publishers.FindAbsent(Start.PlusMs(Publishers.PatienceMs - 1)));
-        Assert.Equal("node n3 is not connected", _publishers.FindAbsent(Start.PlusMs(Publishers.PatienceMs)));
+        Assert.Null(_publishers.FindAbsent(Start.PlusMs(Publishers.TimeoutMs - 1)));
+        Assert.Equal("node n3 is not connected", _publishers.FindAbsent(Start.PlusMs(Publishers.TimeoutMs)));
         Assert.Null(_publishers.FindAbsent(Start.PlusMs(60_000)));
     }
 

@@ -121,13 +121,13 @@ public sealed class EvictionTests
         await cluster[0].Gateway.WriteKeysAsync(70, Value, "cache/sessions/");
         await Claim.PassAsync(0.5);
         cluster.World.Network.Cut(leader.Host, survivor.Host);
-        _ = await leader.Changes.SetQuotaAsync("cache/sessions/", new Quota("cache/sessions/", 1 << 20, Evicts: false), Patience);
+        _ = await leader.Changes.SetQuotaAsync("cache/sessions/", new Quota("cache/sessions/", 1 << 20, Evicts: false), ChangeTimeout);
         await Claim.WithinAsync(5, () => survivor.Gateway.View.Quotas.All.Count == 2, "gossip brings the table");
         Assert.Single(survivor.Replicas.Single().Ownership.Quotas.All);
         await Task.WhenAll(leader.KillAsync(), witness.KillAsync());
 
         var writing = survivor.Gateway.WriteKeysAsync(100, Value, "cache/pages/");
-        Assert.Equal(ChangeCode.Done, (await survivor.Changes.RecoverAsync(new ShardId(1), confirmed: true, Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await survivor.Changes.RecoverAsync(new ShardId(1), confirmed: true, ChangeTimeout)).Code);
         await writing;
         Assert.Equal(70, (await cluster.QuotaAsync("cache/sessions/")).Keys);
     }
@@ -167,7 +167,7 @@ public sealed class EvictionTests
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         var node = cluster[0];
         await node.Gateway.WriteKeysAsync(200, new string('x', 20_000), "orders/");
-        _ = await node.Changes.SnapshotAsync(ShardChoice.All, Patience);
+        _ = await node.Changes.SnapshotAsync(ShardChoice.All, ChangeTimeout);
         await cluster.SetQuotaAsync("cache/", 1 << 30, evicts: true);
         node.Host.Disk.CapacityBytes = node.Host.Disk.UsedBytes + node.Options.DiskReserveBytes + 4_500_000;
         await Claim.PassAsync(1.5);
@@ -186,7 +186,7 @@ public sealed class EvictionTests
         var (leader, follower, _) = cluster.Roles();
         await cluster.SetQuotaAsync("cache/", 1 << 30, evicts: true);
         await leader.Gateway.WriteKeysAsync(400, new string('x', 20_000), "cache/");
-        _ = await leader.Changes.SnapshotAsync(ShardChoice.All, Patience);
+        _ = await leader.Changes.SnapshotAsync(ShardChoice.All, ChangeTimeout);
         await Claim.PassAsync(20);
         follower.Host.Disk.CapacityBytes = follower.Host.Disk.UsedBytes + follower.Options.DiskReserveBytes + (10 << 20);
         await Claim.PassAsync(3);
@@ -207,7 +207,7 @@ public sealed class EvictionTests
         var (leader, follower, other) = cluster.Roles();
         await cluster.SetQuotaAsync("cache/", 1 << 30, evicts: true);
         await leader.Gateway.WriteKeysAsync(400, new string('x', 20_000), "cache/");
-        _ = await leader.Changes.SnapshotAsync(ShardChoice.All, Patience);
+        _ = await leader.Changes.SnapshotAsync(ShardChoice.All, ChangeTimeout);
         await Claim.PassAsync(20);
 
         FillWithForeignFile(follower);

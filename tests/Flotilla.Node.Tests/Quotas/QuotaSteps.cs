@@ -12,14 +12,14 @@ internal static class QuotaSteps
 {
     public const string Database = "{redis:1}";
 
-    public static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    public static readonly TimeSpan ChangeTimeout = TimeSpan.FromSeconds(3);
 
     /// <summary>Sets a quota, and waits until all shards have counted it and may evict.</summary>
     public static async Task SetQuotaAsync(this SimulatedCluster cluster, string prefix, long maxBytes, bool evicts = false)
     {
         var node = cluster.Nodes()[0];
         await Claim.WithinAsync(1, () => node.Access.State.IsKnown, "the node knows the quotas so far");
-        var answer = await node.Changes.SetQuotaAsync(prefix, new Quota(prefix, maxBytes, evicts), Patience);
+        var answer = await node.Changes.SetQuotaAsync(prefix, new Quota(prefix, maxBytes, evicts), ChangeTimeout);
         Assert.True(answer.Code == ChangeCode.Done, $"{answer.Code} {answer.Detail}");
         await Claim.PassAsync(1.2);
     }

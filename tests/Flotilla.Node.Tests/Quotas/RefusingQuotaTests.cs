@@ -149,7 +149,7 @@ public sealed class RefusingQuotaTests
         var cluster = await SimulatedCluster.StartAsync(3);
         await Claim.WithinAsync(1, () => cluster[0].Access.State.IsKnown, "the node knows the quotas so far");
         var answers = await Task.WhenAll(
-            cluster[0].Changes.SetQuotaAsync("a/", new Quota("a/", 1000, Evicts: false), Patience), SwitchAsync());
+            cluster[0].Changes.SetQuotaAsync("a/", new Quota("a/", 1000, Evicts: false), ChangeTimeout), SwitchAsync());
         Assert.Contains(answers, static answer => answer.Code == ChangeCode.Refused);
         await Claim.PassAsync(1.5);
         Assert.DoesNotContain(
@@ -159,14 +159,14 @@ public sealed class RefusingQuotaTests
         await cluster[1].SwitchAsync(ShardMode.Raft, seconds: 3);
         await cluster.SetQuotaAsync("a/", 1000);
         Assert.Contains("there are quotas", (await SwitchAsync()).Detail, StringComparison.Ordinal);
-        Assert.Equal(ChangeCode.Done, (await cluster[2].Changes.SetQuotaAsync("a/", null, Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await cluster[2].Changes.SetQuotaAsync("a/", null, ChangeTimeout)).Code);
         await Claim.PassAsync(0.5);
         Assert.Equal(ChangeCode.Done, (await SwitchAsync()).Code);
 
         async Task<ChangeAnswer> SwitchAsync()
         {
             await Claim.PassAsync(0.02 * cluster.World.Random.NextDouble());
-            return await cluster[1].Changes.SetModeAsync(ShardMode.Async, null, force: false, Patience);
+            return await cluster[1].Changes.SetModeAsync(ShardMode.Async, null, force: false, ChangeTimeout);
         }
     }
 }

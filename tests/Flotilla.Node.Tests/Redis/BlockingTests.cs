@@ -214,18 +214,18 @@ public sealed class BlockingTests
         {
             await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new GateOptions(AuthMode.On) });
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
-            var (users, patience) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
+            var (users, timeout) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
             using var waiter = await RedisConnection.OpenAsync(node.Resp!.Value);
             using var other = await RedisConnection.OpenAsync(node.Resp!.Value);
             foreach (var (name, client) in new[] { ("ann", waiter), ("bob", other) })
             {
-                await users.SetAsync(name, [Right.Parse("write", out _)!], patience);
-                Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, patience)).Token!));
+                await users.SetAsync(name, [Right.Parse("write", out _)!], timeout);
+                Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, timeout)).Token!));
             }
 
             await waiter.WriteAsync("PING\r\nBLPOP q 0\r\n");
             Assert.Equal("+PONG", await waiter.ReadAsync()); // It is sent when the wait begins.
-            await users.SetAsync("ann", [Right.Parse("read", out _)!], patience);
+            await users.SetAsync("ann", [Right.Parse("read", out _)!], timeout);
             Assert.Equal(":1 *[$q $a]", await AskAsync(other, "RPUSH q a, BLPOP q 0"));
             Assert.Equal(("-NOPERM", "-NOPERM"), (Shown(await waiter.ReadAsync()), await AskAsync(waiter, "BLPOP q 0")));
         }

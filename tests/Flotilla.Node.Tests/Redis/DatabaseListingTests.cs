@@ -61,7 +61,7 @@ public sealed class DatabaseListingTests
         using var client = await cluster.RedisToAsync(0);
         Assert.Equal(":7", await AskAsync(client, "DBSIZE"));
         Assert.Matches("^.OK( -ERR .*upgrade finish.*){2}", await AskAsync(client, "SELECT 1, DBSIZE, FLUSHDB"));
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         Assert.Equal(":2 +OK :3 $v", await AskAsync(client, "DBSIZE, SELECT 0, DBSIZE, GET {redis:1}c"));
     }
 

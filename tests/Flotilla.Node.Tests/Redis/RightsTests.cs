@@ -8,7 +8,7 @@ namespace Flotilla.Node.Tests.Redis;
 /// <summary>What Redis clients with few rights may do. Tokens need TLS or the loopback address, so the node has real sockets.</summary>
 public sealed class RightsTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(1);
 
     [Fact]
     public Task The_right_to_read_a_source_is_enough() => WithUserAsync(["read {t}shared", "write {t}own", "write far"], async (ann, all) =>
@@ -141,8 +141,8 @@ public sealed class RightsTests
 
     private static async Task SignInAsync(UserChanges users, RedisConnection client, string name, string[] rights)
     {
-        await users.SetAsync(name, [.. rights.Select(static right => Right.Parse(right, out _)!)], Patience);
-        Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, Patience)).Token!));
+        await users.SetAsync(name, [.. rights.Select(static right => Right.Parse(right, out _)!)], Timeout);
+        Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, Timeout)).Token!));
     }
 
     private static Task<string> InEveryFormAsync(RedisConnection client, string command) =>

@@ -41,7 +41,7 @@ public sealed class SentinelTests
         using var first = await OpenAsync(cluster[0]);
         Assert.Empty(await ValuesAsync(first, "sentinels", "ip"));
 
-        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.Patience).IsDoneAsync();
+        await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         await Claim.WithinAsync(0.2, async () => (await ValuesAsync(first, "sentinels", "ip")).Length == 2, "it lists the other two");
     }
 

@@ -98,10 +98,10 @@ public sealed class ConsoleRouteTests
             new Uri(door.Door.Url + "/console/events"), TestContext.Current.CancellationToken));
         Assert.Equal(("ann", "ann cannot change the cluster: the right operate is missing."), await HelloAsync(stream));
 
-        await access.Users.SetAsync("ann", [Right.Parse("operate", out _)!], FakeAccess.Patience);
+        await access.Users.SetAsync("ann", [Right.Parse("operate", out _)!], FakeAccess.Timeout);
         Assert.Equal(("ann", null), await HelloAsync(stream));
 
-        await access.Users.RevokeAsync("ann", exceptNewest: false, FakeAccess.Patience);
+        await access.Users.RevokeAsync("ann", exceptNewest: false, FakeAccess.Timeout);
         Assert.Null(await HelloAsync(stream));
     }
 

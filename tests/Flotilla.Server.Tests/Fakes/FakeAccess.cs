@@ -26,7 +26,7 @@ internal sealed class FakeAccess : IAccess
 
     /// <summary>Tells when tokens end.</summary>
     /// <summary>For changes of users. They never wait here, so it only ends a test that hangs.</summary>
-    public static TimeSpan Patience { get; } = TimeSpan.FromMinutes(2);
+    public static TimeSpan Timeout { get; } = TimeSpan.FromMinutes(2);
 
     public FakeClock Clock { get; } = new();
 
@@ -39,11 +39,11 @@ internal sealed class FakeAccess : IAccess
     /// <summary>Creates a user, and returns a token.</summary>
     public async Task<string> AddAsync(string name, params string[] rights)
     {
-        await Users.SetAsync(name, [.. rights.Select(static text => Right.Parse(text, out _)!)], Patience);
-        return (await Users.AddTokenAsync(name, null, Patience)).Token!;
+        await Users.SetAsync(name, [.. rights.Select(static text => Right.Parse(text, out _)!)], Timeout);
+        return (await Users.AddTokenAsync(name, null, Timeout)).Token!;
     }
 
-    public Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan patience)
+    public Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan timeout)
     {
         lock (_gate)
         {

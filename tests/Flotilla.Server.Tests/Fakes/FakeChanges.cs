@@ -16,38 +16,38 @@ internal sealed class FakeChanges : IClusterChanges
 
     public ChangeAnswer Answer { get; set; } = new(ChangeCode.Done, [new ShardProgress(new ShardId(1), ChangeCode.Done, "n4 votes")], null);
 
-    public Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan patience) =>
-        Note($"add {node} at {address?.ToString() ?? "?"} {Show(shards)} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan timeout) =>
+        Note($"add {node} at {address?.ToString() ?? "?"} {Show(shards)} {timeout.TotalSeconds:0.#}");
 
     public Task<ChangeAnswer> RemoveNodeAsync(
-        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default, bool atOnce = false) =>
-        Note($"remove {node} {Show(shards)} {patience.TotalSeconds:0.#}");
+        NodeId node, ShardChoice shards, TimeSpan timeout, Incarnation directory = default, bool atOnce = false) =>
+        Note($"remove {node} {Show(shards)} {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan patience) =>
-        Note($"transfer {shard} to {(node.IsNone ? "anyone" : node)} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan timeout) =>
+        Note($"transfer {shard} to {(node.IsNone ? "anyone" : node)} {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan patience) =>
-        Note($"{(force ? "force " : "")}mode {mode} of {(shards is null ? "all" : string.Join(',', shards))} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan timeout) =>
+        Note($"{(force ? "force " : "")}mode {mode} of {(shards is null ? "all" : string.Join(',', shards))} {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> SetRingAsync(int? version, bool? isPaused, TimeSpan patience) =>
+    public Task<ChangeAnswer> SetRingAsync(int? version, bool? isPaused, TimeSpan timeout) =>
         Note(
             $"ring {version?.ToString() ?? "as it is"}{isPaused switch { true => " paused", false => " going on", null => "" }} "
-            + $"{patience.TotalSeconds:0.#}");
+            + $"{timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan patience) =>
-        Note($"renew versions above {above} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan timeout) =>
+        Note($"renew versions above {above} {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience, string? plan = null) =>
-        Note($"recover {shard}{(confirmed ? " confirmed" : "")}{(plan is null ? "" : $" as {plan}")} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null) =>
+        Note($"recover {shard}{(confirmed ? " confirmed" : "")}{(plan is null ? "" : $" as {plan}")} {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan patience) =>
-        Note($"snapshot {Show(shards)} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan timeout) =>
+        Note($"snapshot {Show(shards)} {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) =>
-        Note($"{(isPaused ? "pause" : "resume")} placement {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan timeout) =>
+        Note($"{(isPaused ? "pause" : "resume")} placement {timeout.TotalSeconds:0.#}");
 
-    public Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan patience) =>
-        Note($"maintenance of {node} for {duration.TotalSeconds} {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan timeout) =>
+        Note($"maintenance of {node} for {duration.TotalSeconds} {timeout.TotalSeconds:0.#}");
 
     public ChangeAnswer PlanRemoval(NodeId node, ShardChoice shards, bool atOnce)
     {
@@ -55,10 +55,10 @@ internal sealed class FakeChanges : IClusterChanges
         return Answer;
     }
 
-    public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience) =>
+    public Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan timeout) =>
         Note($"quota {prefix} {quota?.MaxBytes.ToString() ?? "none"}{(quota is { Evicts: true } ? " evicts" : "")}");
 
-    public Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience) => Note($"finish upgrade {patience.TotalSeconds:0.#}");
+    public Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan timeout) => Note($"finish upgrade {timeout.TotalSeconds:0.#}");
 
     public ShardAnswer Life { get; set; } = new(ChangeCode.Done, new ShardId(4), "joining", new NodeId("n2"), "shard 4 is created at n2");
 
@@ -68,7 +68,7 @@ internal sealed class FakeChanges : IClusterChanges
         return Task.FromResult(Life);
     }
 
-    public Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan patience)
+    public Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan timeout)
     {
         Asked.Enqueue($"remove shard {shard}");
         return Task.FromResult(Life);

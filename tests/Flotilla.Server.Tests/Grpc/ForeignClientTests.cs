@@ -7,7 +7,7 @@ namespace Flotilla.Server.Tests.Grpc;
 public sealed class ForeignClientTests
 {
     private const string Python = Needs.SystemPython;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
@@ -44,7 +44,7 @@ public sealed class ForeignClientTests
 
         using var process = Process.Start(start)!;
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(Token);
-        limit.CancelAfter(Patience);
+        limit.CancelAfter(Timeout);
         try
         {
             var output = process.StandardOutput.ReadToEndAsync(limit.Token);

@@ -17,7 +17,7 @@ namespace Flotilla.Server.Tests.Grpc;
 
 public sealed class KvServiceTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
@@ -290,7 +290,7 @@ public sealed class KvServiceTests
         // Numbers that change with every write cause no event of their own. A new leader does.
         kv.Gateway.View = Views.OneShard("n1", 3, commit: 11);
         kv.Gateway.View = Views.OneShard("n2", 4, commit: 12);
-        Assert.True(await events.MoveNextAsync().AsTask().WaitAsync(Patience, Token));
+        Assert.True(await events.MoveNextAsync().AsTask().WaitAsync(Timeout, Token));
         Assert.Equal(
             ("n2", 4ul, 12ul), (events.Current.Shards[0].Leader, events.Current.Shards[0].Term, events.Current.Replicas[0].CommitIndex));
     }
@@ -335,7 +335,7 @@ public sealed class KvServiceTests
         await using var events = kv.MonitorAsync(new MonitorRequest { IntervalMs = 100 }).GetAsyncEnumerator(Token);
         for (var i = 0; i < 3; i++)
         {
-            Assert.True(await events.MoveNextAsync().AsTask().WaitAsync(Patience, Token));
+            Assert.True(await events.MoveNextAsync().AsTask().WaitAsync(Timeout, Token));
         }
 
         var error = await Assert.ThrowsAsync<RpcException>(

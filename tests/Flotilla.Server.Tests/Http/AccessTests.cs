@@ -161,12 +161,12 @@ public sealed class AccessTests : IDisposable
         var tokens = new List<(string, string)[]> { Bearer(await _access.AddAsync("ann", "read")) };
         for (var i = 0; i < 9; i++)
         {
-            tokens.Add(Bearer((await _access.Users.AddTokenAsync("ann", null, FakeAccess.Patience)).Token!));
+            tokens.Add(Bearer((await _access.Users.AddTokenAsync("ann", null, FakeAccess.Timeout)).Token!));
         }
 
-        Assert.Null((await _access.Users.AddTokenAsync("ann", null, FakeAccess.Patience)).Token);
+        Assert.Null((await _access.Users.AddTokenAsync("ann", null, FakeAccess.Timeout)).Token);
         Assert.Equal((200, 200), ((await door.GetAsync("/kv", tokens[0])).Status, (await door.GetAsync("/kv", tokens[9])).Status));
-        await _access.Users.RevokeAsync("ann", exceptNewest: false, FakeAccess.Patience);
+        await _access.Users.RevokeAsync("ann", exceptNewest: false, FakeAccess.Timeout);
         Assert.Contains("revoked", (await door.GetAsync("/kv", tokens[9])).IsProblem(401, "unauthenticated"), StringComparison.Ordinal);
     }
 
@@ -365,7 +365,7 @@ public sealed class AccessTests : IDisposable
     {
         var tokens = new[]
         {
-            await _access.AddAsync("ann", "read"), (await _access.Users.AddTokenAsync("ann", null, FakeAccess.Patience)).Token!,
+            await _access.AddAsync("ann", "read"), (await _access.Users.AddTokenAsync("ann", null, FakeAccess.Timeout)).Token!,
         };
         Assert.All(tokens, static token => Assert.Equal(32, Base64Url.DecodeFromChars(token.AsSpan(4)).Length));
         Assert.NotEqual(tokens[0], tokens[1], StringComparer.Ordinal);

@@ -25,9 +25,9 @@ internal sealed class HttpFixture : IAsyncDisposable
         Door = door;
         Gateway = gateway;
         Changes = changes;
-        var patience = TimeSpan.FromSeconds(30);
-        var handler = Machine.Current.HttpHandler(new SocketsHttpHandler(), patience);
-        Client = new HttpClient(handler) { BaseAddress = new Uri(door.Url), Timeout = patience };
+        var timeout = TimeSpan.FromSeconds(30);
+        var handler = Machine.Current.HttpHandler(new SocketsHttpHandler(), timeout);
+        Client = new HttpClient(handler) { BaseAddress = new Uri(door.Url), Timeout = timeout };
     }
 
     private static HttpServerOptions Options => new() { Listen = new HostPort("127.0.0.1", 0), Version = "1.2.3" };

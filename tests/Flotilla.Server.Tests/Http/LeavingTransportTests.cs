@@ -12,7 +12,7 @@ namespace Flotilla.Server.Tests.Http;
 /// <summary>A listener that closes just after a client has connected.</summary>
 public sealed class LeavingTransportTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(1);
 
     [Fact]
     public async Task Who_came_in_while_the_door_leaves_is_waited_for_and_nobody_else_comes_in()
@@ -25,11 +25,11 @@ public sealed class LeavingTransportTests
         var next = listener.AcceptAsync(TestContext.Current.CancellationToken).AsTask();
 
         var unbound = listener.UnbindAsync(TestContext.Current.CancellationToken).AsTask();
-        Assert.Null(await next.WaitAsync(Patience, TestContext.Current.CancellationToken));
+        Assert.Null(await next.WaitAsync(Timeout, TestContext.Current.CancellationToken));
         await Assert.ThrowsAsync<SocketException>(() => ConnectAsync(listener));
         Assert.False(unbound.IsCompleted);
         await connection!.DisposeAsync();
-        await unbound.WaitAsync(Patience, TestContext.Current.CancellationToken);
+        await unbound.WaitAsync(Timeout, TestContext.Current.CancellationToken);
     }
 
     [Fact]
@@ -42,7 +42,7 @@ public sealed class LeavingTransportTests
         await leaving.CancelAsync();
         var next = listener.AcceptAsync(TestContext.Current.CancellationToken).AsTask();
         await listener.UnbindAsync(TestContext.Current.CancellationToken).AsTask().WaitAsync(
-            Patience, TestContext.Current.CancellationToken);
+            Timeout, TestContext.Current.CancellationToken);
         Assert.Null(await next);
     }
 
@@ -55,12 +55,12 @@ public sealed class LeavingTransportTests
         using var late = await ConnectAsync(listener);
         await using var connection = await listener.AcceptAsync(TestContext.Current.CancellationToken);
         var next = listener.AcceptAsync(TestContext.Current.CancellationToken).AsTask();
-        using var patience = new CancellationTokenSource();
-        var unbound = listener.UnbindAsync(patience.Token).AsTask();
-        Assert.Null(await next.WaitAsync(Patience, TestContext.Current.CancellationToken));
+        using var timeout = new CancellationTokenSource();
+        var unbound = listener.UnbindAsync(timeout.Token).AsTask();
+        Assert.Null(await next.WaitAsync(Timeout, TestContext.Current.CancellationToken));
         Assert.False(unbound.IsCompleted);
-        await patience.CancelAsync();
-        await unbound.WaitAsync(Patience, TestContext.Current.CancellationToken);
+        await timeout.CancelAsync();
+        await unbound.WaitAsync(Timeout, TestContext.Current.CancellationToken);
     }
 
     private static ValueTask<IConnectionListener> BindAsync(CancellationToken leaving) =>

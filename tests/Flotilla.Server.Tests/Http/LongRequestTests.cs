@@ -15,7 +15,7 @@ namespace Flotilla.Server.Tests.Http;
 /// <summary>Requests that last as long as their client likes: they keep no right that has ended, and no memory that others need.</summary>
 public sealed class LongRequestTests
 {
-    private static readonly TimeSpan Patience = FakeAccess.Patience;
+    private static readonly TimeSpan Timeout = FakeAccess.Timeout;
 
     private readonly FakeAccess _access = new();
 
@@ -36,7 +36,7 @@ public sealed class LongRequestTests
         await client.GetStream().WriteAsync(Encoding.ASCII.GetBytes(head), Cancel);
         Assert.StartsWith("HTTP/1.1 100 ", await HttpFixture.ReadAsync(client, "\r\n\r\n"), StringComparison.Ordinal);
 
-        await _access.Users.RemoveAsync("ann", Patience);
+        await _access.Users.RemoveAsync("ann", Timeout);
         await client.GetStream().WriteAsync(Encoding.ASCII.GetBytes(body), Cancel);
         Assert.Matches("^HTTP/1.1 40[13] ", await HttpFixture.ReadAsync(client, "\r\n\r\n"));
         Assert.Empty(door.Gateway.Writes);

@@ -14,7 +14,7 @@ namespace Flotilla.Server.Tests.Http;
 /// </summary>
 public sealed class NodeRemovalTests
 {
-    private static readonly TimeSpan Patience = FakeAccess.Patience;
+    private static readonly TimeSpan Timeout = FakeAccess.Timeout;
     private static readonly NodeId Dead = new("n3");
     private static readonly NodeId Needed = new("n2");
 
@@ -73,7 +73,7 @@ public sealed class NodeRemovalTests
     private static ChangeAnswer Answer(ChangeCode code) => new(code, [new ShardProgress(new ShardId(1), code, null)], $"It is {code}.");
 
     private Task<ChangeAnswer> RemoveAsync(NodeId node) =>
-        new NodeRemoval(_changes, _access.Users, new FakeGateway()).RunAsync(node, Patience);
+        new NodeRemoval(_changes, _access.Users, new FakeGateway()).RunAsync(node, Timeout);
 
     private bool IsRevoked(NodeId node) =>
         Revocations.By(_access)(new Identity(IdentityKind.Node, node.Value), _access.Clock.Now) is not null;

@@ -11,7 +11,7 @@ namespace Flotilla.Server.Tests.Http;
 /// <summary>The room for users, the end of tokens, revoked certificates, and users from a backup.</summary>
 public sealed class UserTests
 {
-    private static readonly TimeSpan Patience = FakeAccess.Patience;
+    private static readonly TimeSpan Timeout = FakeAccess.Timeout;
 
     private readonly FakeAccess _access = new();
 
@@ -34,12 +34,12 @@ public sealed class UserTests
         for (var i = 0; i < 5000; i++)
         {
             Assert.Equal(ChangeCode.Done, (await SetAsync($"customer-{i:0000}", $"write customers/{i:0000}/")).Code);
-            Assert.NotNull((await Users.AddTokenAsync($"customer-{i:0000}", null, Patience)).Token);
+            Assert.NotNull((await Users.AddTokenAsync($"customer-{i:0000}", null, Timeout)).Token);
         }
 
         Assert.Equal(5001, Users.All.Users.Count);
         var before = _access.State.Pages;
-        var second = (await Users.AddTokenAsync("customer-0123", null, Patience)).Token!;
+        var second = (await Users.AddTokenAsync("customer-0123", null, Timeout)).Token!;
         var changed = Assert.Single(_access.State.Pages.NewerThan(before));
         Assert.InRange(changed.Content.Length, 1, 16 << 10);
         Assert.Equal("user:customer-0123", Identify(_access.Gate(), second).ToString());
@@ -53,7 +53,7 @@ public sealed class UserTests
         _access.HasPages = hasPages;
         await SetAsync("shop", "write a/");
         await SetAsync("new", "write a/");
-        Assert.NotNull((await Users.AddTokenAsync("shop", null, Patience)).Token);
+        Assert.NotNull((await Users.AddTokenAsync("shop", null, Timeout)).Token);
         var length = 1000;
         ChangeAnswer? refusal = null;
         for (var i = 0; length > 0; i++)
@@ -66,12 +66,12 @@ public sealed class UserTests
         Assert.NotEqual(ChangeCode.Done, (await SetAsync("one-more", "write")).Code);
         foreach (var name in new[] { "shop", "new", "new", "c0", "c0", "admin", "admin" })
         {
-            Assert.NotNull((await Users.AddTokenAsync(name, null, Patience)).Token);
+            Assert.NotNull((await Users.AddTokenAsync(name, null, Timeout)).Token);
         }
 
         // Whoever uses the new token now ends the earlier one, and so has room for the next.
-        Assert.Single((await Users.RevokeAsync("shop", exceptNewest: true, Patience)).User!.Tokens);
-        Assert.NotNull((await Users.AddTokenAsync("shop", null, Patience)).Token);
+        Assert.Single((await Users.RevokeAsync("shop", exceptNewest: true, Timeout)).User!.Tokens);
+        Assert.NotNull((await Users.AddTokenAsync("shop", null, Timeout)).Token);
     }
 
     [Fact]
@@ -111,7 +111,7 @@ public sealed class UserTests
     {
         await _access.AddAsync("ann", "read");
         var gate = _access.Gate();
-        var caller = Identify(gate, (await Users.AddTokenAsync("ann", TimeSpan.FromMinutes(1), Patience)).Token!);
+        var caller = Identify(gate, (await Users.AddTokenAsync("ann", TimeSpan.FromMinutes(1), Timeout)).Token!);
         Assert.Same(caller, gate.Renew(caller));
         _access.Clock.Now += TimeSpan.FromMinutes(1);
         Assert.NotNull(gate.Check(gate.Renew(caller), isWrite: false, "a"u8, "watch"));
@@ -131,7 +131,7 @@ public sealed class UserTests
         var caller = gate.Identify(null, old, null, null);
         Assert.Null(gate.Check(caller, RightKind.Admin, "users"));
 
-        Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([node], Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([node], Timeout)).Code);
         Assert.Contains("revoked", gate.Check(gate.Renew(caller), RightKind.Admin, "users")!.Detail, StringComparison.Ordinal);
         Assert.NotNull(PeerRules.Refusal(PeerCodec.StreamPath, old, credentials));
         Assert.Null(PeerRules.Refusal(PeerCodec.StreamPath, other, credentials));
@@ -140,14 +140,14 @@ public sealed class UserTests
         // The same for a user, whose tokens stay valid.
         var admin = gate.Identify(null, Of(user, now), null, null);
         Assert.True(admin.Has(RightKind.Admin));
-        Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([user], Patience)).Code);
+        Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([user], Timeout)).Code);
         Assert.False(gate.Renew(admin).Has(RightKind.Admin));
         Assert.True(gate.Identify(null, Of(user, now.AddSeconds(1)), null, null).Has(RightKind.Admin));
 
         // It outlasts the user, and an older revocation does not replace a newer one.
         await _access.AddAsync("root", "admin");
-        await Users.RemoveAsync("admin", Patience);
-        await Users.RestoreAsync(new([], new Dictionary<string, long>(StringComparer.Ordinal) { ["user:admin"] = 5 }), Patience);
+        await Users.RemoveAsync("admin", Timeout);
+        await Users.RestoreAsync(new([], new Dictionary<string, long>(StringComparer.Ordinal) { ["user:admin"] = 5 }), Timeout);
         await _access.AddAsync("admin", "admin");
         Assert.False(gate.Identify(null, Of(user, now), null, null).Has(RightKind.Admin));
     }
@@ -158,10 +158,10 @@ public sealed class UserTests
         var admin = new Identity(IdentityKind.User, "admin");
         var now = _access.Clock.Now;
         _access.Clock.Now += TimeSpan.FromDays(300);
-        await Users.RevokeCertificatesAsync([admin], Patience);
+        await Users.RevokeCertificatesAsync([admin], Timeout);
         _access.Clock.Now = now;
         Assert.NotNull(Revocations.By(_access)(admin, now.AddDays(1)));
-        await Users.RevokeCertificatesAsync([admin], Patience);
+        await Users.RevokeCertificatesAsync([admin], Timeout);
         Assert.Null(Revocations.By(_access)(admin, now.AddDays(1)));
         Assert.NotNull(Revocations.By(_access)(admin, now));
     }
@@ -192,8 +192,8 @@ public sealed class UserTests
     {
         _access.HasPages = false;
         await _access.AddAsync("ann", "read");
-        Assert.Equal(ChangeCode.NeedsUpgrade, (await Users.AddTokenAsync("ann", Patience, Patience)).Answer.Code);
-        Assert.Equal(ChangeCode.NeedsUpgrade, (await Users.RevokeCertificatesAsync([new(IdentityKind.Node, "n1")], Patience)).Code);
+        Assert.Equal(ChangeCode.NeedsUpgrade, (await Users.AddTokenAsync("ann", Timeout, Timeout)).Answer.Code);
+        Assert.Equal(ChangeCode.NeedsUpgrade, (await Users.RevokeCertificatesAsync([new(IdentityKind.Node, "n1")], Timeout)).Code);
         Assert.Equal([0], _access.State.Pages.Present.Select(static page => page.Number));
         var text = System.Text.Encoding.UTF8.GetString(_access.State.Pages[0]!.Content.Span);
         Assert.Matches("""^\{"users":\[.*\{"name":"ann","rights":\["read"\],"tokens":\["[^" ]{44}"\]\}\],"nodes":\[\]\}$""", text);
@@ -211,7 +211,7 @@ public sealed class UserTests
     public async Task Users_come_back_from_a_backup_with_tokens_that_have_not_ended()
     {
         var token = await _access.AddAsync("shop", "write a/");
-        var short_ = (await Users.AddTokenAsync("shop", TimeSpan.FromHours(1), Patience)).Token!;
+        var short_ = (await Users.AddTokenAsync("shop", TimeSpan.FromHours(1), Timeout)).Token!;
         var stored = Users.All.Users[1].Tokens.Select(static one => one.ToString()).ToArray();
         var cluster = new FakeAccess();
         cluster.Clock.Now = _access.Clock.Now.AddHours(2);
@@ -243,5 +243,5 @@ public sealed class UserTests
         gate.Identify(null, new ConnectionSecurity { IsTls = true }, token.AsMemory(), null);
 
     private async Task<ChangeAnswer> SetAsync(string name, string right) =>
-        (await Users.SetAsync(name, [Right.Parse(right, out _)!], Patience)).Answer;
+        (await Users.SetAsync(name, [Right.Parse(right, out _)!], Timeout)).Answer;
 }

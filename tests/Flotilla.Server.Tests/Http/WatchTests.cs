@@ -386,8 +386,8 @@ public sealed class WatchTests
             return read;
         }
 
-        public async ValueTask<bool> WaitAsync(TimeSpan patience, CancellationToken cancellation) =>
-            !Events.IsEmpty || End != WatchEnd.None || await News.WaitAsync(patience, cancellation);
+        public async ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation) =>
+            !Events.IsEmpty || End != WatchEnd.None || await News.WaitAsync(timeout, cancellation);
 
         public ValueTask DisposeAsync()
         {

@@ -17,7 +17,7 @@ public sealed class BacklogTests : IAsyncDisposable
 {
     private const int MiB = 1 << 20;
 
-    private static readonly TimeSpan Patience = FakeAccess.Patience;
+    private static readonly TimeSpan Timeout = FakeAccess.Timeout;
     private static readonly string Long = new('x', MiB);
 
     private readonly FakeAccess _access = new();
@@ -39,7 +39,7 @@ public sealed class BacklogTests : IAsyncDisposable
     {
         await StartAsync(128, hasUsers: true);
         await _access.AddAsync("ann", "read a");
-        var token = (await _access.Users.AddTokenAsync("ann", TimeSpan.FromHours(1), Patience)).Token!;
+        var token = (await _access.Users.AddTokenAsync("ann", TimeSpan.FromHours(1), Timeout)).Token!;
         var subscriber = await ConnectAsync($"AUTH {token}", "SUBSCRIBE news");
         var release = new TaskCompletionSource<string?>();
         Give("1", ISubscribers.Released);
@@ -47,8 +47,8 @@ public sealed class BacklogTests : IAsyncDisposable
         Assert.Equal("*[$message $news $1]", await subscriber.ReadAsync());
 
         _access.Clock.Now += TimeSpan.FromHours(how == "ended" ? 1 : 0);
-        await (how == "removed" ? _access.Users.RemoveAsync("ann", Patience)
-            : how == "revoked" ? _access.Users.RevokeAsync("ann", exceptNewest: false, Patience) : Task.CompletedTask);
+        await (how == "removed" ? _access.Users.RemoveAsync("ann", Timeout)
+            : how == "revoked" ? _access.Users.RevokeAsync("ann", exceptNewest: false, Timeout) : Task.CompletedTask);
         release.SetResult(null);
         Assert.Null(await subscriber.ReadAsync());
     }
@@ -59,9 +59,9 @@ public sealed class BacklogTests : IAsyncDisposable
         await StartAsync(128, hasUsers: true);
         var ann = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "read a")}", "SUBSCRIBE news");
         var bob = await ConnectAsync($"AUTH {await _access.AddAsync("bob", "read a")}", "HELLO 3", "SUBSCRIBE news");
-        Assert.Equal("+OK", await bob.AskAsync("AUTH", (await _access.Users.AddTokenAsync("bob", null, Patience)).Token!));
-        await _access.Users.RevokeAsync("bob", exceptNewest: true, Patience);
-        await _access.Users.RemoveAsync("ann", Patience);
+        Assert.Equal("+OK", await bob.AskAsync("AUTH", (await _access.Users.AddTokenAsync("bob", null, Timeout)).Token!));
+        await _access.Users.RevokeAsync("bob", exceptNewest: true, Timeout);
+        await _access.Users.RemoveAsync("ann", Timeout);
         Assert.Null(await ann.ReadAsync());
         Give("1", ISubscribers.Released);
         Assert.Equal(">[$message $news $1]", await bob.ReadAsync());

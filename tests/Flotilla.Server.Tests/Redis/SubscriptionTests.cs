@@ -198,7 +198,7 @@ public sealed class SubscriptionTests : IAsyncLifetime
         Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "news", "1"));
         Assert.Equal("*[$message $news $1]", await subscriber.ReadAsync());
 
-        await access.Users.RemoveAsync("app", FakeAccess.Patience);
+        await access.Users.RemoveAsync("app", FakeAccess.Timeout);
         await publisher.AskAsync("PUBLISH", "news", "2");
         Assert.Null(await subscriber.ReadAsync());
     }

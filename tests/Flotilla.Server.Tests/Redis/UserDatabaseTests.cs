@@ -37,6 +37,6 @@ public sealed class UserDatabaseTests : RedisTest
         Assert.Equal("+OK *[$b] -NOPERM", await AskAsync(client, "SELECT 1", "KEYS *", "FLUSHDB"));
 
         Task SetAsync(string? database) => access.Users.SetAsync(
-            "ann", [Right.Parse("read", out _)!, Right.Parse("write {redis:shop}", out _)!], FakeAccess.Patience, database);
+            "ann", [Right.Parse("read", out _)!, Right.Parse("write {redis:shop}", out _)!], FakeAccess.Timeout, database);
     }
 }

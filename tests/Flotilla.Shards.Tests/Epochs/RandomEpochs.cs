@@ -51,7 +51,7 @@ internal sealed class RandomEpochs
                 MaxOverlayKeys = _random.Chance(0.3) ? 6 : 1000,
                 CompareMs = 200,
             },
-            MergePatienceMs = 300,
+            MergeTimeoutMs = 300,
             LogWishMs = 200,
             HealAfterMs = 1000,
             SnapshotLogBytes = _random.Chance(0.5) ? 4000 : 1 << 20,
@@ -202,11 +202,12 @@ internal sealed class RandomEpochs
             }
         }
 
-        if (!_ends && _random.Chance(0.1) && Fleet.Nodes[_random.Below(Fleet.Nodes.Length)] is { Replica: not null } asked)
+        if (!_ends && _random.Chance(0.1) && Fleet.Nodes[_random.Below(Fleet.Nodes.Length)] is { Replica: not null } queried)
         {
             var once = _random.Chance(0.5) ? new WriteIdentity.ByKey(B($"flotilla:log:1.0:{++_keys}")) : null;
             _counts.Add(
-                (asked, asked.Generation, Fleet.Execute(asked, Command.Increment(B("n"), 1) with { WriteIdentity = once }, 300), _told));
+                (queried, queried.Generation, Fleet.Execute(queried, Command.Increment(B("n"), 1) with { WriteIdentity = once }, 300),
+                    _told));
         }
     }
 

@@ -134,7 +134,7 @@ public sealed class BusyMoveTests
         move.Step(900);
         move.Source.Elect();
         move.TargetHasMemory = false;
-        move.Step((int)BusyMove.Options.PatienceMs + 400);
+        move.Step((int)BusyMove.Options.TimeoutMs + 400);
         Assert.Equal(OutgoingPhase.Copying, move.Source.Machine.Ownership.Outgoing.Single().Phase);
         move.Step(1000);
         Assert.DoesNotContain(move.Source.Machine.Ownership.Outgoing, static outgoing => outgoing.Phase == OutgoingPhase.Copying);

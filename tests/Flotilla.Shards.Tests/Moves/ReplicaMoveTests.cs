@@ -17,7 +17,7 @@ public sealed class ReplicaMoveTests
 {
     private readonly ReplicaOptions _options = new()
     {
-        Moves = new MoveOptions { ChunkBytes = 2000, SmallRestBytes = 500, PatienceMs = 10_000, FrozenMs = 3000 },
+        Moves = new MoveOptions { ChunkBytes = 2000, SmallRestBytes = 500, TimeoutMs = 10_000, FrozenMs = 3000 },
     };
     private readonly Fleet _source;
     private readonly Fleet _target;

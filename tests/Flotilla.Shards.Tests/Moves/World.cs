@@ -34,7 +34,7 @@ internal sealed class World
         EarlyRoundMs = 10,
         RetryMs = 40,
         SlowRetryMs = 300,
-        PatienceMs = 2500,
+        TimeoutMs = 2500,
         FrozenMs = 60,
     };
 

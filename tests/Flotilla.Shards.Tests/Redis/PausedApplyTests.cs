@@ -77,11 +77,11 @@ public sealed class PausedApplyTests
         var fleet = Filled(3);
         var leader = fleet.Leader;
         var hasty = Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text x"), 40), deadlineMs: 5);
-        var patient = Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text y"), 40));
+        var withLongTimeout = Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text y"), 40));
         Fleet.Isolate(leader);
         Assert.Equal(ResultCode.Overloaded, fleet.Result(hasty[^1]).Code);
         Assert.Equal(ResultCode.Indeterminate, fleet.Result(hasty[0]).Code);
-        Assert.All(patient, id => Assert.Equal(ResultCode.NotLeader, fleet.Result(id).Code));
+        Assert.All(withLongTimeout, id => Assert.Equal(ResultCode.NotLeader, fleet.Result(id).Code));
     }
 
     [Fact]

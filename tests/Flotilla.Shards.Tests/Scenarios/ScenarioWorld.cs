@@ -21,7 +21,7 @@ internal sealed class ScenarioWorld : StoryWorld
         RoundMs = 0,
         RetryMs = 100,
         SlowRetryMs = 400,
-        PatienceMs = 1000,
+        TimeoutMs = 1000,
         FrozenMs = 300,
         PurgeLooks = 3,
     };

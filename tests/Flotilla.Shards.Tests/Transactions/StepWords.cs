@@ -17,7 +17,7 @@ internal static class StepWords
     public static PartName PartThere { get; } = new(There, new LogIndex(77));
 
     public static TransactionAttempt Attempt(uint number) =>
-        new(number, Here, number, 1000 * (100 - number), TransactionAttempt.FirstPatienceMs);
+        new(number, Here, number, 1000 * (100 - number), TransactionAttempt.FirstTimeoutMs);
 
     /// <summary>An atomic batch that adds 1 to each key.</summary>
     public static Command Count(params string[] keys) => Command.Atomic([.. keys.Select(static key => Command.Increment(B(key), 1))]);

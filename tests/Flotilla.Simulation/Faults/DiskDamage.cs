@@ -24,9 +24,9 @@ internal sealed class DiskDamage(World world, Chance chance, Func<bool> stopped)
         Await(node, boot, node.Batches + Later, 100, () => Strike(node, old));
     }
 
-    private void Await(SimulatedNode node, int boot, int batches, int patience, Action then) => world.Scheduler.After(20_000, () =>
+    private void Await(SimulatedNode node, int boot, int batches, int timeout, Action then) => world.Scheduler.After(20_000, () =>
     {
-        if (stopped() || !node.Up || node.Boot != boot || patience == 0)
+        if (stopped() || !node.Up || node.Boot != boot || timeout == 0)
         {
             return;
         }
@@ -37,7 +37,7 @@ internal sealed class DiskDamage(World world, Chance chance, Func<bool> stopped)
         }
         else
         {
-            Await(node, boot, batches, patience - 1, then);
+            Await(node, boot, batches, timeout - 1, then);
         }
     });
 

@@ -12,7 +12,7 @@ internal sealed class LeaderChurn
     private readonly Chance _chance;
     private readonly Func<bool> _stopped;
     private int _left;
-    private double _patienceUs;
+    private double _timeoutUs;
 
     public LeaderChurn(World world, Chance chance, Func<bool> stopped)
     {
@@ -26,7 +26,7 @@ internal sealed class LeaderChurn
     {
         _world.Count("leader churn");
         _left = (int)_chance.Between(3, 16);
-        _patienceUs = _chance.Between(500, 6_000);
+        _timeoutUs = _chance.Between(500, 6_000);
         if (Nemesis.Leading(_world, _chance) is { } leader)
         {
             Strike(leader);
@@ -54,7 +54,7 @@ internal sealed class LeaderChurn
         {
             _left--;
             var boot = leader.Node.Boot;
-            _world.Scheduler.After(_chance.Exponential(_patienceUs), () =>
+            _world.Scheduler.After(_chance.Exponential(_timeoutUs), () =>
             {
                 if (!_stopped() && leader.Node.Up && leader.Node.Boot == boot)
                 {

@@ -19,7 +19,7 @@ internal sealed class LostMajority
 
     private const long RestUs = 5_000_000;
     private const long AgeUs = 1_500_000;
-    private const long PatienceUs = 8_000_000;
+    private const long TimeoutUs = 8_000_000;
     private const long LookEveryUs = 20_000;
     private readonly World _world;
     private readonly Workload.Workload _workload;
@@ -175,7 +175,7 @@ internal sealed class LostMajority
 
     private void Await(Func<bool> condition, string what, Action then)
     {
-        var untilUs = _world.Scheduler.NowUs + PatienceUs;
+        var untilUs = _world.Scheduler.NowUs + TimeoutUs;
         Look();
 
         void Look()
@@ -186,7 +186,7 @@ internal sealed class LostMajority
             }
             else if (_world.Scheduler.NowUs > untilUs)
             {
-                throw new SimulationException($"LostMajority: not so after {PatienceUs / 1_000_000} s: {what} (hazard 71)");
+                throw new SimulationException($"LostMajority: not so after {TimeoutUs / 1_000_000} s: {what} (hazard 71)");
             }
             else
             {

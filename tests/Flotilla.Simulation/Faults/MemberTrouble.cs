@@ -18,10 +18,10 @@ namespace Flotilla.Simulation.Faults;
 internal sealed class MemberTrouble
 {
     /// <summary>The longest duration, in microseconds.</summary>
-    public const long LongestUs = (4 * PatienceUs) + FarewellUs + WatchUs + SettleUs + ServeUs + ReplaceUs;
+    public const long LongestUs = (4 * TimeoutUs) + FarewellUs + WatchUs + SettleUs + ServeUs + ReplaceUs;
 
     private const int Voters = 3;
-    private const long PatienceUs = 5_000_000;
+    private const long TimeoutUs = 5_000_000;
     private const long ReplaceUs = 10_000_000;
     private const long FarewellUs = 3_500_000;
     private const long WatchUs = 4_000_000;
@@ -197,7 +197,7 @@ internal sealed class MemberTrouble
 
     private void Await(Func<bool> there, Action then)
     {
-        var untilUs = _world.Scheduler.NowUs + PatienceUs;
+        var untilUs = _world.Scheduler.NowUs + TimeoutUs;
         void Look()
         {
             if (there())

@@ -62,9 +62,9 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
         }
     }
 
-    private void Watch(SimulatedNode node, int patience) => world.Scheduler.After(chance.Between(100, 2_000), () =>
+    private void Watch(SimulatedNode node, int timeout) => world.Scheduler.After(chance.Between(100, 2_000), () =>
     {
-        if (stopped() || !node.Up || patience == 0)
+        if (stopped() || !node.Up || timeout == 0)
         {
             return;
         }
@@ -75,7 +75,7 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
         }
         else
         {
-            Watch(node, patience - 1);
+            Watch(node, timeout - 1);
         }
     });
 

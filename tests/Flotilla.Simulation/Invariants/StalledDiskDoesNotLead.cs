@@ -14,7 +14,7 @@ public sealed class StalledDiskDoesNotLead(Scheduler scheduler, RaftOptions opti
     private const long UsPerSlowMs = 1150; // A clock may be ten per cent slow.
 
     // The leader tries each successor twice if an operator has just requested a transfer.
-    private readonly long _patienceUs = (options.DiskStallMs + (2L * (nodes - 1) * options.ElectionTimeoutMs)) * UsPerSlowMs;
+    private readonly long _timeoutUs = (options.DiskStallMs + (2L * (nodes - 1) * options.ElectionTimeoutMs)) * UsPerSlowMs;
 
     private readonly Dictionary<HostedReplica, long> _leadsOthersSinceUs = [];
 
@@ -41,7 +41,7 @@ public sealed class StalledDiskDoesNotLead(Scheduler scheduler, RaftOptions opti
 
         _leadsOthersSinceUs.TryAdd(hosted, scheduler.NowUs);
         var since = Math.Max(Math.Max(hosted.OwedSinceUs, hosted.Node.DisturbedAtUs), _leadsOthersSinceUs[hosted]);
-        if (hosted.Node.DisturbedAtUs <= scheduler.NowUs && scheduler.NowUs - since > _patienceUs)
+        if (hosted.Node.DisturbedAtUs <= scheduler.NowUs && scheduler.NowUs - since > _timeoutUs)
         {
             throw Broken(
                 $"{hosted.Name} leads {hosted.Replica.Raft.Term} though its disk has acknowledged nothing "

@@ -8,7 +8,7 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Testing.Machines;
 
 /// <summary>Sends HTTP requests as <see cref="HttpFrames"/>.</summary>
-internal sealed class SimulatedHttpClient(SimulatedProcess process, TimeSpan patience) : HttpMessageHandler
+internal sealed class SimulatedHttpClient(SimulatedProcess process, TimeSpan timeout) : HttpMessageHandler
 {
     protected override Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken) =>
         ForFramework(process, () => ExchangeAsync(request, cancellationToken));
@@ -46,7 +46,7 @@ internal sealed class SimulatedHttpClient(SimulatedProcess process, TimeSpan pat
         LoopSocket? socket = null;
         try
         {
-            socket = process.SharedLoops.Next().Add(await process.ConnectAsync(to, patience).Until(cancellation));
+            socket = process.SharedLoops.Next().Add(await process.ConnectAsync(to, timeout).Until(cancellation));
             byte[] frames =
             [
                 .. HttpFrames.Frame(HttpFrames.Head, HeadOf(request, body.Length)), .. HttpFrames.Frame(HttpFrames.Body, body),

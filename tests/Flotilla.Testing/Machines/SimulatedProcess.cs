@@ -167,17 +167,17 @@ public sealed class SimulatedProcess : Machine
             ? Task.FromResult<IPAddress[]>([address])
             : Task.FromException<IPAddress[]>(new SocketException((int)SocketError.HostNotFound));
 
-    public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan patience) => World.Network.ConnectAsync(this, to, patience);
+    public override Task<TcpSocket> ConnectAsync(HostPort to, TimeSpan timeout) => World.Network.ConnectAsync(this, to, timeout);
 
     public override ListeningSocket Listen(IPEndPoint address, bool awaitsBytes) => World.Network.Listen(this, address, awaitsBytes);
 
     public override Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation) =>
         SimulatedHttpServer<T>.StartAsync(port, application);
 
-    public override HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan patience)
+    public override HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan timeout)
     {
         settings.Dispose();
-        return new SimulatedHttpClient(this, patience);
+        return new SimulatedHttpClient(this, timeout);
     }
 
     public override IDirectory OpenDirectory(string path) => new SimulatedDirectory(this, Host.Disk, path, folder: "");

@@ -87,10 +87,10 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     }
 
     /// <summary>The kernels do this, so it goes on while a process is frozen.</summary>
-    internal Task<TcpSocket> ConnectAsync(SimulatedProcess process, HostPort to, TimeSpan patience)
+    internal Task<TcpSocket> ConnectAsync(SimulatedProcess process, HostPort to, TimeSpan timeout)
     {
         var connected = new TaskCompletionSource<TcpSocket>();
-        var endsUs = world.NowUs + (long)patience.TotalMicroseconds;
+        var endsUs = world.NowUs + (long)timeout.TotalMicroseconds;
         world.After(DelayUs(), Knock);
         return connected.Task;
 
@@ -109,7 +109,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
                     return;
                 }
 
-                Fail(process.IsDead ? 0 : endsUs - world.NowUs, SocketError.TimedOut, $"no answer within {patience.TotalSeconds:0.###} s");
+                Fail(process.IsDead ? 0 : endsUs - world.NowUs, SocketError.TimedOut, $"no answer within {timeout.TotalSeconds:0.###} s");
             }
             else if (_listeners.TryGetValue((host, to.Port), out var listener) && listener.IsOpenTo(process.Host))
             {

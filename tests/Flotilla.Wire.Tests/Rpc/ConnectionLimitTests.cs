@@ -32,7 +32,7 @@ public sealed class ConnectionLimitTests
         using var busy = new RpcChannel(new HostPort("127.0.0.1", listener.Port));
         using var late = new RpcChannel(new HostPort("127.0.0.1", listener.Port));
         var held = GetAsync(busy, ForClients);
-        await began.Task.WaitAsync(RpcFixture.Patience, TestContext.Current.CancellationToken);
+        await began.Task.WaitAsync(RpcFixture.Timeout, TestContext.Current.CancellationToken);
 
         var refusal = await Assert.ThrowsAsync<RpcException>(() => GetAsync(late, ForClients));
         Assert.Equal(RpcCode.ResourceExhausted, refusal.Status.Code);
@@ -50,8 +50,8 @@ public sealed class ConnectionLimitTests
             ForPeers, GetRequest.Parser, static (_, _) => ValueTask.FromResult<RpcReply<GetResponse>>(new GetResponse()));
         await using var listener = await RpcListener.StartAsync(
             new HostPort("127.0.0.1", 0), services, maxConnections: 2, cancellation: TestContext.Current.CancellationToken);
-        _ = await Machine.Current.ConnectAsync(new HostPort("127.0.0.1", listener.Port), RpcFixture.Patience);
-        _ = await Machine.Current.ConnectAsync(new HostPort("127.0.0.1", listener.Port), RpcFixture.Patience);
+        _ = await Machine.Current.ConnectAsync(new HostPort("127.0.0.1", listener.Port), RpcFixture.Timeout);
+        _ = await Machine.Current.ConnectAsync(new HostPort("127.0.0.1", listener.Port), RpcFixture.Timeout);
 
         // The kernel holds back a connection without any data for a second.
         await Claim.WithinAsync(1.01, () => listener.Connections.Open == 2, "both are accepted");
@@ -74,6 +74,6 @@ public sealed class ConnectionLimitTests
             path,
             new GetRequest { Key = Google.Protobuf.ByteString.CopyFromUtf8("k") },
             GetResponse.Parser,
-            RpcFixture.Patience,
+            RpcFixture.Timeout,
             TestContext.Current.CancellationToken);
 }

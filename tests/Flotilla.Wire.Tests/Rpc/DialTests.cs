@@ -8,7 +8,7 @@ namespace Flotilla.Wire.Tests.Rpc;
 /// <summary>Connecting to a name with several addresses (RFC 8305).</summary>
 public sealed class DialTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(20);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
     private static readonly TimeSpan Short = TimeSpan.FromSeconds(3);
     private static readonly IPAddress First = IPAddress.Parse("127.0.0.2");
     private static readonly IPAddress Second = IPAddress.Parse("127.0.0.3");
@@ -23,13 +23,13 @@ public sealed class DialTests
         Needs.Linux();
         using var there = Listen(Second, 0);
         var port = ((IPEndPoint)there.LocalEndPoint!).Port;
-        using (var past = await ConnectAsync(waits, port, Patience, First, Second))
+        using (var past = await ConnectAsync(waits, port, Timeout, First, Second))
         {
             Assert.Equal(Second, ((IPEndPoint)past.RemoteEndPoint!).Address);
         }
 
         using var silent = new SilentAddress(First, port);
-        using var socket = await ConnectAsync(waits, port, Patience, First, Second);
+        using var socket = await ConnectAsync(waits, port, Timeout, First, Second);
         Assert.Equal(Second, ((IPEndPoint)socket.RemoteEndPoint!).Address);
         Assert.Equal(waits, !socket.Blocking);
     }
@@ -46,7 +46,7 @@ public sealed class DialTests
         Assert.Contains("127.0.0.2: no answer within 3 s", late.Message, StringComparison.Ordinal);
         Assert.Contains("127.0.0.3: nothing listens there", late.Message, StringComparison.Ordinal);
 
-        var refused = await Assert.ThrowsAsync<SocketException>(() => ConnectAsync(waits, silent.Port, Patience, Second));
+        var refused = await Assert.ThrowsAsync<SocketException>(() => ConnectAsync(waits, silent.Port, Timeout, Second));
         Assert.Equal((SocketError.ConnectionRefused, "127.0.0.3: nothing listens there"), (refused.SocketErrorCode, refused.Message));
     }
 
@@ -56,7 +56,7 @@ public sealed class DialTests
         Needs.Linux();
         using var silent = new SilentAddress(First, 0);
         using var cancel = new CancellationTokenSource();
-        var dialling = Dial.ConnectAsync(new HostPort("127.0.0.2", silent.Port), Patience, cancel.Token).AsTask();
+        var dialling = Dial.ConnectAsync(new HostPort("127.0.0.2", silent.Port), Timeout, cancel.Token).AsTask();
         await cancel.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => dialling);
     }
@@ -76,16 +76,16 @@ public sealed class DialTests
         Assert.Equal("fd00::1 127.0.0.2 fd00::2 127.0.0.3 fd00::3", string.Join(' ', order));
     }
 
-    private static async Task<Socket> ConnectAsync(bool waits, int port, TimeSpan patience, params IPAddress[] addresses)
+    private static async Task<Socket> ConnectAsync(bool waits, int port, TimeSpan timeout, params IPAddress[] addresses)
     {
-        var attempts = new Dial.Attempts(new HostPort("name", port), addresses, patience);
+        var attempts = new Dial.Attempts(new HostPort("name", port), addresses, timeout);
         if (waits)
         {
             return Dial.Connect(attempts);
         }
 
         using var life = CancellationTokenSource.CreateLinkedTokenSource(Token);
-        life.CancelAfter(patience);
+        life.CancelAfter(timeout);
         return await Dial.ConnectAsync(attempts, life);
     }
 

@@ -10,7 +10,7 @@ namespace Flotilla.Wire.Tests.Rpc;
 public sealed class DuplexTests
 {
     private const string Echo = "/test.T/Echo";
-    private static readonly TimeSpan Patience = RpcFixture.Patience;
+    private static readonly TimeSpan Timeout = RpcFixture.Timeout;
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
@@ -19,9 +19,9 @@ public sealed class DuplexTests
     {
         const int Count = 100_000;
         await using var fixture = await RpcFixture.StartAsync(s => s.Duplex(Echo, EchoAsync));
-        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Patience, Token);
+        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Timeout, Token);
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(Token);
-        limit.CancelAfter(Patience);
+        limit.CancelAfter(Timeout);
         var reading = Task.Run(async () =>
         {
             ulong next = 0;
@@ -56,9 +56,9 @@ public sealed class DuplexTests
     public async Task Frames_of_many_mebibytes_come_back_whole()
     {
         await using var fixture = await RpcFixture.StartAsync(s => s.Duplex(Echo, EchoAsync));
-        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Patience, Token);
+        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Timeout, Token);
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(Token);
-        limit.CancelAfter(Patience);
+        limit.CancelAfter(Timeout);
         var value = new byte[15 << 20];
         new Random(7).NextBytes(value);
         var sending = Task.Run(async () =>
@@ -95,13 +95,13 @@ public sealed class DuplexTests
         foreach (var host in new[] { "127.0.0.1", "localhost" })
         {
             using var channel = new RpcChannel(new HostPort(host, port));
-            var error = await Assert.ThrowsAsync<RpcException>(() => channel.OpenDuplexAsync(Echo, Patience, Token));
+            var error = await Assert.ThrowsAsync<RpcException>(() => channel.OpenDuplexAsync(Echo, Timeout, Token));
             Assert.Equal(RpcFailure.Refused, error.Failure);
         }
 
         using var nowhere = new RpcChannel(new HostPort("no-such-host.invalid", port));
         Assert.Equal(
-            RpcFailure.Unreachable, (await Assert.ThrowsAsync<RpcException>(() => nowhere.OpenDuplexAsync(Echo, Patience, Token))).Failure);
+            RpcFailure.Unreachable, (await Assert.ThrowsAsync<RpcException>(() => nowhere.OpenDuplexAsync(Echo, Timeout, Token))).Failure);
     }
 
     [Fact]
@@ -119,13 +119,13 @@ public sealed class DuplexTests
     {
         var seen = new TaskCompletionSource<Exception>();
         await using var fixture = await RpcFixture.StartAsync(s => s.Duplex(Echo, d => RecordingAsync(d, seen)));
-        var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Patience, Token);
+        var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Timeout, Token);
         duplex.Write(new Replica());
         await duplex.FlushAsync(Token);
         Assert.True(await duplex.WaitToReadAsync(Token));
         duplex.Abort();
         Assert.True(duplex.Closed.IsCancellationRequested);
-        var error = Assert.IsType<RpcException>(await seen.Task.WaitAsync(Patience, Token));
+        var error = Assert.IsType<RpcException>(await seen.Task.WaitAsync(Timeout, Token));
         Assert.Equal(RpcFailure.Closed, error.Failure);
     }
 
@@ -138,29 +138,29 @@ public sealed class DuplexTests
             d.Abort();
             return RpcStatus.Ok;
         }));
-        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Patience, Token);
+        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Timeout, Token);
         duplex.Write(new Replica());
         var error = await Assert.ThrowsAsync<RpcException>(async () =>
         {
             await duplex.FlushAsync(Token); // The answer to it may be there before it returns.
-            await duplex.WaitToReadAsync(Token).AsTask().WaitAsync(Patience, Token);
+            await duplex.WaitToReadAsync(Token).AsTask().WaitAsync(Timeout, Token);
         });
         Assert.Equal(RpcFailure.Closed, error.Failure);
-        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Patience, duplex.Closed));
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(Timeout, duplex.Closed));
     }
 
     [Fact]
     public async Task When_the_server_stops_the_dialling_end_sees_it_closed_and_then_refused()
     {
         var fixture = await RpcFixture.StartAsync(s => s.Duplex(Echo, EchoAsync));
-        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Patience, Token);
+        await using var duplex = await fixture.Channel.OpenDuplexAsync(Echo, Timeout, Token);
         var waiting = duplex.WaitToReadAsync(Token).AsTask();
         await fixture.Listener.DisposeAsync();
-        var error = await Assert.ThrowsAsync<RpcException>(() => waiting.WaitAsync(Patience, Token));
+        var error = await Assert.ThrowsAsync<RpcException>(() => waiting.WaitAsync(Timeout, Token));
         Assert.Equal(RpcFailure.Closed, error.Failure);
         Assert.Equal(
             RpcFailure.Refused,
-            (await Assert.ThrowsAsync<RpcException>(() => fixture.Channel.OpenDuplexAsync(Echo, Patience, Token))).Failure);
+            (await Assert.ThrowsAsync<RpcException>(() => fixture.Channel.OpenDuplexAsync(Echo, Timeout, Token))).Failure);
     }
 
     internal static async Task<RpcStatus> EchoAsync(RpcDuplex duplex)

@@ -53,7 +53,7 @@ public sealed class RapidResetTests
                 // Gives each handler time to begin, as long as more may begin.
                 if (opened <= 2 * RpcKestrel.MaxStreamsPerConnection)
                 {
-                    await Task.WhenAny(begun.WaitAsync(RpcFixture.Patience, Token), goodbye);
+                    await Task.WhenAny(begun.WaitAsync(RpcFixture.Timeout, Token), goodbye);
                 }
 
                 await stream.WriteAsync(Frame(3, 0, id, [0, 0, 0, 8]), Token);
@@ -66,7 +66,7 @@ public sealed class RapidResetTests
 
         // Other clients are still served.
         Assert.Equal("k", (await fixture.GetAsync(Quick, cancellation: Token)).Value.ToStringUtf8());
-        var said = await goodbye.WaitAsync(RpcFixture.Patience, Token);
+        var said = await goodbye.WaitAsync(RpcFixture.Timeout, Token);
         Assert.True(said is null or EnhanceYourCalm, $"cut off with {said:x}");
         Assert.Equal(2 * RpcKestrel.MaxStreamsPerConnection, Volatile.Read(ref started));
         release.SetResult();

@@ -9,7 +9,7 @@ namespace Flotilla.Wire.Tests.Rpc;
 public sealed class ServerStreamingTests
 {
     private const string Path = "/test.T/Watch";
-    private static readonly TimeSpan Patience = RpcFixture.Patience;
+    private static readonly TimeSpan WaitTimeout = RpcFixture.Timeout;
     private static readonly TimeSpan Stillness = TimeSpan.FromMilliseconds(250);
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
@@ -30,7 +30,7 @@ public sealed class ServerStreamingTests
         var error = await Assert.ThrowsAsync<RpcException>(async () =>
         {
             await foreach (var message in fixture.Channel.ServerStreamingAsync(
-                Path, new MonitorRequest { IntervalMs = 1000 }, MonitorEvent.Parser, Patience, Token))
+                Path, new MonitorRequest { IntervalMs = 1000 }, MonitorEvent.Parser, WaitTimeout, Token))
             {
                 Assert.Equal(++seen, message.AgeMs);
             }
@@ -56,7 +56,7 @@ public sealed class ServerStreamingTests
             break;
         }
 
-        await ended.Task.WaitAsync(Patience, Token);
+        await ended.Task.WaitAsync(WaitTimeout, Token);
     }
 
     [Fact]
@@ -112,7 +112,7 @@ public sealed class ServerStreamingTests
         {
             Assert.True(await reading.MoveNextAsync());
             await frozen.CancelAsync();
-            await reading.MoveNextAsync().AsTask().WaitAsync(Patience, Token);
+            await reading.MoveNextAsync().AsTask().WaitAsync(WaitTimeout, Token);
         });
         await frozen.CancelAsync();
         Assert.True(error.Failure == RpcFailure.TimedOut, error.ToString());

@@ -28,7 +28,7 @@ public sealed class StreamsOfOthersTests
             VersionPolicy = HttpVersionPolicy.RequestVersionExact,
             Content = body,
         };
-        using var response = await client.SendAsync(request, Token).WaitAsync(RpcFixture.Patience, Token);
+        using var response = await client.SendAsync(request, Token).WaitAsync(RpcFixture.Timeout, Token);
         var output = await body.Opened;
         var input = await response.Content.ReadAsStreamAsync(Token);
         for (var i = 1; i <= 3; i++)
@@ -55,14 +55,14 @@ public sealed class StreamsOfOthersTests
         await using var fixture = await RpcFixture.StartAsync(s => s.Duplex(Echo, DuplexTests.EchoAsync));
         using var relay = new SlowStart(fixture.Listener.Port);
         using var channel = new RpcChannel(new HostPort("127.0.0.1", relay.Port));
-        await using var duplex = await channel.OpenDuplexAsync(Echo, RpcFixture.Patience, Token);
+        await using var duplex = await channel.OpenDuplexAsync(Echo, RpcFixture.Timeout, Token);
         var value = new byte[bytes];
         new Random(3).NextBytes(value);
         for (var i = 0; i < 4; i++)
         {
             duplex.Write(new GetResponse { Value = Google.Protobuf.ByteString.CopyFrom(value) });
             var sent = duplex.FlushAsync(Token);
-            Assert.True(await duplex.WaitToReadAsync(Token).AsTask().WaitAsync(RpcFixture.Patience, Token));
+            Assert.True(await duplex.WaitToReadAsync(Token).AsTask().WaitAsync(RpcFixture.Timeout, Token));
             Assert.True(duplex.TryRead(out var back));
             Assert.Equal(value, GetResponse.Parser.ParseFrom(back).Value.Memory.ToArray());
             await sent;
@@ -87,13 +87,13 @@ public sealed class StreamsOfOthersTests
         }));
         using var relay = new SlowStart(fixture.Listener.Port);
         using var channel = new RpcChannel(new HostPort("127.0.0.1", slowly ? relay.Port : fixture.Listener.Port));
-        await using var duplex = await channel.OpenDuplexAsync(Echo, RpcFixture.Patience, Token);
+        await using var duplex = await channel.OpenDuplexAsync(Echo, RpcFixture.Timeout, Token);
         duplex.Write(new Replica());
 
         // The refusal may end the stream before the flush returns.
         await duplex.FlushAsync(Token).AsTask().ConfigureAwait(
             ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
-        Assert.False(await duplex.WaitToReadAsync(Token).AsTask().WaitAsync(RpcFixture.Patience, Token));
+        Assert.False(await duplex.WaitToReadAsync(Token).AsTask().WaitAsync(RpcFixture.Timeout, Token));
         var status = duplex.Status;
         Assert.Equal((refusal.Code, refusal.Message, refusal.FlotillaCode), (status.Code, status.Message, status.FlotillaCode));
     }
@@ -108,7 +108,7 @@ public sealed class StreamsOfOthersTests
         using var channel = new RpcChannel(new HostPort("127.0.0.1", slowly ? relay.Port : fixture.Listener.Port));
         var error = await Assert.ThrowsAsync<RpcException>(async () =>
         {
-            await using var duplex = await channel.OpenDuplexAsync("/test.T/Other", RpcFixture.Patience, Token);
+            await using var duplex = await channel.OpenDuplexAsync("/test.T/Other", RpcFixture.Timeout, Token);
             await duplex.WaitToReadAsync(Token);
             throw new RpcException(duplex.Status);
         });

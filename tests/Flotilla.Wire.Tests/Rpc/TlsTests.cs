@@ -15,7 +15,7 @@ public sealed class TlsTests : IDisposable
 {
     private const string Echo = "/test.T/Echo";
     private const string Who = "/test.T/Who";
-    private static readonly TimeSpan Patience = RpcFixture.Patience;
+    private static readonly TimeSpan Timeout = RpcFixture.Timeout;
 
     private readonly TestCertificates _certificates = new();
 
@@ -28,7 +28,7 @@ public sealed class TlsTests : IDisposable
     {
         await using var listener = await ListenAsync(_certificates.NodeCredentials());
         using var channel = ChannelTo(listener, _certificates.NodeCredentials("node:n2"));
-        await using var duplex = await channel.OpenDuplexAsync(Echo, Patience, Token);
+        await using var duplex = await channel.OpenDuplexAsync(Echo, Timeout, Token);
         Assert.Equal((true, new Identity(IdentityKind.Node, "n1")), (duplex.Security.IsTls, duplex.Security.Identity!.Value));
         var value = new byte[15 << 20];
         new Random(7).NextBytes(value);
@@ -77,7 +77,7 @@ public sealed class TlsTests : IDisposable
         {
             using var channel = ChannelTo(listener, credentials);
             Assert.StartsWith($"{isTls} ", await AskAsync(channel), StringComparison.Ordinal);
-            await using var duplex = await channel.OpenDuplexAsync(Echo, Patience, Token);
+            await using var duplex = await channel.OpenDuplexAsync(Echo, Timeout, Token);
             duplex.Write(new Replica { CommitIndex = 7 });
             await duplex.FlushAsync(Token);
             Assert.True(await duplex.WaitToReadAsync(Token));
@@ -92,7 +92,7 @@ public sealed class TlsTests : IDisposable
         await using var listener = await ListenAsync(others.NodeCredentials());
         using var channel = ChannelTo(listener, _certificates.NodeCredentials(alsoPlain: true));
         var call = await Assert.ThrowsAsync<RpcException>(() => AskAsync(channel));
-        var stream = await Assert.ThrowsAsync<RpcException>(() => channel.OpenDuplexAsync(Echo, Patience, Token));
+        var stream = await Assert.ThrowsAsync<RpcException>(() => channel.OpenDuplexAsync(Echo, Timeout, Token));
         Assert.Contains("not from the CA that is trusted here", stream.Message, StringComparison.Ordinal);
         Assert.EndsWith(stream.Message[stream.Message.IndexOf(": it", StringComparison.Ordinal)..], call.Message, StringComparison.Ordinal);
     }
@@ -164,15 +164,15 @@ public sealed class TlsTests : IDisposable
         await using var listener = await ListenAsync(credentials);
         using var old = ChannelTo(listener, Credentials.FromFolder(stolen, alsoPlain: false));
         using var present = ChannelTo(listener, Credentials.FromFolder(replaced, alsoPlain: false));
-        await using var oldStream = await old.OpenDuplexAsync(Echo, Patience, Token);
-        await using var presentStream = await present.OpenDuplexAsync(Echo, Patience, Token);
+        await using var oldStream = await old.OpenDuplexAsync(Echo, Timeout, Token);
+        await using var presentStream = await present.OpenDuplexAsync(Echo, Timeout, Token);
         var oldCall = await IdleAsync(listener, stolen);
         var presentCall = await IdleAsync(listener, replaced);
 
         File.WriteAllText(authority, only);
         _ = credentials.Set; // As the watch over the peers does all the time.
-        await Assert.ThrowsAsync<RpcException>(async () => await oldStream.WaitToReadAsync(Token).AsTask().WaitAsync(Patience, Token));
-        await oldCall.WaitAsync(Patience, Token);
+        await Assert.ThrowsAsync<RpcException>(async () => await oldStream.WaitToReadAsync(Token).AsTask().WaitAsync(Timeout, Token));
+        await oldCall.WaitAsync(Timeout, Token);
         presentStream.Write(new Replica { CommitIndex = 7 });
         await presentStream.FlushAsync(Token);
         Assert.True(await presentStream.WaitToReadAsync(Token));
@@ -203,7 +203,7 @@ public sealed class TlsTests : IDisposable
         {
             using var channel = ChannelTo(listener, credentials);
             await Assert.ThrowsAsync<RpcException>(() => AskAsync(channel));
-            await using var stream = await channel.OpenDuplexAsync(Echo, Patience, Token);
+            await using var stream = await channel.OpenDuplexAsync(Echo, Timeout, Token);
             Assert.False(await stream.WaitToReadAsync(Token));
         }
 
@@ -241,7 +241,7 @@ public sealed class TlsTests : IDisposable
     {
         var (_, tls) = await TlsDial.ConnectAsync(
             new HostPort("127.0.0.1", listener.Port), Credentials.FromFolder(folder, alsoPlain: false), SslApplicationProtocol.Http2,
-            Patience, Token);
+            Timeout, Token);
         return Task.Run(async () =>
         {
             await using (tls)
@@ -261,12 +261,12 @@ public sealed class TlsTests : IDisposable
     }
 
     private static async Task<string> AskAsync(RpcChannel channel) =>
-        (await channel.UnaryAsync(Who, new GetRequest(), GetResponse.Parser, Patience, Token)).Value.ToStringUtf8();
+        (await channel.UnaryAsync(Who, new GetRequest(), GetResponse.Parser, Timeout, Token)).Value.ToStringUtf8();
 
     private async Task<string> SerialAsync(RpcListener listener)
     {
         var (_, tls) = await TlsDial.ConnectAsync(
-            new HostPort("127.0.0.1", listener.Port), _certificates.Client(), SslApplicationProtocol.Http2, Patience, Token);
+            new HostPort("127.0.0.1", listener.Port), _certificates.Client(), SslApplicationProtocol.Http2, Timeout, Token);
         await using (tls)
         {
             return tls!.RemoteCertificate!.GetSerialNumberString();

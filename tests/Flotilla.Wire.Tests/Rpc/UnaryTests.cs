@@ -13,7 +13,7 @@ namespace Flotilla.Wire.Tests.Rpc;
 public sealed class UnaryTests
 {
     private const string Path = "/test.T/Get";
-    private static readonly TimeSpan Patience = RpcFixture.Patience;
+    private static readonly TimeSpan WaitTimeout = RpcFixture.Timeout;
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
@@ -30,7 +30,7 @@ public sealed class UnaryTests
         await using var fixture = await StartAsync((request, _) => Reply(new GetResponse { Value = request.Key }));
         await Task.WhenAll(
             Enumerable.Range(0, 2000).Select(
-                async i => Assert.Equal($"k{i}", (await fixture.GetAsync(Path, $"k{i}", Patience, Token)).Value.ToStringUtf8())));
+                async i => Assert.Equal($"k{i}", (await fixture.GetAsync(Path, $"k{i}", WaitTimeout, Token)).Value.ToStringUtf8())));
     }
 
     [Fact]
@@ -111,10 +111,10 @@ public sealed class UnaryTests
         });
         using var source = new CancellationTokenSource();
         var calling = fixture.GetAsync(Path, cancellation: source.Token);
-        await started.Task.WaitAsync(Patience, Token);
+        await started.Task.WaitAsync(WaitTimeout, Token);
         await source.CancelAsync();
         Assert.Equal(RpcFailure.Cancelled, (await Assert.ThrowsAsync<RpcException>(() => calling)).Failure);
-        await cancelled.Task.WaitAsync(Patience, Token);
+        await cancelled.Task.WaitAsync(WaitTimeout, Token);
     }
 
     [Fact]
@@ -203,7 +203,7 @@ public sealed class UnaryTests
             error = await Assert.ThrowsAsync<RpcException>(() => fixture.GetAsync(Path, cancellation: Token));
             Assert.Equal(RpcCode.Unavailable, error.Code);
         }
-        while (error.Failure == RpcFailure.Closed && watch.Elapsed < Patience);
+        while (error.Failure == RpcFailure.Closed && watch.Elapsed < WaitTimeout);
         Assert.Equal(RpcFailure.Refused, error.Failure);
         fixture.Channel.Dispose();
     }
@@ -217,8 +217,8 @@ public sealed class UnaryTests
         for (var round = 0; round < 200; round++)
         {
             using var channel = new RpcChannel(
-                new("127.0.0.1", ((IPEndPoint)listener.LocalEndpoint).Port), new() { ConnectTimeout = Patience });
-            var call = channel.UnaryAsync(Path, new GetRequest(), GetResponse.Parser, Patience, Token);
+                new("127.0.0.1", ((IPEndPoint)listener.LocalEndpoint).Port), new() { ConnectTimeout = WaitTimeout });
+            var call = channel.UnaryAsync(Path, new GetRequest(), GetResponse.Parser, WaitTimeout, Token);
             using var socket = await listener.AcceptSocketAsync(Token);
             _ = await socket.ReceiveAsync(new byte[1], Token);
             _ = await socket.SendAsync(Convert.FromHexString("000008070000000000000000000000000d"), Token);

@@ -12,7 +12,7 @@ public sealed class PortableLoopTests() : EventLoopTests("portable");
 
 public abstract class EventLoopTests(string? poller) : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
     private static readonly TimeSpan SlowClient = TimeSpan.FromMilliseconds(6);
 
     private readonly List<IDisposable> _open = [];
@@ -55,7 +55,7 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
             await Task.WhenAll(sending, echoing);
             return sent.AsSpan().SequenceEqual(echoed.ToArray());
         }));
-        Assert.All(await Task.WhenAll(echoes).WaitAsync(Patience, Cancel), Assert.True);
+        Assert.All(await Task.WhenAll(echoes).WaitAsync(Timeout, Cancel), Assert.True);
 
         static async Task EchoAsync(LoopSocket socket, byte[] buffer)
         {
@@ -95,9 +95,9 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
             },
             Cancel);
         Assert.False(EventLoop.TryPutOff(wake));
-        await woken.Task.WaitAsync(Patience, Cancel);
+        await woken.Task.WaitAsync(Timeout, Cancel);
         result.Set(7);
-        await serving.WaitAsync(Patience, Cancel);
+        await serving.WaitAsync(Timeout, Cancel);
         Assert.Equal(["put off: True True", "woken", "7 on the loop: True"], steps);
     }
 
@@ -109,7 +109,7 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
         server.Abort();
         foreach (var task in waiting)
         {
-            await Assert.ThrowsAsync<IOException>(() => task.WaitAsync(Patience, Cancel));
+            await Assert.ThrowsAsync<IOException>(() => task.WaitAsync(Timeout, Cancel));
         }
     }
 
@@ -134,7 +134,7 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
                 steps.Add("step");
             });
         });
-        await done.Task.WaitAsync(Patience, Cancel);
+        await done.Task.WaitAsync(Timeout, Cancel);
         Assert.Equal(["read", "step", "send", "answer 1", "disk, on a loop: False"], steps);
 
         async Task AnswerAsync() => steps.Add($"answer {await answer.Result}");
@@ -156,24 +156,24 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
         {
             // The disk answers only after the loop has served a socket, or at about the time of the rescue.
             var (hangs, answers, returned) = (NewSignal(), NewSignal(), NewSignal());
-            var patience = round % 2 == 0 ? Patience : TimeSpan.FromMilliseconds(round + 5);
+            var timeout = round % 2 == 0 ? Timeout : TimeSpan.FromMilliseconds(round + 5);
             Assert.True(Loop.TryAfterPass(() =>
             {
                 hangs.SetResult();
-                _ = answers.Task.Wait(patience, Cancel);
+                _ = answers.Task.Wait(timeout, Cancel);
                 returned.SetResult();
             }));
-            await hangs.Task.WaitAsync(Patience, Cancel);
+            await hangs.Task.WaitAsync(Timeout, Cancel);
             _ = client.Send([1]);
-            Assert.Equal(1, await server.ReadAsync(new byte[1], Cancel).AsTask().WaitAsync(Patience, Cancel));
+            Assert.Equal(1, await server.ReadAsync(new byte[1], Cancel).AsTask().WaitAsync(Timeout, Cancel));
             Assert.False(round % 2 == 0 && returned.Task.IsCompleted);
             answers.SetResult();
-            await returned.Task.WaitAsync(Patience, Cancel);
+            await returned.Task.WaitAsync(Timeout, Cancel);
         }
 
         await Task.Yield(); // A read may have ended on the loop, which this test must not block.
         var before = Volatile.Read(ref steps);
-        Assert.True(SpinWait.SpinUntil(() => Volatile.Read(ref steps) > before + 1000, Patience));
+        Assert.True(SpinWait.SpinUntil(() => Volatile.Read(ref steps) > before + 1000, Timeout));
         Assert.Equal(1, most);
     }
 
@@ -190,7 +190,7 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
             Loop.Work = new Work(() => (servedAtStep, Loop.Work) = (served, null));
             _ = other.Send([1]);
         });
-        await done.Task.WaitAsync(Patience, Cancel);
+        await done.Task.WaitAsync(Timeout, Cancel);
 
         // Each client takes longer than clients may in one part of a pass.
         Assert.Equal((100, 1), (served, servedAtStep));
@@ -226,7 +226,7 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
             heavy.EndReading();
             light.EndReading();
         });
-        await reading.WaitAsync(Patience, Cancel);
+        await reading.WaitAsync(Timeout, Cancel);
         Assert.Equal([light, heavy], served);
 
         async Task<LoopSocket> AfterReadOfAsync(int bytes)
@@ -251,7 +251,7 @@ public abstract class EventLoopTests(string? poller) : IAsyncDisposable
         Loop.Dispose();
         Assert.False(Loop.TryAfterPass(static () => { }));
         Loop.Post(done.SetResult);
-        await done.Task.WaitAsync(Patience, Cancel);
+        await done.Task.WaitAsync(Timeout, Cancel);
     }
 
     private static TaskCompletionSource NewSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);

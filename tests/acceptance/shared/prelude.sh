@@ -1,5 +1,5 @@
 # What the scripts of this folder share; each sources it, after it has said:
-#   patience_s    how long it waits for a condition
+#   timeout_s    how long it waits for a condition
 #   logs          patterns of the files whose ends tell why something failed
 pids=()
 
@@ -18,11 +18,11 @@ fail() {
 
 # until_true WHAT COMMAND…: waits for a condition, not for a time.
 until_true() {
-    local what=$1 until=$((SECONDS + patience_s))
+    local what=$1 until=$((SECONDS + timeout_s))
     echo "… $what"
     shift
     until "$@" > /dev/null 2>&1; do
-        [ "$SECONDS" -lt "$until" ] || fail "not within $patience_s s: $what"
+        [ "$SECONDS" -lt "$until" ] || fail "not within $timeout_s s: $what"
         sleep 0.25
     done
 }
@@ -31,7 +31,7 @@ until_true() {
 step() {
     echo "% $1"
     code=0
-    said=$(FLOTILLA_TIMEOUT=${patience_s}s eval "$1" 2>&1) || code=$?
+    said=$(FLOTILLA_TIMEOUT=${timeout_s}s eval "$1" 2>&1) || code=$?
     [ -z "$said" ] || printf '%s\n' "$said"
 }
 
@@ -71,7 +71,7 @@ begin_load() {
     local rate=(--rate 100)
     [ -z "${FLOTILLA_SOAK:-}" ] || rate=()
     : > bench.log
-    ./flotilla bench --duration 1h --warm-up 0s --keys 100 --op-timeout "${patience_s}s" "${rate[@]}" "$@" >> bench.log 2>&1 &
+    ./flotilla bench --duration 1h --warm-up 0s --keys 100 --op-timeout "${timeout_s}s" "${rate[@]}" "$@" >> bench.log 2>&1 &
     load=$!
     pids+=("$load")
     load_goes_on

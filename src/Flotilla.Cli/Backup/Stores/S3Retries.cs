@@ -13,10 +13,10 @@ namespace Flotilla.Cli.Backup.Stores;
 /// Repeats requests to an object store. The SDK's own retries are off: they end within seconds, and wait for ever for a silent server.
 /// </summary>
 /// <param name="server">Its address, for messages.</param>
-/// <param name="patience">How long one request may keep failing.</param>
+/// <param name="timeout">How long one request may keep failing.</param>
 /// <param name="time">The clock.</param>
 /// <param name="warn">Hears of one failure a minute.</param>
-internal sealed class S3Retries(string server, TimeSpan patience, TimeProvider time, Action<string> warn)
+internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider time, Action<string> warn)
 {
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(2);
 
@@ -30,7 +30,7 @@ internal sealed class S3Retries(string server, TimeSpan patience, TimeProvider t
     /// <exception cref="StoreException">It is refused, or has failed for too long.</exception>
     public async Task<T> SendAsync<T>(string what, Func<Action, CancellationToken, Task<T>> request, CancellationToken stop)
     {
-        var (begun, silence, pause) = (time.GetTimestamp(), patience / 4, TimeSpan.FromMilliseconds(100));
+        var (begun, silence, pause) = (time.GetTimestamp(), timeout / 4, TimeSpan.FromMilliseconds(100));
         for (var isFirst = true; ; isFirst = false)
         {
             using var limit = new TimeLimit(silence, time, stop);
@@ -50,7 +50,7 @@ internal sealed class S3Retries(string server, TimeSpan patience, TimeProvider t
                         : new StoreException(message);
                 }
 
-                if (!isFirst && time.GetElapsedTime(begun) >= patience)
+                if (!isFirst && time.GetElapsedTime(begun) >= timeout)
                 {
                     throw new StoreException(message, ExitCode.Unavailable);
                 }
@@ -58,7 +58,7 @@ internal sealed class S3Retries(string server, TimeSpan patience, TimeProvider t
                 if (time.MonotonicMs() >= _quietUntilMs)
                 {
                     _quietUntilMs = time.MonotonicMs() + 60_000;
-                    warn($"{message}. Trying again for {Readers.Show(patience)}");
+                    warn($"{message}. Trying again for {Readers.Show(timeout)}");
                 }
             }
 

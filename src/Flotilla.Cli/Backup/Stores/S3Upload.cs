@@ -16,7 +16,7 @@ internal sealed class S3Upload(
 
     private const int MaxParts = 10_000;
 
-    private static readonly TimeSpan AbortPatience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan AbortTimeout = TimeSpan.FromSeconds(3);
 
     private readonly CancellationTokenSource _abandoned = new();
     private readonly List<PartETag> _parts = [];
@@ -84,7 +84,7 @@ internal sealed class S3Upload(
         if (!_isComplete)
         {
             // If this fails, the parts stay out of sight until a later backup with --keep deletes them.
-            using var limit = new TimeLimit(AbortPatience, retries.Time, default);
+            using var limit = new TimeLimit(AbortTimeout, retries.Time, default);
             Task aborting = client.AbortMultipartUploadAsync(bucket, key, id, limit.Token);
             await aborting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }

@@ -67,7 +67,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, ClockReading born, Instant deadline,
         Locking locking, Func<bool, Task<T>> read)
     {
-        var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstPatienceMs);
+        var attempt = Begin(shares[0].Route, born, TransactionAttempt.FirstTimeoutMs);
         var isInOrder = locking == Locking.InOrder && shares.All(static share => HasReservations(share.Route));
         attempt = isInOrder ? attempt.AsInOrder() : attempt;
         var pins = new List<Task<Outcome>>();
@@ -186,7 +186,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             }
 
             // More rounds help against conflicts, but would make a long line longer.
-            var wasSlow = NodeClock.Now.MsSince(began) >= run.PatienceMs * SlowPart;
+            var wasSlow = NodeClock.Now.MsSince(began) >= run.TimeoutMs * SlowPart;
             if (run.Locking == Locking.AtOnce)
             {
                 run.Locking = Locking.FirstThenRest;
@@ -201,7 +201,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 _line.Advise(turn, run.Locking, NodeClock.Now);
             }
 
-            run.PatienceMs = Math.Min(wasSlow ? 2 * run.PatienceMs : run.PatienceMs, TransactionAttempt.MaxPatienceMs);
+            run.TimeoutMs = Math.Min(wasSlow ? 2 * run.TimeoutMs : run.TimeoutMs, TransactionAttempt.MaxTimeoutMs);
             await runner.UntilAsync(changed, Machine.Current.Random.Next(pauseMs + 1));
             if (NodeClock.Now >= run.Deadline || runner.HasEnded)
             {
@@ -210,9 +210,9 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
     }
 
-    private TransactionAttempt Begin(ShardRoute anchor, ClockReading born, int patienceMs) => new(
-        new UInt128(_process, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(CountMs + patienceMs),
-        (long)NodeClock.Now.MsSince(born.Now), patienceMs)
+    private TransactionAttempt Begin(ShardRoute anchor, ClockReading born, int timeoutMs) => new(
+        new UInt128(_process, Interlocked.Increment(ref _attempts)), PartyOf(anchor), (ulong)(CountMs + timeoutMs),
+        (long)NodeClock.Now.MsSince(born.Now), timeoutMs)
     {
         BornMs = Math.Max(1, born.WallMs),
     };
@@ -227,7 +227,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
 
         // A result that exists needs no other shard. And an anchor that lacks the level could not even abort.
-        var (attempt, holders) = (Begin(shards[0], run.Born, run.PatienceMs), shards[1..]);
+        var (attempt, holders) = (Begin(shards[0], run.Born, run.TimeoutMs), shards[1..]);
         if (holders.Count > 0 && (run.IsInDoubt || probes.LevelOf(Slot.Of(run.Request.Key.Span)) < FormatLevel.Transactions)
             && await DecideAsync(run, plan, StepKind.Recall, attempt, []) is { } known)
         {
@@ -363,7 +363,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     private async Task<Outcome> PrepareAsync(ShardRoute route, TransactionStep step, Instant deadline)
     {
-        deadline = Instant.Min(deadline, NodeClock.Now.PlusMs(step.Attempt.PatienceMs));
+        deadline = Instant.Min(deadline, NodeClock.Now.PlusMs(step.Attempt.TimeoutMs));
         var call = new StepCall(book.Targets, new Ask(step.ToCommand(), route.Shard, Stale: false, Forward: true, deadline));
         await runner.RunAsync(call);
         return call.Outcome;

@@ -16,7 +16,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
 
     public UInt128 Digest { get; } = Request.WriteIdentity is null ? default : Request.Digest();
 
-    public int PatienceMs { get; set; } = TransactionAttempt.FirstPatienceMs;
+    public int TimeoutMs { get; set; } = TransactionAttempt.FirstTimeoutMs;
 
     /// <summary>Earlier writes of the same keys that commit with the request, oldest first.</summary>
     public BlindWrite[] Overwritten { get; init; } = [];

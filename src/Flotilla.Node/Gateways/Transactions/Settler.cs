@@ -25,7 +25,7 @@ internal sealed class Settler(ITargets targets, CallRunner runner)
     /// <summary>Brings a settlement into a shard's log, also while a register epoch runs.</summary>
     public async Task<CommandResult> SendAsync(Party shard, Settlement settlement)
     {
-        var deadline = NodeClock.Now.PlusMs(TransactionAttempt.MaxPatienceMs);
+        var deadline = NodeClock.Now.PlusMs(TransactionAttempt.MaxTimeoutMs);
         var call = new StepCall(
             targets, new Ask(settlement.ToCommand(), shard.Shard, Stale: false, Forward: true, deadline) { AsOpen = false });
         await runner.RunAsync(call);

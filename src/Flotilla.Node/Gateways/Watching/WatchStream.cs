@@ -147,17 +147,17 @@ internal sealed class WatchStream : IWatchStream
     }
 
     /// <inheritdoc/>
-    public async ValueTask<bool> WaitAsync(TimeSpan patience, CancellationToken cancellation)
+    public async ValueTask<bool> WaitAsync(TimeSpan timeout, CancellationToken cancellation)
     {
         if (_current is not null || End != WatchEnd.None)
         {
             return true;
         }
 
-        using var patient = new TimeLimit(patience, Machine.Current, cancellation);
+        using var deadline = new TimeLimit(timeout, Machine.Current, cancellation);
         try
         {
-            return !await _queue.Reader.WaitToReadAsync(patient.Token) || true;
+            return !await _queue.Reader.WaitToReadAsync(deadline.Token) || true;
         }
         catch (OperationCanceledException) when (!cancellation.IsCancellationRequested)
         {

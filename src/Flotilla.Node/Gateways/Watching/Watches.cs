@@ -95,15 +95,15 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         }
 
         // This node may soon hear of a shard that the cursor names.
-        var patience = NodeClock.Now.PlusMs(deadline.MsSince(NodeClock.Now) / 2);
+        var waitTimeout = NodeClock.Now.PlusMs(deadline.MsSince(NodeClock.Now) / 2);
         while (cursor.Any(c => c.At != EventPosition.Over && table.OfAny(c.Shard) is null && !cluster.IsRetired(c.Shard))
-            && NodeClock.Now < patience)
+            && NodeClock.Now < waitTimeout)
         {
             var changed = cluster.TableChanged;
             table = cluster.Table;
             await changed
                 .Within(
-                    TimeSpan.FromMilliseconds(Math.Min(UnheardPauseMs, Math.Max(1, patience.MsSince(NodeClock.Now)))),
+                    TimeSpan.FromMilliseconds(Math.Min(UnheardPauseMs, Math.Max(1, waitTimeout.MsSince(NodeClock.Now)))),
                     cancellation).Quietly();
             cancellation.ThrowIfCancellationRequested();
         }

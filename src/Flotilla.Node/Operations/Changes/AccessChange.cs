@@ -79,10 +79,10 @@ internal static class AccessChange
     /// before the call. The heartbeats show that there was no later leader then.
     /// </remarks>
     public static async Task<(ChangeReply Reply, string? Detail)> ConfirmAsync(
-        HostedReplica local, KnownAccess known, Gossip gossip, TimeSpan patience)
+        HostedReplica local, KnownAccess known, Gossip gossip, TimeSpan timeout)
     {
         var key = new ShardKey(local.Genesis.Shard, local.Genesis.Group.Value);
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         var (term, round, index) = (Term.Zero, 0UL, LogIndex.Zero);
         var (reply, detail) = await ActAsync((replica, clock) =>
         {
@@ -107,7 +107,7 @@ internal static class AccessChange
         return (reply, detail);
 
         Task<(ChangeReply Reply, string? Detail)> ActAsync(Func<Replica, ClockReading, (ChangeReply Reply, string? Detail)> act) =>
-            ChangeServer.ActAsync(local, act, (Reply(ChangeCode.NotLeader, 0), null), patience);
+            ChangeServer.ActAsync(local, act, (Reply(ChangeCode.NotLeader, 0), null), timeout);
     }
 
     private static ChangeReply Reply(ChangeCode code, ulong version) => new(code) { AccessVersion = version };

@@ -13,7 +13,7 @@ namespace Flotilla.Node.Operations.Changes;
 /// <param name="here">Executes changes at replicas of this process; null for a router.</param>
 internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport, ChangeServer? here)
 {
-    private static readonly TimeSpan AnswerPatience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan ResponseTimeout = TimeSpan.FromSeconds(1);
 
     /// <summary>Asks another node, whether it leads or not. Null without an answer.</summary>
     public async Task<ChangeReply?> AskNodeAsync(ShardRoute route, NodeId node, ShardChange change)
@@ -23,9 +23,9 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
             return null;
         }
 
-        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
+        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(ResponseTimeout.TotalMilliseconds));
         var (outcome, answered) =
-            await session.ForwardAsync(call, CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change));
+            await session.ForwardAsync(call, CallRequest.ChangeOf(0, route.Shard, (int)ResponseTimeout.TotalMilliseconds, change));
         return outcome == ForwardOutcome.Answered ? answered.Change : null;
     }
 
@@ -35,7 +35,7 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
         var leader = route.Leader.Leader;
         if (leader == cluster.Self && here is not null && route.Hosted is { } local)
         {
-            var (reply, words) = await here.AskAsync(local, change, AnswerPatience);
+            var (reply, words) = await here.AskAsync(local, change, ResponseTimeout);
             return (
                 new Asked(reply.Code, reply.Incarnation, reply.Index, leader, reply.AccessVersion)
                 {
@@ -82,8 +82,8 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
             return (new Asked(ChangeCode.NeedsUpgrade), $"its leader {leader} runs release {session.Remote.Release.Name}");
         }
 
-        var call = new AwaitedReply(route, anyReplica: false, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
-        var request = CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change);
+        var call = new AwaitedReply(route, anyReplica: false, NodeClock.Now.PlusMs(ResponseTimeout.TotalMilliseconds));
+        var request = CallRequest.ChangeOf(0, route.Shard, (int)ResponseTimeout.TotalMilliseconds, change);
         var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said
             ? (

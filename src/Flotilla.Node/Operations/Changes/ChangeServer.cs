@@ -42,7 +42,7 @@ internal sealed class ChangeServer(
 {
     private const int PollMs = 20;
 
-    private static readonly TimeSpan AdoptPatience = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan AdoptTimeout = TimeSpan.FromMilliseconds(500);
 
     private static readonly ChangeReply NotLeader = new(ChangeCode.NotLeader);
 
@@ -83,12 +83,12 @@ internal sealed class ChangeServer(
         session.Reply(new CallReply(request.Id, default, null, leader, null, answer.Detail) { Change = answer.Reply });
     }
 
-    /// <summary>Executes a command at the local replica. Answers after <paramref name="patience"/> at the latest.</summary>
-    public async Task<(ChangeReply Reply, string? Detail)> AskAsync(HostedReplica local, ShardChange change, TimeSpan patience)
+    /// <summary>Executes a command at the local replica. Answers after <paramref name="timeout"/> at the latest.</summary>
+    public async Task<(ChangeReply Reply, string? Detail)> AskAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
     {
         if (change.Kind == ChangeKind.ConfirmAccess)
         {
-            return await AccessChange.ConfirmAsync(local, cluster.Access, gossip, patience);
+            return await AccessChange.ConfirmAsync(local, cluster.Access, gossip, timeout);
         }
 
         Act act = change.Kind switch
@@ -97,11 +97,11 @@ internal sealed class ChangeServer(
             ChangeKind.Survey => (replica, _) => Recovery.Survey(replica, cluster),
             ChangeKind.Recover => (replica, clock) => Recovery.Begin(replica, cluster, clock),
             ChangeKind.AddMember or ChangeKind.AdmitNode => IfLeader(await AddAsync(local, change)),
-            ChangeKind.RemoveMember => IfLeader(await _removal.RemoveAsync(local, change, patience)),
-            ChangeKind.ConfirmRemoval => IfLeader(await MemberRemoval.ConfirmAsync(local, change, patience)),
+            ChangeKind.RemoveMember => IfLeader(await _removal.RemoveAsync(local, change, timeout)),
+            ChangeKind.ConfirmRemoval => IfLeader(await MemberRemoval.ConfirmAsync(local, change, timeout)),
             _ => IfLeader((replica, clock) => Change(local, replica, change, clock)),
         };
-        return await ActAsync(local, act, (NotLeader, "the node that led is stopping or stalled"), patience);
+        return await ActAsync(local, act, (NotLeader, "the node that led is stopping or stalled"), timeout);
     }
 
     private static Act IfLeader(Act act) =>
@@ -149,23 +149,23 @@ internal sealed class ChangeServer(
     /// <summary>
     /// Runs <paramref name="act"/> on the replica's loop. Returns <paramref name="otherwise"/> if the loop ends or takes too long.
     /// </summary>
-    internal static async Task<T> ActAsync<T>(HostedReplica local, Func<Replica, ClockReading, T> act, T otherwise, TimeSpan patience)
+    internal static async Task<T> ActAsync<T>(HostedReplica local, Func<Replica, ClockReading, T> act, T otherwise, TimeSpan timeout)
     {
         var answered = new TaskCompletionSource<T>(TaskCreationOptions.RunContinuationsAsynchronously);
         if (local.Loop.Inbox.Post(LoopInput.ForAct(local, (replica, clock) => answered.TrySetResult(act(replica, clock)))))
         {
             // If the loop ends meanwhile, the task never completes, so the wait has a limit.
             Task ready = answered.Task;
-            await ready.Within(patience).Quietly();
+            await ready.Within(timeout).Quietly();
         }
 
         return answered.Task.IsCompletedSuccessfully ? await answered.Task : otherwise;
     }
 
     /// <summary>Tells a node about this cluster and connects to it. Done once its stream is open.</summary>
-    public async Task<(ChangeCode Code, string? Detail)> AdoptAsync(NodeId node, string address, TimeSpan patience)
+    public async Task<(ChangeCode Code, string? Detail)> AdoptAsync(NodeId node, string address, TimeSpan timeout)
     {
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         while (true)
         {
             if (Find(node) is not null)
@@ -272,7 +272,7 @@ internal sealed class ChangeServer(
     /// </summary>
     private async Task<InvitationResult> AdoptAsync(NodeId node, string address)
     {
-        if (await inviter.TellAsync(node, address, AdoptPatience) is not { } adoption)
+        if (await inviter.TellAsync(node, address, AdoptTimeout) is not { } adoption)
         {
             return new InvitationResult(ChangeCode.UnderWay, $"node {node} at {address} is told of this cluster");
         }

@@ -41,7 +41,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
     public void MeasureAge() => _wanted.TrySetResult();
 
     /// <inheritdoc/>
-    public async Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan patience)
+    public async Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan timeout)
     {
         if (change.Length > AccessPages.MaxChangeBytes)
         {
@@ -51,7 +51,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
         }
 
         var asking = new ShardChange(ChangeKind.SetAccess, default) { AccessVersion = version, Access = change };
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         if (!await IsKnownAsync(version, Instant.Min(deadline, NodeClock.Now.PlusMs(PeriodMs))))
         {
             return Outdated(State.Version, version);

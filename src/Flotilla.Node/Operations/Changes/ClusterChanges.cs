@@ -38,9 +38,9 @@ internal sealed class ClusterChanges(
     private const double SwitchPollMs = 50;
 
     /// <summary>How long to repeat a request that is refused for a reason that may pass, in milliseconds.</summary>
-    private const double RefusalPatienceMs = 2_000;
+    private const double RefusalTimeoutMs = 2_000;
 
-    private static readonly TimeSpan AdmissionPatience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan AdmissionTimeout = TimeSpan.FromSeconds(1);
 
     private readonly Recovery _recovery = new(cluster, transport, here);
     private readonly ShardCreation _creation = new(cluster, transport, comparisons, views.Survey, here);
@@ -49,10 +49,10 @@ internal sealed class ClusterChanges(
     private readonly RemovalPreview _preview = new(cluster, views.Survey, views.IsRouter);
 
     /// <inheritdoc/>
-    public async Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan patience)
+    public async Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan timeout)
     {
         // A process that has just started may not be connected yet.
-        var waitUntil = NodeClock.Now.PlusMs(Math.Min(patience.TotalMilliseconds, RefusalPatienceMs));
+        var waitUntil = NodeClock.Now.PlusMs(Math.Min(timeout.TotalMilliseconds, RefusalTimeoutMs));
         var upgrade = views.Now.Upgrade;
         while (upgrade is { IsFinished: false, InTheWay.Count: > 0 } && NodeClock.Now < waitUntil)
         {
@@ -62,12 +62,12 @@ internal sealed class ClusterChanges(
 
         return upgrade is { IsFinished: false, InTheWay.Count: > 0 }
             ? new ChangeAnswer(ChangeCode.Refused, [], $"The upgrade can't be finished yet: {string.Join("; ", upgrade.InTheWay)}.")
-            : await ForEachAsync(ShardChoice.All, patience, (route, deadline) => FollowAsync(
+            : await ForEachAsync(ShardChoice.All, timeout, (route, deadline) => FollowAsync(
                 route, new ShardChange(ChangeKind.RaiseLevel, default) { Level = upgrade?.Newest ?? FormatLevel.First }, deadline));
     }
 
     /// <inheritdoc/>
-    public async Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan patience)
+    public async Task<ChangeAnswer> AddNodeAsync(NodeId node, HostPort? address, ShardChoice shards, TimeSpan timeout)
     {
         if (address is null && !cluster.Nodes.ContainsKey(node))
         {
@@ -77,14 +77,14 @@ internal sealed class ClusterChanges(
         var mayAdmit = shards.Only is null && cluster.Level >= FormatLevel.Placement;
         var change = new ShardChange(mayAdmit ? ChangeKind.AdmitNode : ChangeKind.AddMember, node, address?.ToString());
         var choice = mayAdmit && cluster.PlacesReplicasAt(node) ? ShardChoice.All : shards;
-        var end = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
-        var answer = await ForEachAsync(choice, patience, (route, deadline) => FollowAsync(route, change, deadline));
+        var end = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
+        var answer = await ForEachAsync(choice, timeout, (route, deadline) => FollowAsync(route, change, deadline));
         if (answer.Code != ChangeCode.Done || !mayAdmit || !cluster.PlacesReplicasAt(node))
         {
             return answer;
         }
 
-        var admitted = cluster.ChecksRights ? await _document.AdmitAsync(node.Value, AdmissionPatience) : answer;
+        var admitted = cluster.ChecksRights ? await _document.AdmitAsync(node.Value, AdmissionTimeout) : answer;
         return (admitted.Code == ChangeCode.Done ? await FillsShardsAsync(node, end) : admitted) with { IsAdmitted = true };
     }
 
@@ -110,7 +110,7 @@ internal sealed class ClusterChanges(
 
     /// <inheritdoc/>
     public async Task<ChangeAnswer> RemoveNodeAsync(
-        NodeId node, ShardChoice shards, TimeSpan patience, Incarnation directory = default, bool atOnce = false)
+        NodeId node, ShardChoice shards, TimeSpan timeout, Incarnation directory = default, bool atOnce = false)
     {
         if (_preview.RefusalIfUnknown(node) is { } unknown)
         {
@@ -120,14 +120,14 @@ internal sealed class ClusterChanges(
         var warnings = _preview.WarningsFor(node, shards, atOnce);
         var change = new ShardChange(
             ChangeKind.RemoveMember, node, Incarnation: directory, Force: atOnce && cluster.Level >= FormatLevel.Placement);
-        var answer = await RemoveInRoundsAsync(change, shards, patience, earlier: []);
+        var answer = await RemoveInRoundsAsync(change, shards, timeout, earlier: []);
         var isUnnoted = answer.Code == ChangeCode.Done && shards.Only is null && directory.IsNone
             && cluster.Level >= FormatLevel.Placement && cluster.ZoneOf(node) is not null
             && !cluster.Table.Shards.Any(r => r.Members.Contains(node) || r.Members.Removed.Any(member => member.Id == node));
         var note = change with { Incarnation = cluster.DirectoryOf(node) };
         if (isUnnoted)
         {
-            answer = await ForEachAsync(ShardChoice.All, patience, (route, deadline) => FollowAsync(route, note, deadline));
+            answer = await ForEachAsync(ShardChoice.All, timeout, (route, deadline) => FollowAsync(route, note, deadline));
         }
 
         return answer with { Warnings = warnings };
@@ -137,12 +137,12 @@ internal sealed class ClusterChanges(
     public ChangeAnswer PlanRemoval(NodeId node, ShardChoice shards, bool atOnce) => _preview.Plan(node, shards, atOnce);
 
     // The last argument has the data directories that earlier rounds have removed.
-    private async Task<ChangeAnswer> RemoveInRoundsAsync(ShardChange change, ShardChoice shards, TimeSpan patience, Incarnation[] earlier)
+    private async Task<ChangeAnswer> RemoveInRoundsAsync(ShardChange change, ShardChoice shards, TimeSpan timeout, Incarnation[] earlier)
     {
         var node = change.Node;
         var directory = change.Incarnation;
         var (began, removed) = (NodeClock.Now, new ConcurrentQueue<Incarnation>());
-        var answer = await ForEachAsync(shards with { HostedOnly = false }, patience, async (route, deadline) =>
+        var answer = await ForEachAsync(shards with { HostedOnly = false }, timeout, async (route, deadline) =>
         {
             // The request names the data directory. If the node is added with a new directory meanwhile, that one stays.
             var (seen, detail) = await FollowAsync(
@@ -172,7 +172,7 @@ internal sealed class ClusterChanges(
         });
 
         // Until the node has left all shards, one that lacks a replica may add it. So only a round that removes nothing ends the change.
-        var left = TimeSpan.FromMilliseconds(Math.Max(0, patience.TotalMilliseconds - NodeClock.Now.MsSince(began)));
+        var left = TimeSpan.FromMilliseconds(Math.Max(0, timeout.TotalMilliseconds - NodeClock.Now.MsSince(began)));
         var goesOn = answer.Code == ChangeCode.Done
             ? !removed.IsEmpty && shards.Only is null
             : answer.Code == ChangeCode.UnderWay && earlier.Length == 0 && left > TimeSpan.Zero;
@@ -180,8 +180,8 @@ internal sealed class ClusterChanges(
     }
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan patience) =>
-        ForEachAsync(ShardChoice.One(shard), patience, async (route, deadline) =>
+    public Task<ChangeAnswer> TransferAsync(ShardId shard, NodeId node, TimeSpan timeout) =>
+        ForEachAsync(ShardChoice.One(shard), timeout, async (route, deadline) =>
         {
             // If an answer is lost and no node is named, the next leader must not be asked: it would hand over again.
             bool MayHandOver(Asked asked) => asked.Code == ChangeCode.UnderWay || (node.IsNone && asked.IsUnclear);
@@ -212,8 +212,8 @@ internal sealed class ClusterChanges(
         });
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan patience) =>
-        ForEachAsync(shards with { HostedOnly = false }, patience, async (route, deadline) =>
+    public Task<ChangeAnswer> SnapshotAsync(ShardChoice shards, TimeSpan timeout) =>
+        ForEachAsync(shards with { HostedOnly = false }, timeout, async (route, deadline) =>
         {
             var (reply, detail) = await FollowAsync(
                 route, new ShardChange(ChangeKind.Snapshot, default), deadline, static asked => asked.Code == ChangeCode.UnderWay);
@@ -223,15 +223,15 @@ internal sealed class ClusterChanges(
         });
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan patience, string? plan = null) =>
-        ForEachAsync(ShardChoice.One(shard), patience, async (route, _) =>
+    public Task<ChangeAnswer> RecoverAsync(ShardId shard, bool confirmed, TimeSpan timeout, string? plan = null) =>
+        ForEachAsync(ShardChoice.One(shard), timeout, async (route, _) =>
         {
-            var progress = await _recovery.RunAsync(route, confirmed, plan, patience);
+            var progress = await _recovery.RunAsync(route, confirmed, plan, timeout);
             return (new Asked(progress.Code) { Plan = progress.Plan, IsUnclear = progress.IsInDoubt }, progress.Detail);
         });
 
     /// <inheritdoc/>
-    public async Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan patience)
+    public async Task<ChangeAnswer> SetModeAsync(ShardMode mode, IReadOnlyCollection<ShardId>? shards, bool force, TimeSpan timeout)
     {
         if (mode is ShardMode.Quorum or ShardMode.Async && cluster.Quotas().All.Count > 0)
         {
@@ -240,7 +240,7 @@ internal sealed class ClusterChanges(
 
         var change = new ShardChange(ChangeKind.SetMode, default, Mode: mode, Force: force);
         Task<ChangeAnswer> SwitchAsync(ShardChoice choice) =>
-            ForEachAsync(choice, patience, (route, deadline) => FollowAsync(route, change, deadline));
+            ForEachAsync(choice, timeout, (route, deadline) => FollowAsync(route, change, deadline));
         if (shards is null)
         {
             return await SwitchAsync(ShardChoice.All);
@@ -261,10 +261,10 @@ internal sealed class ClusterChanges(
     }
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> SetRingAsync(int? version, bool? isPaused, TimeSpan patience)
+    public Task<ChangeAnswer> SetRingAsync(int? version, bool? isPaused, TimeSpan timeout)
     {
         var change = new ShardChange(ChangeKind.SetRing, default) { Ring = version ?? 0, IsPaused = isPaused };
-        return ForEachAsync(ShardChoice.All, patience, async (route, deadline) =>
+        return ForEachAsync(ShardChoice.All, timeout, async (route, deadline) =>
         {
             // The request to resume moves is sent only once, because another operator may pause them while this one waits for the slots.
             var (asked, detail) = await FollowAsync(
@@ -276,20 +276,20 @@ internal sealed class ClusterChanges(
     }
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan patience) => cluster.Level < FormatLevel.Placement
+    public Task<ChangeAnswer> PausePlacementAsync(bool isPaused, TimeSpan timeout) => cluster.Level < FormatLevel.Placement
         ? Task.FromResult(UserChanges.NeedsUpgrade("healing and balancing"))
-        : _document.PausePlacementAsync(isPaused, patience);
+        : _document.PausePlacementAsync(isPaused, timeout);
 
     /// <inheritdoc/>
-    public async Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan patience) =>
+    public async Task<ChangeAnswer> SetMaintenanceAsync(NodeId node, TimeSpan duration, TimeSpan timeout) =>
         cluster.Level < FormatLevel.NodeMaintenance
             ? UserChanges.NeedsUpgrade("the maintenance of one node")
-            : _preview.RefusalIfUnknown(node) ?? await _document.SetMaintenanceAsync(node.Value, duration, patience);
+            : _preview.RefusalIfUnknown(node) ?? await _document.SetMaintenanceAsync(node.Value, duration, timeout);
 
     /// <inheritdoc/>
-    public async Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan patience)
+    public async Task<ChangeAnswer> SetQuotaAsync(string prefix, Quota? quota, TimeSpan timeout)
     {
-        var answer = QuotaChange.Refusal(cluster, quota) ?? await _document.SetQuotaAsync(prefix, quota, QuotaChange.Patience);
+        var answer = QuotaChange.Refusal(cluster, quota) ?? await _document.SetQuotaAsync(prefix, quota, QuotaChange.Timeout);
         if (answer.Code != ChangeCode.Done)
         {
             return answer;
@@ -297,7 +297,7 @@ internal sealed class ClusterChanges(
 
         // A shard that bypasses its log has no quota to remove.
         var change = new ShardChange(ChangeKind.FollowQuotas, default, Index: new LogIndex(cluster.Quotas().Version));
-        return await ForEachAsync(ShardChoice.All, patience, async (route, deadline) => await FollowAsync(route, change, deadline) switch
+        return await ForEachAsync(ShardChoice.All, timeout, async (route, deadline) => await FollowAsync(route, change, deadline) switch
         {
             ({ Code: ChangeCode.Refused }, _) when quota is null => (new Asked(ChangeCode.Done), null),
             var other => other,
@@ -305,11 +305,11 @@ internal sealed class ClusterChanges(
     }
 
     /// <inheritdoc/>
-    public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan patience)
+    public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan timeout)
     {
         // Each shard gets an id of its own, since a shard adopts the renewal of another one with slots from there.
         var id = (ulong)Machine.Current.Random.NextInt64(1, long.MaxValue);
-        return ForEachAsync(ShardChoice.All, patience, (route, deadline) => FollowAsync(
+        return ForEachAsync(ShardChoice.All, timeout, (route, deadline) => FollowAsync(
             route,
             new ShardChange(ChangeKind.RenewVersions, default, Index: new LogIndex(id + (uint)route.Shard.Value)) { Above = above },
             deadline));
@@ -319,7 +319,7 @@ internal sealed class ClusterChanges(
     public Task<ShardAnswer> AddShardAsync(ShardId shard, HostPort? address) => _creation.AddAsync(shard, address);
 
     /// <inheritdoc/>
-    public async Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan patience)
+    public async Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan timeout)
     {
         if (cluster.Table.Of(shard) is not { } route)
         {
@@ -331,7 +331,7 @@ internal sealed class ClusterChanges(
         var (asked, detail) = await FollowAsync(
             route,
             new ShardChange(ChangeKind.RetireShard, default),
-            NodeClock.Now.PlusMs(patience.TotalMilliseconds),
+            NodeClock.Now.PlusMs(timeout.TotalMilliseconds),
             static a => a.Code == ChangeCode.UnderWay);
         return asked.Code is ChangeCode.UnderWay or ChangeCode.Done
             ? new ShardAnswer(ChangeCode.Done, shard, asked.Code == ChangeCode.Done ? "retired" : "leaving", default, detail)
@@ -349,7 +349,7 @@ internal sealed class ClusterChanges(
 
     private async Task<ChangeAnswer> ForEachAsync(
         ShardChoice choice,
-        TimeSpan patience,
+        TimeSpan timeout,
         Func<ShardRoute, Instant, Task<(Asked Asked, string? Detail)>> what)
     {
         var routes = RoutesOf(choice);
@@ -360,7 +360,7 @@ internal sealed class ClusterChanges(
                 : new ChangeAnswer(ChangeCode.NotReady, [], "This process has not learned yet which shards there are.");
         }
 
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         ShardProgress[] progress = [];
         while (routes.Length > 0)
         {
@@ -452,7 +452,7 @@ internal sealed class ClusterChanges(
 
             if (enough?.Invoke(asked) == true
                 || now >= deadline
-                || (refusedSince is { } since && now.MsSince(since) >= RefusalPatienceMs))
+                || (refusedSince is { } since && now.MsSince(since) >= RefusalTimeoutMs))
             {
                 var isOpen = asked.Code is ChangeCode.NotLeader or ChangeCode.NotReady;
                 return (asked with { IsUnclear = isOpen && mayHaveBegun }, detail ?? (asked.Code == ChangeCode.NotLeader

@@ -26,7 +26,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
     private const int PollMs = 10;
 
     /// <summary>The time for a heartbeat and its answer, also through busy loops.</summary>
-    private static readonly TimeSpan HeartbeatPatience = TimeSpan.FromMilliseconds(120);
+    private static readonly TimeSpan HeartbeatTimeout = TimeSpan.FromMilliseconds(120);
 
     /// <summary>The time in which the machine of a dead process refuses a connection. It must fit into the time for an answer.</summary>
     private static readonly TimeSpan ProbeTimeout = TimeSpan.FromMilliseconds(300);
@@ -48,11 +48,11 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
     }
 
     /// <summary>Answers <see cref="ChangeKind.ConfirmRemoval"/>: done if the replica may go, and refused if it must stay.</summary>
-    public static async Task<Act> ConfirmAsync(HostedReplica local, ShardChange change, TimeSpan patience)
+    public static async Task<Act> ConfirmAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
     {
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds / 2);
-        var round = await ChangeServer.ActAsync(local, BeginRoundIfDue, otherwise: null, patience);
-        while (round is not null && NodeClock.Now < deadline && !await ChangeServer.ActAsync(local, IsConfirmed, otherwise: true, patience))
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds / 2);
+        var round = await ChangeServer.ActAsync(local, BeginRoundIfDue, otherwise: null, timeout);
+        while (round is not null && NodeClock.Now < deadline && !await ChangeServer.ActAsync(local, IsConfirmed, otherwise: true, timeout))
         {
             await Machine.Current.Delay(PollMs);
         }
@@ -81,11 +81,11 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
     /// Answers <see cref="ChangeKind.RemoveMember"/>. A voter that has just died or hangs still looks alive for a moment. So the remaining
     /// voters must answer a heartbeat that was sent after the command arrived.
     /// </summary>
-    public async Task<Act> RemoveAsync(HostedReplica local, ShardChange change, TimeSpan patience)
+    public async Task<Act> RemoveAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
     {
         var round = await ChangeServer.ActAsync(
-            local, static (replica, clock) => replica.Raft.BeginRound(clock.Now), ulong.MaxValue, patience);
-        await Machine.Current.Delay(HeartbeatPatience);
+            local, static (replica, clock) => replica.Raft.BeginRound(clock.Now), ulong.MaxValue, timeout);
+        await Machine.Current.Delay(HeartbeatTimeout);
         var waits = !change.Force && await WaitsForSuccessorAsync(local, change.Node);
         return (_, clock) => Remove(local, change, round, waits, clock);
     }

@@ -12,7 +12,7 @@ namespace Flotilla.Node.Operations.Changes;
 internal static class QuotaChange
 {
     /// <summary>How long the change of the table may take.</summary>
-    public static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     /// <summary>Why a quota can't be set, or without one be removed; null if it can.</summary>
     public static ChangeAnswer? Refusal(ClusterState cluster, Quota? quota)

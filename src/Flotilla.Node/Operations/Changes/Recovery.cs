@@ -21,13 +21,13 @@ namespace Flotilla.Node.Operations.Changes;
 internal sealed class Recovery(ClusterState cluster, PeerTransport transport, ChangeServer? here)
 {
     private const double PollMs = 20;
-    private static readonly TimeSpan AnswerPatience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan ResponseTimeout = TimeSpan.FromSeconds(1);
 
     /// <summary>Says what the recovery would do and lose, and does it if <paramref name="confirmed"/>.</summary>
     /// <remarks>With the <paramref name="plan"/> of an earlier answer it does only what that answer said.</remarks>
-    public async Task<ShardProgress> RunAsync(ShardRoute route, bool confirmed, string? plan, TimeSpan patience)
+    public async Task<ShardProgress> RunAsync(ShardRoute route, bool confirmed, string? plan, TimeSpan timeout)
     {
-        var deadline = NodeClock.Now.PlusMs(patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         var found = await SurveyAsync(route);
         while (IsUnsettled(route, found) && NodeClock.Now < deadline)
         {
@@ -195,7 +195,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
         var nobody = (new ChangeReply(ChangeCode.Unreachable), $"node {node} did not answer");
         if (node == cluster.Self)
         {
-            return here is not null && route.Hosted is { } local ? await here.AskAsync(local, change, AnswerPatience) : nobody;
+            return here is not null && route.Hosted is { } local ? await here.AskAsync(local, change, ResponseTimeout) : nobody;
         }
 
         if (transport.LinkOf(node)?.Session is not { } session || session.Remote.Release == Release.BeforeLevels)
@@ -203,8 +203,8 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             return nobody;
         }
 
-        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(AnswerPatience.TotalMilliseconds));
-        var request = CallRequest.ChangeOf(0, route.Shard, (int)AnswerPatience.TotalMilliseconds, change);
+        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(ResponseTimeout.TotalMilliseconds));
+        var request = CallRequest.ChangeOf(0, route.Shard, (int)ResponseTimeout.TotalMilliseconds, change);
         var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said ? (said, answered.Detail) : nobody;
     }

@@ -19,19 +19,19 @@ internal sealed class ShardCreation(
     ClusterState cluster, PeerTransport transport, Comparisons comparisons, FleetSurvey survey, ChangeServer? here)
 {
     private const int PollMs = 50;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     /// <summary>Creates a shard; see <see cref="IClusterChanges.AddShardAsync"/>.</summary>
     public async Task<ShardAnswer> AddAsync(ShardId shard, HostPort? address)
     {
-        var deadline = NodeClock.Now.PlusMs(Patience.TotalMilliseconds);
+        var deadline = NodeClock.Now.PlusMs(Timeout.TotalMilliseconds);
         while (true)
         {
             var (node, answer) = await ChooseAsync(shard, address);
             if (answer is null)
             {
                 // Only this node: if the answer is lost, another node might be chosen, and the shard would exist twice.
-                var again = NodeClock.Now.PlusMs(Patience.TotalMilliseconds);
+                var again = NodeClock.Now.PlusMs(Timeout.TotalMilliseconds);
                 answer = await AskAsync(shard, node);
                 while (answer.Code == ChangeCode.Unreachable && node != cluster.Self && NodeClock.Now < again)
                 {
@@ -141,7 +141,7 @@ internal sealed class ShardCreation(
                 $"At {address} is node {visit.Node}, a process of shard {only} alone. Start another one for shard {shard}."));
         }
 
-        var (code, detail) = await here!.AdoptAsync(visit.Node, visit.Rpc, Patience);
+        var (code, detail) = await here!.AdoptAsync(visit.Node, visit.Rpc, Timeout);
         return code == ChangeCode.Done ? (visit.Node, null) : (default, Refused(shard, code, $"Node {visit.Node}: {detail}."));
     }
 
@@ -160,9 +160,9 @@ internal sealed class ShardCreation(
 
         // The shard has no leader yet, so the call ends with the answer or at its deadline.
         var nobody = new ShardRoute(shard, default, ShardMembers.First([node]), SlotSet.Empty, local: null);
-        var call = new AwaitedReply(nobody, anyReplica: true, NodeClock.Now.PlusMs(Patience.TotalMilliseconds));
+        var call = new AwaitedReply(nobody, anyReplica: true, NodeClock.Now.PlusMs(Timeout.TotalMilliseconds));
         var create = new ShardChange(ChangeKind.CreateShard, node);
-        var request = CallRequest.ChangeOf(0, shard, (int)Patience.TotalMilliseconds, create);
+        var request = CallRequest.ChangeOf(0, shard, (int)Timeout.TotalMilliseconds, create);
         var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said
             ? AnswerOf(said.Code, answered.Detail)

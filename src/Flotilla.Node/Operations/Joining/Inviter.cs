@@ -25,20 +25,20 @@ internal sealed record InvitationResult(ChangeCode Code, string? Detail);
 /// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
 internal sealed class Inviter(NodeId self, Func<JoinAnswer> cluster, Credentials? credentials = null)
 {
-    private static readonly TimeSpan CallPatience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(3);
 
     private readonly ConcurrentDictionary<(NodeId Node, string Address), Task<InvitationResult>> _calls = [];
 
     /// <summary>
-    /// Invites a node. Null if it does not answer within <paramref name="patience"/>. The attempt then continues, and the next
+    /// Invites a node. Null if it does not answer within <paramref name="timeout"/>. The attempt then continues, and the next
     /// call returns its result.
     /// </summary>
-    public async Task<InvitationResult?> TellAsync(NodeId node, string address, TimeSpan patience)
+    public async Task<InvitationResult?> TellAsync(NodeId node, string address, TimeSpan timeout)
     {
         var key = (node, address);
         var call = _calls.GetOrAdd(
             key, static (key, inviter) => Machine.Current.Pool.Run(() => inviter.CallAsync(key.Node, key.Address)), this);
-        await ((Task)call).Within(patience).Quietly();
+        await ((Task)call).Within(timeout).Quietly();
         if (!call.IsCompleted)
         {
             return null;
@@ -59,7 +59,7 @@ internal sealed class Inviter(NodeId self, Func<JoinAnswer> cluster, Credentials
         {
             using var channel = new RpcChannel(target, new RpcChannelOptions { Credentials = credentials });
             var ask = JoinCodec.ToProto(new AdoptAsk(PeerFrame.ProtocolVersion, node, self, cluster()));
-            _ = await channel.UnaryAsync(JoinCodec.AdoptPath, ask, Proto.AdoptReply.Parser, CallPatience);
+            _ = await channel.UnaryAsync(JoinCodec.AdoptPath, ask, Proto.AdoptReply.Parser, CallTimeout);
             return new InvitationResult(ChangeCode.Done, null);
         }
         catch (RpcException e)

@@ -38,8 +38,8 @@ public sealed class JoinRequester
     private const string Starts = "it starts";
     private const int MinPauseMs = 100;
     private const int MaxPauseMs = 2000;
-    private const int CertaintyPatienceMs = 10_000;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
+    private const int CertaintyTimeoutMs = 10_000;
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
     private readonly HostPort? _rpc;
     private readonly IReadOnlyList<HostPort> _http;
@@ -117,13 +117,13 @@ public sealed class JoinRequester
     /// <param name="cancellation">Stops asking.</param>
     public async Task<JoinAnswer?> AskOnceAsync(NodeId self, Incarnation incarnation, CancellationToken cancellation)
     {
-        var deadline = NodeClock.Now.PlusMs(CertaintyPatienceMs);
+        var deadline = NodeClock.Now.PlusMs(CertaintyTimeoutMs);
         while (true)
         {
             var attempt = await TryAsync(self, incarnation, cancellation);
             if (attempt.WillAnswer)
             {
-                deadline = NodeClock.Now.PlusMs(CertaintyPatienceMs);
+                deadline = NodeClock.Now.PlusMs(CertaintyTimeoutMs);
             }
             else if (attempt.Cluster is not null || attempt.IsCertain || NodeClock.Now >= deadline)
             {
@@ -176,7 +176,7 @@ public sealed class JoinRequester
             using var channel = new RpcChannel(contact, new RpcChannelOptions { Credentials = shown });
             var request = JoinCodec.ToProto(new JoinAsk(PeerFrame.ProtocolVersion, self, incarnation));
             var answer = JoinCodec.FromProto(
-                await channel.UnaryAsync(JoinCodec.Path, request, Proto.JoinReply.Parser, Patience, cancellation));
+                await channel.UnaryAsync(JoinCodec.Path, request, Proto.JoinReply.Parser, Timeout, cancellation));
             return Invitee.ClusterRefusal(answer) is { } doubt
                 ? new JoinAttempt(null, doubt, IsCertain: false)
                 : new JoinAttempt(answer, "", IsCertain: true);
@@ -198,8 +198,8 @@ public sealed class JoinRequester
     /// <summary>The RPC address of the node at an HTTP address, if that node belongs to a cluster.</summary>
     private async Task<(HostPort? Rpc, string Reason, bool IsCertain)> FindAsync(HostPort peer, NodeId self, CancellationToken cancellation)
     {
-        using var http = Machine.Current.HttpClient(Patience, _credentials);
-        using var limit = new TimeLimit(Patience, Machine.Current, cancellation);
+        using var http = Machine.Current.HttpClient(Timeout, _credentials);
+        using var limit = new TimeLimit(Timeout, Machine.Current, cancellation);
         try
         {
             using var answer = await http.GetAsync($"http://{peer}/status", limit.Token);

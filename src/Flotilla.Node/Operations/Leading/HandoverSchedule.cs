@@ -32,7 +32,7 @@ internal sealed class HandoverSchedule
     public const double SteadyMs = 10_000;
 
     /// <summary>How long one handover may take before it counts as failed.</summary>
-    public const double PatienceMs = 3_000;
+    public const double TimeoutMs = 3_000;
 
     /// <summary>
     /// The pause after an attempt, before the same shard is handed over again. It doubles, until <see cref="MaxBackoffMs"/> have
@@ -63,7 +63,7 @@ internal sealed class HandoverSchedule
 
         // One handover at a time. The next begins when this one has succeeded or failed.
         if (due is not { } next
-            || (_last is var (last, at) && now.MsSince(at) < Math.Max(gapMs, _wantedSince.ContainsKey(last) ? PatienceMs : 0)))
+            || (_last is var (last, at) && now.MsSince(at) < Math.Max(gapMs, _wantedSince.ContainsKey(last) ? TimeoutMs : 0)))
         {
             return null;
         }

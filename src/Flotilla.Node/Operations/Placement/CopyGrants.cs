@@ -20,7 +20,7 @@ internal sealed class CopyGrants(ClusterState cluster)
     private readonly List<(ShardRoute Route, Instant At)> _recent = [];
 
     /// <summary>Answers <see cref="ChangeKind.GrantCopy"/>: done, busy for now, or refused for this shard.</summary>
-    public async Task<ChangeCode> AnswerAsync(ShardId shard, ShardChange request, TimeSpan patience)
+    public async Task<ChangeCode> AnswerAsync(ShardId shard, ShardChange request, TimeSpan timeout)
     {
         var self = cluster.Self;
         var table = cluster.Table;
@@ -31,7 +31,7 @@ internal sealed class CopyGrants(ClusterState cluster)
 
         // The leader would overwrite an old replica that stays for the operator, or find that it differs.
         if (route.Hosted is { } old && !route.Members.Contains(self)
-            && await ChangeServer.ActAsync(old, (replica, _) => replica.MustStay(route.Leader.Term), otherwise: false, patience))
+            && await ChangeServer.ActAsync(old, (replica, _) => replica.MustStay(route.Leader.Term), otherwise: false, timeout))
         {
             return ChangeCode.Refused;
         }

@@ -30,10 +30,10 @@ internal sealed class Placer(
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan PeriodWithWork = TimeSpan.FromMilliseconds(200);
-    private static readonly TimeSpan HeldBackPatience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan HeldBackTimeout = TimeSpan.FromSeconds(5);
 
     /// <summary>How long a copy may stand still, and how long a drained voter waits for a node that takes no replicas.</summary>
-    private readonly TimeSpan _patience = TimeoutFor(replaceAfter);
+    private readonly TimeSpan _timeout = TimeoutFor(replaceAfter);
 
     private readonly RepairPriority _repairs = new(TimeoutFor(replaceAfter));
 
@@ -48,7 +48,7 @@ internal sealed class Placer(
         var led = cluster.Table.Shards.Select(LedShardOf).OfType<LedShard>().ToList();
         _copies.KeepOnly(led.Where(static shard => !shard.Configuration.Copy.IsNone).Select(static shard => shard.Route.Shard));
         _withoutSuccessor.KeepOnly(led.Where(static shard => shard.WaitsForSuccessor).Select(static shard => shard.Route.Shard));
-        foreach (var (refusal, _) in _refusals.Where(one => NodeClock.Now.MsSince(one.Value) >= _patience.TotalMilliseconds).ToList())
+        foreach (var (refusal, _) in _refusals.Where(one => NodeClock.Now.MsSince(one.Value) >= _timeout.TotalMilliseconds).ToList())
         {
             _refusals.Remove(refusal);
         }
@@ -153,7 +153,7 @@ internal sealed class Placer(
 
         // An epoch that does not end must not keep the grant, and the turn, from other shards.
         var isHeld = outcome == ChangeOutcome.HeldBack;
-        if (_heldBack.Of(step.Shard, (isHeld, step.To)) >= HeldBackPatience && isHeld)
+        if (_heldBack.Of(step.Shard, (isHeld, step.To)) >= HeldBackTimeout && isHeld)
         {
             _refusals[(step.Shard, step.To)] = NodeClock.Now;
             _heldBack.KeepOnly([]);
@@ -176,7 +176,7 @@ internal sealed class Placer(
             (replica, _) => (replica.Raft.ConfigurationIndex, learner.Id, replica.Raft.ProgressOf(learner.Id)),
             otherwise: default,
             Period);
-        if (_copies.Of(shard.Route.Shard, state) < _patience)
+        if (_copies.Of(shard.Route.Shard, state) < _timeout)
         {
             var answers = !shard.Members.Silent.Contains(learner.Id);
             _ = answers ? await AskForGrantAsync(shard, learner, believed: int.MaxValue) : default;
@@ -238,7 +238,7 @@ internal sealed class Placer(
             || others.Exists(node => !fleet.IsDrained(node) && IsAway(node));
         var waited = _withoutSuccessor.Of(shard.Route.Shard, hasTarget ? default : drained);
         var mayFindOne = !KnowsCluster(shard) || others.Exists(node => fleet.Find(node) is not { TakesReplicas: true });
-        return !hasTarget && (!mayFindOne || waited >= _patience);
+        return !hasTarget && (!mayFindOne || waited >= _timeout);
 
         bool IsAway(NodeId node) => survey.Silences.IsInMaintenance(node) || (!cluster.IsAlive(node) && !survey.Silences.IsGivenUp(node));
     }

@@ -32,7 +32,7 @@ internal sealed class RemovedReplicas(
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
     /// <summary>Requests and watches that are under way at a replica may end first.</summary>
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     private readonly Queue<DeletedReplica> _unfinished = new(deletedBefore.Where(static replica => !replica.IsErased));
     private readonly Stillness<GroupId> _removed = new();
@@ -72,7 +72,7 @@ internal sealed class RemovedReplicas(
         _removed.KeepOnly(removed.Select(static one => one.Route.Shard));
         DoomedBytes = removed.Where(one => !LacksCopies(one.Hosted)).Sum(static one => one.Hosted.View.Bytes);
 
-        var due = removed.FindAll(one => _removed.Of(one.Route.Shard, one.Route.Group) >= Patience);
+        var due = removed.FindAll(one => _removed.Of(one.Route.Shard, one.Route.Group) >= Timeout);
         var askedAt = NodeClock.Now;
         var request = new ShardChange(ChangeKind.ConfirmRemoval, cluster.Self, Incarnation: cluster.DirectoryOf(cluster.Self));
         var answers = await Task.WhenAll(due.Select(one => changes.AskNodeAsync(one.Route, one.Route.Leader.Leader, request)));

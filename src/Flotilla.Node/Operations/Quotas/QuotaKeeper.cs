@@ -20,7 +20,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
     : PeriodicTask("the upkeep of quotas")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(100);
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     private readonly UserChanges _document = new(access);
     private readonly Dictionary<ShardRoute, Task> _telling = [];
@@ -56,7 +56,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
             _confirming = ConfirmAsync(visits.FindAll(visit => visit.Unconfirmed is not null || visit.Table.Version > table.Version));
         }
 
-        return routes.Count == 0 ? Patience : Period;
+        return routes.Count == 0 ? Timeout : Period;
     }
 
     private static bool IsConcerned(ReplicaView replica, QuotaTable table) =>
@@ -67,7 +67,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         var voters = route.Voters.Where(cluster.IsAlive).Select(voter => cluster.TraitsOf(voter) ?? default).ToList();
         var diskLimit = CacheRoom.LimitOf(voters, majority: (route.Voters.Count / 2) + 1);
         return route.Hosted is { } local
-            ? ChangeServer.ActAsync<Visit?>(local, (replica, _) => Look(replica), otherwise: null, Patience)
+            ? ChangeServer.ActAsync<Visit?>(local, (replica, _) => Look(replica), otherwise: null, Timeout)
             : Task.FromResult<Visit?>(null);
 
         Visit Look(Replica replica)
@@ -87,7 +87,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
 
     private async Task ConfirmAsync(List<Visit> visits)
     {
-        if (visits.Count == 0 || !await access.ConfirmAsync(NodeClock.Now.PlusMs(Patience.TotalMilliseconds)))
+        if (visits.Count == 0 || !await access.ConfirmAsync(NodeClock.Now.PlusMs(Timeout.TotalMilliseconds)))
         {
             return;
         }
@@ -100,7 +100,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
 
         if (visits.Select(static visit => visit.Table).MaxBy(static known => known.Version) is { } newest && newest.Version > table.Version)
         {
-            _ = await _document.AdoptQuotasAsync(newest, Patience);
+            _ = await _document.AdoptQuotasAsync(newest, Timeout);
         }
     }
 

@@ -22,8 +22,8 @@ namespace Flotilla.Node.Operations.Shards;
 /// </remarks>
 /// <param name="cluster">The retired shards.</param>
 /// <param name="replicas">The replicas.</param>
-/// <param name="patience">How long the replicas stay.</param>
-internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas, TimeSpan patience)
+/// <param name="timeout">How long the replicas stay.</param>
+internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas, TimeSpan timeout)
     : PeriodicTask("the removal of retired shards")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
@@ -48,7 +48,7 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
                 _since.Add(key, since = now);
             }
 
-            if (now.MsSince(since) >= patience.TotalMilliseconds && cluster.Access.IsKept)
+            if (now.MsSince(since) >= timeout.TotalMilliseconds && cluster.Access.IsKept)
             {
                 await replicas.Eraser.RetireAsync(hosted, stop);
             }

@@ -75,7 +75,7 @@ internal sealed class ShardController(
     /// <summary>Returns true if every shard led here has its slots.</summary>
     private bool Look()
     {
-        var compared = gossip.Comparisons.Within(MissedMoves.PatienceMs); // First, so that the view has what these nodes have told.
+        var compared = gossip.Comparisons.Within(MissedMoves.TimeoutMs); // First, so that the view has what these nodes have told.
         var view = gossip.View;
         var hosted = replicas.Host.Replicas;
         TellRing(view, hosted);
@@ -155,7 +155,7 @@ internal sealed class ShardController(
         }
 
         _overruledSince.TryAdd(key, NodeClock.Now);
-        return NodeClock.Now.MsSince(_overruledSince[key]) >= MissedMoves.PatienceMs;
+        return NodeClock.Now.MsSince(_overruledSince[key]) >= MissedMoves.TimeoutMs;
     }
 
     private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool mayActivate)

@@ -19,7 +19,7 @@ namespace Flotilla.Node.Operations.Shards;
 internal sealed class SurplusShards
 {
     /// <summary>The time for gossip to spread which group owns slots, in milliseconds.</summary>
-    private const double PatienceMs = 2000;
+    private const double TimeoutMs = 2000;
 
     private readonly Dictionary<ShardKey, Instant> _since = [];
 
@@ -39,7 +39,7 @@ internal sealed class SurplusShards
         }
 
         _since.TryAdd(key, now);
-        return now.MsSince(_since[key]) >= PatienceMs && Above(key, view).Any(static other => other.State != ShardState.Joining);
+        return now.MsSince(_since[key]) >= TimeoutMs && Above(key, view).Any(static other => other.State != ShardState.Joining);
     }
 
     /// <summary>The next steps of the group that retires; none while it owns slots, or while a move is not settled.</summary>

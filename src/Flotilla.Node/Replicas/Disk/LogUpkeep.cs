@@ -39,7 +39,7 @@ internal enum Relief
 internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long> snapshotBytes, Func<long> freeBytes)
 {
     /// <summary>How long a group has to free a segment before it is asked again, in milliseconds.</summary>
-    public const double PatienceMs = 5000;
+    public const double TimeoutMs = 5000;
 
     /// <summary>Even if the log is too long, the groups are checked only after this many more bytes.</summary>
     public const long MinSpacingBytes = 64 << 10;
@@ -81,7 +81,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
             _releasing = null;
         }
 
-        if (_releasing is { } group && (pins.All(pin => pin.Group != group) || (!isWriting && !IsPatient(_turns[group], now))))
+        if (_releasing is { } group && (pins.All(pin => pin.Group != group) || (!isWriting && !IsWithinTimeout(_turns[group], now))))
         {
             _releasing = null;
         }
@@ -91,7 +91,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
             var turn = _turns.GetValueOrDefault(pin.Group);
             var isSmallAndIdle = pin.Bytes <= bytesPerGroup / 16 && !turn.HasMissed;
             var how = pin.Registers == 0 && (isSmallAndIdle || turn.Refusals > 1) ? Relief.Rewrite : Relief.Release;
-            if (IsPatient(turn, now) || (how == Relief.Release && _releasing is not null))
+            if (IsWithinTimeout(turn, now) || (how == Relief.Release && _releasing is not null))
             {
                 continue;
             }
@@ -125,7 +125,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
         }
     }
 
-    private static bool IsPatient(in Turn turn, Instant now) => turn.At is { } at && now.MsSince(at) < PatienceMs;
+    private static bool IsWithinTimeout(in Turn turn, Instant now) => turn.At is { } at && now.MsSince(at) < TimeoutMs;
 
     private readonly record struct Turn(Instant? At, int Refusals, bool HasMissed);
 }

@@ -18,7 +18,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>The most bytes of a page while it is copied from the records and written as JSON.</summary>
     private const long PageBytes = 4 << 20;
 
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
     /// <summary>A client whose answer has waited so long is disconnected, rather than a request of another one refused.</summary>
     private static readonly TimeSpan StalledForRefusal = TimeSpan.FromSeconds(2);
@@ -46,7 +46,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     {
         // The semaphore's own wait with a time limit would leave the machine, and so would one with a token.
         var turn = _pages.WaitAsync(CancellationToken.None);
-        await turn.Within(Patience, cancellation).Quietly();
+        await turn.Within(Timeout, cancellation).Quietly();
         if (turn.IsCompleted)
         {
             return new Page(_pages);

@@ -227,7 +227,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     {
         if (obstacle == Obstacle.None)
         {
-            _reservations.Add(attempt.Id, waiter.Locks, Now.PlusMs(attempt.PatienceMs));
+            _reservations.Add(attempt.Id, waiter.Locks, Now.PlusMs(attempt.TimeoutMs));
             path.Answer(waiter, CommandResult.Of(ResultCode.Ok));
         }
         else

@@ -29,7 +29,7 @@ namespace Flotilla.Shards.Drivers.Epochs;
 /// end, and names them. Until the Seal, a node with overfull memory counts as silent.</item>
 /// <item><b>The voters to read are fixed</b> with the first part of the merge. Only a new reading changes them.</item>
 /// <item><b>An async epoch is sealed only while every voter answers</b>, unless the switch is forced. It reopens under
-/// another name if the merge makes no progress for <see cref="ReplicaOptions.MergePatienceMs"/>.</item>
+/// another name if the merge makes no progress for <see cref="ReplicaOptions.MergeTimeoutMs"/>.</item>
 /// </list>
 /// <para><b>Progress.</b> One step is under way at a time, except that merge parts follow each other. It ends when it is applied,
 /// or when this replica no longer leads. A step without effect is proposed again after a pause. Each step sets the next deadline
@@ -294,7 +294,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         var isForced = leading.Switch is { Force: true };
-        var isStuck = reading.Part is null && now.MsSince(reading.ProgressAt) >= options.MergePatienceMs;
+        var isStuck = reading.Part is null && now.MsSince(reading.ProgressAt) >= options.MergeTimeoutMs;
         if (state.Kind == RegisterKind.Async && (isForced || isStuck || leading.Round is not null))
         {
             _ = AllAnswer(leading, state, raft, host, now);
@@ -315,7 +315,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         }
 
         if (isForced && state.Kind == RegisterKind.Async && reading.Part is null
-            && now.MsSince(reading.ProgressAt) >= 2.0 * options.MergePatienceMs)
+            && now.MsSince(reading.ProgressAt) >= 2.0 * options.MergeTimeoutMs)
         {
             reading = GiveUpStalled(leading, reading, state, host, clock);
         }
@@ -324,11 +324,11 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
 
         if (state.Kind == RegisterKind.Async && reading.Part is null)
         {
-            var patience = reading.ProgressAt.PlusMs(options.MergePatienceMs);
+            var timeout = reading.ProgressAt.PlusMs(options.MergeTimeoutMs);
             NextDeadline = Instant.Min(
                 NextDeadline,
-                patience > now ? patience
-                    : reading.ProgressAt.PlusMs(2.0 * options.MergePatienceMs) is var end && end > now ? end : Instant.Never);
+                timeout > now ? timeout
+                    : reading.ProgressAt.PlusMs(2.0 * options.MergeTimeoutMs) is var end && end > now ? end : Instant.Never);
         }
 
         return proposed;

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
 /// Repairs a shard that was recovered from a survivor which was behind, so that it does not know how moves from it went on. Pure
-/// functions. Use them only after their cause has lasted for <see cref="PatienceMs"/>, since for a moment any move looks so.
+/// functions. Use them only after their cause has lasted for <see cref="TimeoutMs"/>, since for a moment any move looks so.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -21,7 +21,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 public static class MissedMoves
 {
     /// <summary>How long the state must last.</summary>
-    public const double PatienceMs = 10_000;
+    public const double TimeoutMs = 10_000;
 
     /// <summary>Gives up the slots that others have; one step for each of them.</summary>
     /// <param name="ownership">The applied state.</param>
@@ -45,8 +45,8 @@ public static class MissedMoves
         ArgumentNullException.ThrowIfNull(ownership);
         ArgumentNullException.ThrowIfNull(view);
         ArgumentNullException.ThrowIfNull(moves);
-        return moves.Any(static move => move.FrozenMs >= PatienceMs) && view.Overruled(ownership.Slots).IsEmpty
-            ? moves.Where(move => move is { FrozenMs: >= PatienceMs, TargetSays: TargetState.Over } && isCurrent(move.Target))
+        return moves.Any(static move => move.FrozenMs >= TimeoutMs) && view.Overruled(ownership.Slots).IsEmpty
+            ? moves.Where(move => move is { FrozenMs: >= TimeoutMs, TargetSays: TargetState.Over } && isCurrent(move.Target))
                 .Select(static move => new ShardLogEntry.Unfreeze(move.Id.Begin))
             : [];
     }

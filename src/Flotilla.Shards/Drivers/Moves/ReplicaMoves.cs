@@ -194,7 +194,7 @@ public sealed class ReplicaMoves : ReplicaPart
     private void DrainFor(ShardLogEntry.Freeze freeze, Instant now)
     {
         if (Ownership.OutgoingByBegin.GetValueOrDefault(freeze.Move)?.Slots.Slots is { } slots
-            && Machine.Transactions.PartsIn(slots).All(part => Machine.LogTimeMs - part.LogTimeMs < 2 * part.Attempt.PatienceMs))
+            && Machine.Transactions.PartsIn(slots).All(part => Machine.LogTimeMs - part.LogTimeMs < 2 * part.Attempt.TimeoutMs))
         {
             _locks.Drain(slots, now.PlusMs(2 * Options.Moves.RetryMs));
         }

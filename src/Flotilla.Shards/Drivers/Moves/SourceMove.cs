@@ -27,7 +27,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, Term term, Instant start)
 {
     private const double SoonestMs = 5;
-    private const int SentBytesPerMsOfPatience = 16 << 10;
+    private const int SentBytesPerMsOfTimeout = 16 << 10;
 
     private MoveAttempt _attempt = new(term, 1);
     private SourceState _state = new Offering();
@@ -211,8 +211,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
         // A move that has come far outlasts a longer wait, such as for a merge at the target, unless the changed keys fill the memory.
         var sentBytes = _bytesOfEarlierLeaders + _bytesSent;
-        var extraMs = Records?.MemoryBytes < 2L * options.MaxBacklogBytes ? sentBytes / SentBytesPerMsOfPatience : 0;
-        return now.MsSince(served.ProgressAt) >= options.PatienceMs + extraMs;
+        var extraMs = Records?.MemoryBytes < 2L * options.MaxBacklogBytes ? sentBytes / SentBytesPerMsOfTimeout : 0;
+        return now.MsSince(served.ProgressAt) >= options.TimeoutMs + extraMs;
     }
 
     // Follows the target's decision on frozen slots, or asks it to give up. True if nothing is left to send.

@@ -55,7 +55,7 @@ public sealed record MoveOptions
     /// <summary>
     /// A move that is not frozen is cancelled if its target has been silent or unwilling for this long. Milliseconds, default 15,000.
     /// </summary>
-    public double PatienceMs { get; init; } = 15_000;
+    public double TimeoutMs { get; init; } = 15_000;
 
     /// <summary>
     /// If the target acknowledges no data of frozen slots for this long, the source asks it to abort the move. Milliseconds, default 2,000.

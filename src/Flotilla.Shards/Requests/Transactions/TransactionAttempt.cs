@@ -15,14 +15,14 @@ public readonly record struct PartName(Party Party, LogIndex Index);
 /// <param name="Anchor">The only shard that can decide it.</param>
 /// <param name="Number">It is decided only while the anchor's floor is not above this.</param>
 /// <param name="AgeMs">How long its transaction has tried before.</param>
-/// <param name="PatienceMs">After this time the shards end it without its gateway.</param>
-public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, long AgeMs, int PatienceMs)
+/// <param name="TimeoutMs">After this time the shards end it without its gateway.</param>
+public sealed record TransactionAttempt(UInt128 Id, Party Anchor, ulong Number, long AgeMs, int TimeoutMs)
 {
     /// <summary>The patience of a first attempt.</summary>
-    public const int FirstPatienceMs = 1000;
+    public const int FirstTimeoutMs = 1000;
 
     /// <summary>The longest patience.</summary>
-    public const int MaxPatienceMs = 8000;
+    public const int MaxTimeoutMs = 8000;
 
     private const int SimilarMs = 250;
 

@@ -59,13 +59,13 @@ internal static class TransactionEncoding
         to.Party(attempt.Anchor);
         to.Varint(attempt.Number);
         to.Varint((ulong)attempt.AgeMs);
-        to.Varint((uint)attempt.PatienceMs);
+        to.Varint((uint)attempt.TimeoutMs);
         to.Varint((ulong)attempt.BornMs);
     }
 
     public static TransactionAttempt Attempt<T>(this ref EncodedReader<T> reader)
         where T : IMalformed =>
-        new(reader.Id(), reader.Party(), reader.Varint(long.MaxValue), reader.Ms(), reader.Int32(1, TransactionAttempt.MaxPatienceMs))
+        new(reader.Id(), reader.Party(), reader.Varint(long.MaxValue), reader.Ms(), reader.Int32(1, TransactionAttempt.MaxTimeoutMs))
         {
             BornMs = reader.Ms(),
         };

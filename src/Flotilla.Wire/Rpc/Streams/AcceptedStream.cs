@@ -14,7 +14,7 @@ internal sealed class AcceptedStream : StreamConnection
 
     private readonly Func<string, RpcDuplex, Task<RpcStatus>> _serve;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly ITimer _patience;
+    private readonly ITimer _timeout;
     private byte[]? _trailers;
 
     private AcceptedStream(string target, EventLoop loop, Func<string, RpcDuplex, Task<RpcStatus>> serve)
@@ -23,7 +23,7 @@ internal sealed class AcceptedStream : StreamConnection
         _serve = serve;
 
         // Whoever connects and then says nothing must not keep its place.
-        _patience = Machine.Current.After(TimeSpan.FromMilliseconds(HandshakeMs), Abort);
+        _timeout = Machine.Current.After(TimeSpan.FromMilliseconds(HandshakeMs), Abort);
     }
 
     /// <summary>Completes when the connection has ended.</summary>
@@ -62,7 +62,7 @@ internal sealed class AcceptedStream : StreamConnection
     /// <inheritdoc/>
     protected override void OnHeaders(List<KeyValuePair<string, string>> headers, bool endStream)
     {
-        _patience.Dispose();
+        _timeout.Dispose();
         Open([], FirstSettings(), Headers);
         _ = ServeAsync(headers.Find(static header => header.Key == ":path").Value ?? "");
     }
@@ -87,7 +87,7 @@ internal sealed class AcceptedStream : StreamConnection
         }
 
         Close();
-        await _patience.DisposeAsync();
+        await _timeout.DisposeAsync();
         _ended.TrySetResult();
     }
 

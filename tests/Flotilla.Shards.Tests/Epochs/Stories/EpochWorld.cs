@@ -24,7 +24,7 @@ internal sealed class EpochWorld
     private static readonly ReplicaOptions Options = new()
     {
         Registers = new RegisterOptions { MaxOverlayKeys = 20, MaxItems = 3, MaxMergeItems = 3 },
-        Moves = new MoveOptions { PatienceMs = 300, RetryMs = 100, SlowRetryMs = 100 },
+        Moves = new MoveOptions { TimeoutMs = 300, RetryMs = 100, SlowRetryMs = 100 },
         HealAfterMs = 0,
     };
 

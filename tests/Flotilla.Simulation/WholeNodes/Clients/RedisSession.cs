@@ -9,7 +9,7 @@ namespace Flotilla.Simulation.WholeNodes.Clients;
 internal sealed class RedisSession(WholeRun run, bool isCluster = false) : IDisposable
 {
     /// <summary>Longer than a node waits for a shard.</summary>
-    private readonly TimeSpan _patience = TimeSpan.FromSeconds(run.Settings.HasSmallNodes ? 3 : 6);
+    private readonly TimeSpan _timeout = TimeSpan.FromSeconds(run.Settings.HasSmallNodes ? 3 : 6);
 
     private RedisConnection? _connection;
     private HostPort? _master;
@@ -33,7 +33,7 @@ internal sealed class RedisSession(WholeRun run, bool isCluster = false) : IDisp
             _master = null;
             try
             {
-                _connection = await RedisConnection.OpenAsync(Address, patience: _patience);
+                _connection = await RedisConnection.OpenAsync(Address, timeout: _timeout);
                 if (Database != 0 && await AskAsync(["SELECT", $"{Database}"]) is not ["+OK"])
                 {
                     Dispose();

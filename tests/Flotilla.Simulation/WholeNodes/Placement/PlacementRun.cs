@@ -89,9 +89,9 @@ internal sealed class PlacementRun(WholeRun run)
     private async Task InterruptRemovalAsync()
     {
         var leaving = run.Pick(Nodes);
-        var asked = Nodes.Find(node => node != leaving)!;
+        var queried = Nodes.Find(node => node != leaving)!;
         var removal = run.BeginAsync(_operator.LeaveAsync(leaving));
-        await Claim.WithinAsync(5, () => IsBeingRemoved(asked, leaving), "Placement: the removal begins");
+        await Claim.WithinAsync(5, () => IsBeingRemoved(queried, leaving), "Placement: the removal begins");
         await run.PauseAsync(0.3);
 
         // The restart of another node brings new leaders, or takes away the only successor.
@@ -107,7 +107,7 @@ internal sealed class PlacementRun(WholeRun run)
         await Claim.WithinAsync(30, () => removal.IsCompleted, "Placement: the removal ends");
         await run.Supervisor.DestroyAsync([leaving]);
 
-        static bool IsBeingRemoved(WholeNode asked, WholeNode leaving) => asked.Process.Enter(asked.Gateway.View.Placement)!.Next
+        static bool IsBeingRemoved(WholeNode queried, WholeNode leaving) => queried.Process.Enter(queried.Gateway.View.Placement)!.Next
             .Any(step => step.Contains(leaving.Options.NodeId.Value, StringComparison.Ordinal));
     }
 

@@ -44,7 +44,7 @@ internal sealed class RunningNodeClient(WholeRun run, bool forbidsFailures)
     {
         try
         {
-            using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value, patience: Timeout);
+            using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value, timeout: Timeout);
             await redis.WriteAsync(RedisConnection.Encode("GET", "missing"));
             var value = await redis.ReadAsync();
             await redis.WriteAsync(RedisConnection.Encode("SET", "by-redis", "v"));

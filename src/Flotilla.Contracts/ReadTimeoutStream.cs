@@ -5,9 +5,9 @@ namespace Flotilla.Contracts;
 /// without a word, or its process stopped. For one reader at a time.
 /// </summary>
 /// <param name="from">The answer. It is disposed of with this stream.</param>
-/// <param name="patience">How long one read may wait.</param>
+/// <param name="timeout">How long one read may wait.</param>
 /// <param name="time">The clock; null for this machine's.</param>
-internal sealed class PatientStream(Stream from, TimeSpan patience, TimeProvider? time = null) : Stream
+internal sealed class ReadTimeoutStream(Stream from, TimeSpan timeout, TimeProvider? time = null) : Stream
 {
     private volatile bool _isDisposed;
 
@@ -34,7 +34,7 @@ internal sealed class PatientStream(Stream from, TimeSpan patience, TimeProvider
     /// <exception cref="IOException">Nothing has arrived in time, or the connection broke.</exception>
     public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
     {
-        using var life = new TimeLimit(patience, time ?? TimeProvider.System, cancellationToken);
+        using var life = new TimeLimit(timeout, time ?? TimeProvider.System, cancellationToken);
         try
         {
             return await from.ReadAsync(buffer, life.Token).ConfigureAwait(false);
@@ -44,7 +44,7 @@ internal sealed class PatientStream(Stream from, TimeSpan patience, TimeProvider
             // A timeout closes the connection. After a pause of the process it can coincide with a read that succeeds, and then the
             // next read finds the connection disposed of.
             cancellationToken.ThrowIfCancellationRequested();
-            throw new IOException(FormattableString.Invariant($"nothing arrived for {patience.TotalSeconds:0.###} s"), silent);
+            throw new IOException(FormattableString.Invariant($"nothing arrived for {timeout.TotalSeconds:0.###} s"), silent);
         }
     }
 

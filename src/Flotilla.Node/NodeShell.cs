@@ -146,8 +146,8 @@ public sealed partial class NodeShell : IAsyncDisposable
         {
             _operations.Add(new PeriodicCheck("the search for shards that are down", () =>
             {
-                _gateway.Probes.Outages.Look();
-                return Outages.LookMs;
+                _gateway.Probes.Outages.Check();
+                return Outages.PollIntervalMs;
             }));
         }
 

@@ -14,7 +14,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
 
     private readonly CancellationTokenSource _stop = new();
     private readonly AsyncSignal _wake = new();
-    private Task _looking = Task.CompletedTask;
+    private Task _ticking = Task.CompletedTask;
 
     /// <summary>Whether a defect in this task ends the node. If not, it is tried again after a defect, too.</summary>
     protected virtual bool IsVital => true;
@@ -29,7 +29,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
     public void Start(Obstacles obstacles, Action<Exception>? fatal, bool here = false)
     {
         Obstacles = obstacles;
-        _looking = here ? RunAsync(obstacles, fatal) : Machine.Current.Pool.Run(() => RunAsync(obstacles, fatal));
+        _ticking = here ? RunAsync(obstacles, fatal) : Machine.Current.Pool.Run(() => RunAsync(obstacles, fatal));
     }
 
     /// <inheritdoc/>
@@ -41,14 +41,14 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
         }
 
         Wake();
-        await _looking;
+        await _ticking;
         _stop.Dispose();
     }
 
     /// <summary>One run of the task.</summary>
     /// <param name="stop">Cancelled when the node stops.</param>
     /// <returns>The pause before the next run, which <see cref="Wheel"/> rounds; null if there is nothing left to do.</returns>
-    protected abstract ValueTask<TimeSpan?> LookAsync(CancellationToken stop);
+    protected abstract ValueTask<TimeSpan?> TickAsync(CancellationToken stop);
 
     /// <summary>Ends the present pause, or skips the next one. Any thread; never waits.</summary>
     public void Wake() => _wake.Set();
@@ -60,7 +60,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
             TimeSpan? pause;
             try
             {
-                pause = await LookAsync(_stop.Token);
+                pause = await TickAsync(_stop.Token);
                 obstacles.End(what);
             }
             catch (Exception) when (_stop.IsCancellationRequested)

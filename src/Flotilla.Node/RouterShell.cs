@@ -323,7 +323,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     {
         private string? _said;
 
-        protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+        protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
         {
             // The streams of a router that runs during an upgrade have begun without the id.
             router._transport.Guard.Adopt(AccessRules.Of(router._cluster.Access.State).BootstrapNumber);

@@ -220,7 +220,7 @@ public sealed partial class Raft
             var voters = Configuration.Members
                 .Where(member => member.Suffrage != Suffrage.Learner && member.Id != _self)
                 .Select(static member => member.Id);
-            _witnesses.Begin(voters.Concat(LooksForLost ? Configuration.Lost : []), _now);
+            _witnesses.Begin(voters.Concat(SearchesForLost ? Configuration.Lost : []), _now);
         }
     }
 

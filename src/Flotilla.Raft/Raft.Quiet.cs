@@ -119,7 +119,7 @@ public sealed partial class Raft
         && Configuration.IsVoter(_self) && !Configuration.IsJoint && Configuration.Learners.Count == 0;
 
     private bool MayAskToBeQuiet =>
-        IsAtRest && AcceptsProposals && !LooksForLost && !ReplicasDiffer && _farewells.Count == 0 && _followers.TrueForAll(IsAtRestToo);
+        IsAtRest && AcceptsProposals && !SearchesForLost && !ReplicasDiffer && _farewells.Count == 0 && _followers.TrueForAll(IsAtRestToo);
 
     private bool IsAtRestToo(Follower follower) =>
         follower is { Flow: Flow.Replicate, HasNoRoom: false, Fetching: false } && follower.Match == Log.LastIndex

@@ -46,7 +46,7 @@ public sealed partial class Raft
     private bool LacksRecovery => IsBeyondRecovery(Term);
 
     /// <summary>This replica is the only voter since a recovery, and notifies the lost ones.</summary>
-    private bool LooksForLost => Configuration.Voters.Count == 1 && Configuration.Lost.Any();
+    private bool SearchesForLost => Configuration.Voters.Count == 1 && Configuration.Lost.Any();
 
     /// <summary>
     /// Makes this replica the only voter and member, and the leader. All others are shut out for ever, including live ones. The
@@ -116,7 +116,7 @@ public sealed partial class Raft
 
     private void TellTheLost()
     {
-        if (LooksForLost)
+        if (SearchesForLost)
         {
             foreach (var lost in Configuration.Lost)
             {

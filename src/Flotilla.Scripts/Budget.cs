@@ -32,7 +32,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private const int SmallBytes = 1 << 20;
 
     private long _steps; // since the last look
-    private double _lookedMs;
+    private double _checkedMs;
     private double _workedMs; // in earlier turns
     private double _turnMs;
     private long _turnSteps;
@@ -66,12 +66,12 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     private int MaxInterval => _heldBytes == 0 ? 200 : 32;
 
-    private int StepsPerLook => _heldBytes == 0 ? 4096 : 128;
+    private int StepsPerCheck => _heldBytes == 0 ? 4096 : 128;
 
     public void BeginTurn()
     {
-        (_turnMs, _isTurnOver, _lookedMs) = (0, false, engine.ClockMs());
-        (_turnSteps, _beganMs, _began) = (0, _lookedMs, engine.ThreadTime?.Invoke() ?? default);
+        (_turnMs, _isTurnOver, _checkedMs) = (0, false, engine.ClockMs());
+        (_turnSteps, _beganMs, _began) = (0, _checkedMs, engine.ThreadTime?.Invoke() ?? default);
         CountMemory();
         SetInterval();
     }
@@ -92,12 +92,12 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     public void Tick(long steps)
     {
         _steps += steps;
-        Look(0);
+        Check(0);
     }
 
     public void Spend(long steps)
     {
-        if ((_steps += steps) >= StepsPerLook)
+        if ((_steps += steps) >= StepsPerCheck)
         {
             Demand(0);
         }
@@ -108,7 +108,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     public void Reserve(long bytes)
     {
-        if ((_steps += bytes / (sizeof(char) * CharactersPerStep)) >= StepsPerLook)
+        if ((_steps += bytes / (sizeof(char) * CharactersPerStep)) >= StepsPerCheck)
         {
             Demand(bytes);
         }
@@ -143,9 +143,9 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private void ReadClock()
     {
         var nowMs = engine.ClockMs();
-        var countedMs = Math.Clamp(nowMs - _lookedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
-        countedMs = nowMs - _lookedMs > countedMs && ++_holdUps > ForgivenHoldUps ? nowMs - _lookedMs : countedMs;
-        (_steps, _turnSteps, _lookedMs, _turnMs) = (0, _turnSteps + _steps, nowMs, _turnMs + countedMs);
+        var countedMs = Math.Clamp(nowMs - _checkedMs, _steps * ShortestStepMs, LongestHoldUpMs + (_steps * LongestStepMs));
+        countedMs = nowMs - _checkedMs > countedMs && ++_holdUps > ForgivenHoldUps ? nowMs - _checkedMs : countedMs;
+        (_steps, _turnSteps, _checkedMs, _turnMs) = (0, _turnSteps + _steps, nowMs, _turnMs + countedMs);
     }
 
     // The thread's time costs a system call, so it is read only in a long turn. It includes the collections that this thread has run.
@@ -157,20 +157,20 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         }
 
         var workedMs = Math.Min(
-            (running - _began.Running).TotalMilliseconds, _lookedMs - _beganMs - (collecting - _began.Collecting).TotalMilliseconds);
+            (running - _began.Running).TotalMilliseconds, _checkedMs - _beganMs - (collecting - _began.Collecting).TotalMilliseconds);
         return Math.Min(_turnMs, Math.Max(workedMs, _turnSteps * ShortestStepMs));
     }
 
     private void Demand(long bytes)
     {
-        Look(bytes);
+        Check(bytes);
         if (Exceeded is { } limit)
         {
             throw Exceed(limit);
         }
     }
 
-    private void Look(long moreBytes)
+    private void Check(long moreBytes)
     {
         ReadClock();
         var (bytes, turnMs) = (Bytes + host.HeldBytes + moreBytes, WorkedInTurnMs());
@@ -178,7 +178,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
         // Release 1.9.0 looks for "memory" or "ran longer" in these texts: keep it (PinnedPhraseTests).
         Exceeded ??= bytes > engine.MemoryBytes ? $"it allocated more than {engine.MemoryBytes >> 20} MiB of memory"
-            : hasGrown && !engine.TryHold(Holder, bytes, _lookedMs) ? "it needs memory that other scripts are using; try again"
+            : hasGrown && !engine.TryHold(Holder, bytes, _checkedMs) ? "it needs memory that other scripts are using; try again"
             : _workedMs + turnMs > engine.TimeLimitMs ? $"it ran longer than the time limit of {engine.TimeLimitMs} ms (--script-timeout)"
             : turnMs > LongestTurnMs && _isTurnOver ? $"one call of a library function ran longer than its limit of {LongestTurnMs} ms"
             : null;

@@ -55,7 +55,7 @@ internal sealed partial class Healing
             }
             catch (SimulationException) when (world.Options.Async && world.Scheduler.NowUs < until)
             {
-                world.Scheduler.RunUntil(world.Scheduler.NowUs + LookEveryUs);
+                world.Scheduler.RunUntil(world.Scheduler.NowUs + PollIntervalUs);
             }
         }
     }

@@ -20,7 +20,7 @@ internal sealed partial class Healing(World world, Workload.Workload workload, O
     private const long HomeUs = 60_000_000;
     private const long ServeUs = 5_000_000;
     private const long EndUs = 8_000_000;
-    private const long LookEveryUs = 50_000;
+    private const long PollIntervalUs = 50_000;
 
     public void Run()
     {
@@ -42,7 +42,7 @@ internal sealed partial class Healing(World world, Workload.Workload workload, O
                     + $"{string.Join("; ", world.Shards.Select(Obstacle).Where(o => o is not null))}");
             }
 
-            world.Scheduler.RunUntil(world.Scheduler.NowUs + LookEveryUs);
+            world.Scheduler.RunUntil(world.Scheduler.NowUs + PollIntervalUs);
         }
 
         world.Counts["healed after ms"] = (int)((world.Scheduler.NowUs - start) / 1000);
@@ -87,7 +87,7 @@ internal sealed partial class Healing(World world, Workload.Workload workload, O
                 throw new SimulationException($"Homecoming: {HomeUs / 1_000_000} s after the last fault {obstacle}{DescribeEpochs()}");
             }
 
-            world.Scheduler.RunUntil(world.Scheduler.NowUs + LookEveryUs);
+            world.Scheduler.RunUntil(world.Scheduler.NowUs + PollIntervalUs);
         }
 
         world.Counts["home after ms"] = (int)((world.Scheduler.NowUs - start) / 1000);

@@ -437,8 +437,8 @@ public sealed record SimulationOptions
             {
                 ChunkBytes = (int)hand.Between(100, 3_000),
                 Window = 1 + hand.Below(4),
-                LooksPerStep = (int)hand.Between(5, 200),
-                PurgeLooks = (int)hand.Between(3, 100),
+                VisitsPerStep = (int)hand.Between(5, 200),
+                PurgeVisits = (int)hand.Between(3, 100),
                 SmallRestBytes = (int)hand.Between(100, 3_000),
                 RoundMs = hand.Between(1, 30),
                 RetryMs = hand.Between(30, 200),

@@ -136,7 +136,7 @@ internal sealed class DoctorCommand : CliCommand
         {
             var (check, level, text, command) = finding;
             var lines = shell.OutIsTerminal ? Prose.Wrap(Printable.Field(text), Math.Max(30, shell.Width - Indent)) : Printable.Field(text);
-            lines += finding.LookFirst is { } look ? $"\nLook first:\n  {Printable.Lines(look)}\nLast resort:" : "";
+            lines += finding.LookFirst is { } advice ? $"\nLook first:\n  {Printable.Lines(advice)}\nLast resort:" : "";
             lines += command is null ? "" : $"\n  {Printable.Lines(command)}";
             shell.Out.WriteLine($"  {level,-10} {check}".PadRight(Indent) + lines.ReplaceLineEndings("\n" + new string(' ', Indent)));
         }

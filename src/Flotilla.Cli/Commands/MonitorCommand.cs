@@ -77,7 +77,7 @@ internal sealed class MonitorCommand : CliCommand
         FlotillaClient client, TimeSpan interval, int left, Func<MonitorSample, Task> show, CancellationToken stop)
     {
         ClusterOverview? before = null;
-        var lookedAt = 0L;
+        var checkedAt = 0L;
         var anything = false;
         var time = client.Options.TimeProvider;
         try
@@ -95,10 +95,10 @@ internal sealed class MonitorCommand : CliCommand
                         var old = before?.Shards.FirstOrDefault(s => s.Id == shard.Id);
                         rates[shard.Id] = old is null or { Replicas.Count: 0 } || shard.CommitIndex < old.CommitIndex
                             ? 0
-                            : Math.Round((shard.CommitIndex - old.CommitIndex) / time.GetElapsedTime(lookedAt, now).TotalSeconds, 1);
+                            : Math.Round((shard.CommitIndex - old.CommitIndex) / time.GetElapsedTime(checkedAt, now).TotalSeconds, 1);
                     }
 
-                    (before, lookedAt) = (overview, now);
+                    (before, checkedAt) = (overview, now);
                 }
 
                 await show(

@@ -38,7 +38,7 @@ internal static class ScaleFlags
 
     private static Flag<TimeSpan> After { get; } = new(
         "--scale-after", "TIME", "How long a limit must be exceeded, or the load be low",
-        Readers.Time(TimeSpan.FromSeconds(ClusterLook.StretchSeconds), Longest), "1m");
+        Readers.Time(TimeSpan.FromSeconds(ClusterInfo.StretchSeconds), Longest), "1m");
 
     private static Flag<TimeSpan> CoolDown { get; } = new(
         "--cool-down", "TIME", "Pause after each change of nodes, shards or slots",

@@ -19,27 +19,27 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
     private readonly StartAttempts _attempts = new();
 
     /// <summary>The ports for missing workers: the lowest free ones from the first worker's port.</summary>
-    public static IEnumerable<int> MissingPorts(int first, int total, ClusterLook look) => Enumerable.Range(first, 65536 - first)
-        .Where(port => !look.Nodes.Any(node => node.Rpc?.Port == port || node.Name == NameOf(port)))
-        .Take(Math.Max(0, total - look.Nodes.Count));
+    public static IEnumerable<int> MissingPorts(int first, int total, ClusterInfo info) => Enumerable.Range(first, 65536 - first)
+        .Where(port => !info.Nodes.Any(node => node.Rpc?.Port == port || node.Name == NameOf(port)))
+        .Take(Math.Max(0, total - info.Nodes.Count));
 
     /// <inheritdoc/>
-    public Task<string?> StartAsync(int total, ClusterLook look, CancellationToken stop)
+    public Task<string?> StartAsync(int total, ClusterInfo info, CancellationToken stop)
     {
-        _attempts.Forget(look.Nodes);
+        _attempts.Forget(info.Nodes);
         string? problem = null;
-        foreach (var port in MissingPorts(first.Port, total, look))
+        foreach (var port in MissingPorts(first.Port, total, info))
         {
             problem ??= port + httpAbove > 65535
                 ? $"There is no port left above {port - 1} for another worker."
-                : Start(port, look);
+                : Start(port, info);
         }
 
         return Task.FromResult(problem);
     }
 
     /// <inheritdoc/>
-    public Task<string?> EndAsync(NodeLook node, int left, CancellationToken stop)
+    public Task<string?> EndAsync(NodeInfo node, int left, CancellationToken stop)
     {
         if (node.Rpc is not { } rpc || PidOf(rpc.Port) is not { } pid)
         {
@@ -59,7 +59,7 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
     private static int? PidOf(int port) =>
         NodeDirectory.PidIn(DirectoryOf(port), port.ToString(CultureInfo.InvariantCulture));
 
-    private string? Start(int port, ClusterLook look)
+    private string? Start(int port, ClusterInfo info)
     {
         var (name, directory) = (NameOf(port), DirectoryOf(port));
         if (PidOf(port) is not null)
@@ -67,9 +67,9 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
             return null;
         }
 
-        if (look.JoinAddress is not { } member)
+        if (info.JoinAddress is not { } member)
         {
-            return ClusterLook.NoJoinAddress;
+            return ClusterInfo.NoJoinAddress;
         }
 
         var log = directory + ".log";

@@ -17,7 +17,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
     /// <summary>The largest number of clients.</summary>
     public const int MaxCount = 32;
 
-    private static readonly TimeSpan LookPeriod = TimeSpan.FromMilliseconds(500);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan RefusalPause = TimeSpan.FromMilliseconds(500);
 
     private readonly FlotillaClient _client = new(options);
@@ -117,7 +117,7 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
         }
 
         counter.WentOn();
-        var looked = Time.GetTimestamp();
+        var polledAt = Time.GetTimestamp();
         while (counter.IsWanted)
         {
             var result = await _client.IncrementAsync(counter.Key, cancel: _stop.Token);
@@ -131,9 +131,9 @@ internal sealed class LabClients(FlotillaClientOptions options) : IAsyncDisposab
                 await PauseAsync();
             }
 
-            if (Time.GetElapsedTime(looked) >= LookPeriod || !counter.IsWanted)
+            if (Time.GetElapsedTime(polledAt) >= PollInterval || !counter.IsWanted)
             {
-                looked = Time.GetTimestamp();
+                polledAt = Time.GetTimestamp();
                 if (await ReadAsync(counter) is { } value)
                 {
                     lock (_gate)

@@ -45,7 +45,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
     /// <summary>
     /// Whether a text is JSON, by its first bytes, and whether one line has one record. A key may begin with <c>{</c> or <c>[</c>, too.
     /// </summary>
-    public static (bool IsJson, bool HasRecordOnEachLine) Look(ReadOnlySpan<byte> head)
+    public static (bool IsJson, bool HasRecordOnEachLine) DetectFormat(ReadOnlySpan<byte> head)
     {
         var begin = head.TrimStart(" \t\r\n"u8);
         var reader = new Utf8JsonReader(begin, isFinalBlock: false, new JsonReaderState(Options));

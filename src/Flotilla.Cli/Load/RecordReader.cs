@@ -105,7 +105,7 @@ internal abstract class RecordReader : IDisposable
         }
 
         var named = said ?? FormatOf(name);
-        var (isJson, isLines) = DocumentReader.Look(text.Head);
+        var (isJson, isLines) = DocumentReader.DetectFormat(text.Head);
         if (named == RecordFormat.Json || (isJson && said is null && named is not RecordFormat.Tsv))
         {
             return isLines || !isJson ? new LineReader(text, isJson: true, isSure: true) : new DocumentReader(text);

@@ -29,10 +29,10 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
     private (int Total, Task<string?> Run)? _running;
 
     /// <inheritdoc/>
-    public Task<string?> StartAsync(int total, ClusterLook look, CancellationToken stop) => RunAsync(total, null, stop);
+    public Task<string?> StartAsync(int total, ClusterInfo info, CancellationToken stop) => RunAsync(total, null, stop);
 
     /// <inheritdoc/>
-    public Task<string?> EndAsync(NodeLook node, int left, CancellationToken stop) =>
+    public Task<string?> EndAsync(NodeInfo node, int left, CancellationToken stop) =>
         RunAsync(left, node.Name, stop);
 
     private async Task<string?> RunAsync(int total, string? removed, CancellationToken stop)

@@ -13,27 +13,27 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
     private readonly StartAttempts _attempts = new();
 
     /// <inheritdoc/>
-    public Task<string?> StartAsync(int total, ClusterLook look, CancellationToken stop)
+    public Task<string?> StartAsync(int total, ClusterInfo info, CancellationToken stop)
     {
-        _attempts.Forget(look.Nodes);
+        _attempts.Forget(info.Nodes);
         string? problem = null;
-        for (var (number, missing) = (1, total - look.Nodes.Count); missing > 0; number++)
+        for (var (number, missing) = (1, total - info.Nodes.Count); missing > 0; number++)
         {
             var name = string.Create(CultureInfo.InvariantCulture, $"n{number}");
-            if (look.Nodes.Any(node => node.Name == name))
+            if (info.Nodes.Any(node => node.Name == name))
             {
                 continue;
             }
 
             missing--;
-            problem ??= Start(name, number, look);
+            problem ??= Start(name, number, info);
         }
 
         return Task.FromResult(problem);
     }
 
     /// <inheritdoc/>
-    public async Task<string?> EndAsync(NodeLook node, int left, CancellationToken stop)
+    public async Task<string?> EndAsync(NodeInfo node, int left, CancellationToken stop)
     {
         if (cluster.Find(node.Name) is not { } running)
         {
@@ -48,7 +48,7 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
         return null;
     }
 
-    private string? Start(string name, int number, ClusterLook look)
+    private string? Start(string name, int number, ClusterInfo info)
     {
         var directory = Path.Combine(dataDir, name);
         if (cluster.Find(name) is not null || NodeDirectory.PidIn(directory, directory) is not null)
@@ -56,9 +56,9 @@ internal sealed class DevFleet(DevCluster cluster, Func<int, HostPort, DevProces
             return null;
         }
 
-        if (look.JoinAddress is not { } member)
+        if (info.JoinAddress is not { } member)
         {
-            return ClusterLook.NoJoinAddress;
+            return ClusterInfo.NoJoinAddress;
         }
 
         var problem = _attempts.ProblemOf(name, cluster.LastLineOf(name));

@@ -4,8 +4,8 @@ namespace Flotilla.Cli.Scaling;
 internal interface IFleet
 {
     /// <summary>Starts the missing nodes, each so that it joins by itself. Returns null, or the reason for a failure.</summary>
-    Task<string?> StartAsync(int total, ClusterLook look, CancellationToken stop);
+    Task<string?> StartAsync(int total, ClusterInfo info, CancellationToken stop);
 
     /// <summary>Ends a node that is a member of no shard. Returns null, or the reason for a failure.</summary>
-    Task<string?> EndAsync(NodeLook node, int left, CancellationToken stop);
+    Task<string?> EndAsync(NodeInfo node, int left, CancellationToken stop);
 }

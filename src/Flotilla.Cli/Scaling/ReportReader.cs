@@ -13,10 +13,10 @@ internal sealed class ReportReader(ReportSection report)
     private const int LateMs = 1000;
 
     /// <summary>Extracts the facts for a decision.</summary>
-    public ClusterLook Look() => new(
+    public ClusterInfo Describe() => new(
         report.Time,
-        [.. report.Cluster.Nodes.Where(IsThere).Select(Look).OrderBy(static node => node.Name, NodeOrder.Instance)],
-        [.. report.Cluster.Shards.Where(static shard => shard.State != "retired").Select(Look)],
+        [.. report.Cluster.Nodes.Where(IsThere).Select(Describe).OrderBy(static node => node.Name, NodeOrder.Instance)],
+        [.. report.Cluster.Shards.Where(static shard => shard.State != "retired").Select(Describe)],
         report.NextShard,
         Load())
     {
@@ -47,7 +47,7 @@ internal sealed class ReportReader(ReportSection report)
         return first < 0 ? report.Time : first == 0 ? 0 : report.Past.From + ((long)first * report.Past.Step);
     }
 
-    private static ShardLook Look(ShardPart shard) => new(shard.Shard)
+    private static ShardInfo Describe(ShardPart shard) => new(shard.Shard)
     {
         Voters = shard.Voters,
         HasLeader = shard.Leader is not null,
@@ -55,7 +55,7 @@ internal sealed class ReportReader(ReportSection report)
         IsChanging = shard.State != "active" || shard.Learners.Count > 0,
     };
 
-    private NodeLook Look(NodePart node) => new(node.Id, node.Http, node.Leads, node.Replicas)
+    private NodeInfo Describe(NodePart node) => new(node.Id, node.Http, node.Leads, node.Replicas)
     {
         Rpc = HostPort.TryParse(node.Rpc, out var rpc, out _) ? rpc : null,
         IsAlive = node.Alive,
@@ -63,15 +63,15 @@ internal sealed class ReportReader(ReportSection report)
         IsDiskLow = report.Numbers.Nodes.GetValueOrDefault(node.Id) is { DiskUsed: > 0, DiskFree: < LowDisk },
     };
 
-    private List<LoadLook> Load()
+    private List<LoadInfo> Load()
     {
-        var load = new List<LoadLook>();
+        var load = new List<LoadInfo>();
         var reads = report.Past.Total["reads"];
         var end = (int)Math.Min(reads.Length, (report.Time - LateMs - report.Past.From) / report.Past.Step);
         for (var i = end - 1; i >= 0 && reads[i] is { } read; i--)
         {
             var nodes = Math.Max(1, report.Past.Nodes.Values.Count(node => node["reads"][i] is not null));
-            load.Add(new LoadLook(
+            load.Add(new LoadInfo(
                 read + Of("writes", i) + Of("excess", i),
                 TimeSpan.FromMicroseconds(Math.Max(Of("readP99", i), Of("writeP99", i))),
                 (long?)report.Past.Total["keys"][i],

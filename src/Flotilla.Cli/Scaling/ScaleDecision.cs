@@ -37,14 +37,14 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
     private sealed record Need(int Nodes, string Limit, string Why);
 
     /// <summary>Makes the decision.</summary>
-    public static ScaleDecision Of(ClusterLook look, ScaleRules rules)
+    public static ScaleDecision Of(ClusterInfo info, ScaleRules rules)
     {
-        if (Refusal(look) is { } refusal)
+        if (Refusal(info) is { } refusal)
         {
             return new(null, refusal);
         }
 
-        var (nodes, shards, perNode) = (look.Nodes.Count, look.Shards.Count, rules.ShardsPerNode);
+        var (nodes, shards, perNode) = (info.Nodes.Count, info.Shards.Count, rules.ShardsPerNode);
         if (shards > nodes * perNode && nodes >= rules.MinNodes)
         {
             var enough = (shards + nodes - 1) / nodes;
@@ -52,48 +52,48 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
                 + $"get none: remove some with flotilla remove-shard, or use flotilla autoscale --shards-per-node {enough}.");
         }
 
-        var count = (int)Math.Ceiling(rules.For.TotalSeconds / ClusterLook.StretchSeconds);
-        if (look.Load.Count < count)
+        var count = (int)Math.Ceiling(rules.For.TotalSeconds / ClusterInfo.StretchSeconds);
+        if (info.Load.Count < count)
         {
             return new(null, $"The load is not known for {Readers.Show(rules.For)} yet.");
         }
 
         // Latency has no total to divide by a limit, so it asks for one node more than the nodes that have shards.
-        var stretches = look.Load.TakeLast(count).ToArray();
+        var stretches = info.Load.TakeLast(count).ToArray();
         var now = (All: nodes, Serving: shards / perNode);
         var least = stretches.Select(load => NeedOf(load, rules, now, 1)).MinBy(static need => need.Nodes)!;
         var most = stretches.Select(load => NeedOf(load, rules, now, KeepShare)).MaxBy(static need => need.Nodes)!;
         var (up, down) = (Clamp(least.Nodes), Clamp(most.Nodes));
 
         // Removed nodes get no replicas, so the others must be as many as a shard has replicas.
-        var hosts = look.Replicas + look.Nodes.SkipLast(1).Count(static node => node.IsDrained);
+        var hosts = info.Replicas + info.Nodes.SkipLast(1).Count(static node => node.IsDrained);
         var wanted = up > nodes ? up : Math.Min(nodes, Math.Max(down, hosts));
         var isWhole = shards >= nodes * perNode;
         if (wanted == nodes && isWhole)
         {
             return new(null, least.Nodes > nodes
                 ? $"{nodes} nodes are as many as --max-nodes allows, but {least.Limit} would need more."
-                : down < nodes ? $"Fewer nodes would do, but each shard has {look.Replicas} replicas."
+                : down < nodes ? $"Fewer nodes would do, but each shard has {info.Replicas} replicas."
                 : $"The load suits {nodes} nodes.");
         }
 
-        if (wanted < nodes && ThinShard(look) is { } thin)
+        if (wanted < nodes && ThinShard(info) is { } thin)
         {
-            return new(null, $"Shard {thin.Number} has {thin.Voters.Count} replicas, and others have {look.Replicas}: "
+            return new(null, $"Shard {thin.Number} has {thin.Voters.Count} replicas, and others have {info.Replicas}: "
                 + "no node is removed before it has as many. "
                 + $"To add one: flotilla add-node NODE ADDRESS --shard {thin.Number}");
         }
 
         var coolDownMs = (long)rules.CoolDown.TotalMilliseconds;
-        var restedMs = coolDownMs + (isWhole ? look.LastChangeMs : wanted < nodes ? look.LastCameMs : look.LastWentMs);
-        if (look.TimeMs < restedMs)
+        var restedMs = coolDownMs + (isWhole ? info.LastChangeMs : wanted < nodes ? info.LastCameMs : info.LastWentMs);
+        if (info.TimeMs < restedMs)
         {
             var at = DateTimeOffset.FromUnixTimeMilliseconds(restedMs).ToString("HH:mm:ss", CultureInfo.InvariantCulture);
             var what = wanted == nodes ? "Not every node has its shards" : $"{wanted} nodes would suit the load";
             return new(null, $"{what}, but the cluster has just changed: not before {at} UTC.");
         }
 
-        if (look.TimeMs < look.LastChangeMs + coolDownMs && wanted > nodes)
+        if (info.TimeMs < info.LastChangeMs + coolDownMs && wanted > nodes)
         {
             wanted = nodes;
         }
@@ -110,51 +110,51 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
     }
 
     /// <summary>True if a shard lacks a replica and some node could hold it.</summary>
-    private static ShardLook? ThinShard(ClusterLook look) =>
-        look.Shards.FirstOrDefault(shard =>
-            shard.Voters.Count < Math.Min(look.Replicas, look.Nodes.Count(static node => !node.IsDrained)));
+    private static ShardInfo? ThinShard(ClusterInfo info) =>
+        info.Shards.FirstOrDefault(shard =>
+            shard.Voters.Count < Math.Min(info.Replicas, info.Nodes.Count(static node => !node.IsDrained)));
 
     /// <summary>Describes a problem or an unfinished change; null if there is none.</summary>
-    private static string? Refusal(ClusterLook look)
+    private static string? Refusal(ClusterInfo info)
     {
-        if (look.Nodes.Count == 0 || look.Shards.Count == 0)
+        if (info.Nodes.Count == 0 || info.Shards.Count == 0)
         {
             return "No shard is known yet.";
         }
 
-        if (look.Nodes.FirstOrDefault(static node => !node.IsAlive) is { } dead)
+        if (info.Nodes.FirstOrDefault(static node => !node.IsAlive) is { } dead)
         {
             return $"{dead.Name} does not answer: start it again, or remove it with: {ShellLine.Of("flotilla remove-node", dead.Name)}";
         }
 
-        if (look.Nodes.FirstOrDefault(static node => node.IsDiskLow) is { } full)
+        if (info.Nodes.FirstOrDefault(static node => node.IsDiskLow) is { } full)
         {
             return $"The disk of {full.Name} is nearly full, and slots that move need room: free some first.";
         }
 
-        if (look.Shards.FirstOrDefault(static shard => !shard.HasLeader) is { } silent)
+        if (info.Shards.FirstOrDefault(static shard => !shard.HasLeader) is { } silent)
         {
             return $"Shard {silent.Number} has no leader.";
         }
 
-        if (look.IsPaused)
+        if (info.IsPaused)
         {
             return "Moves of slots are paused. They go on with: flotilla ring upgrade";
         }
 
-        var isSettling = look.TimeMs < look.LastChangeMs + SettleMs;
-        if (look.IsMoving || isSettling || look.Shards.Any(static shard => shard.IsChanging))
+        var isSettling = info.TimeMs < info.LastChangeMs + SettleMs;
+        if (info.IsMoving || isSettling || info.Shards.Any(static shard => shard.IsChanging))
         {
             return "Shards or slots are still moving.";
         }
 
         // Moving slots briefly close a register epoch, so check this after the moves.
-        var switching = look.Shards.FirstOrDefault(static shard => shard.IsSwitching);
+        var switching = info.Shards.FirstOrDefault(static shard => shard.IsSwitching);
         return switching is null ? null : $"Shard {switching.Number} is switching its mode.";
     }
 
     /// <summary>The number of nodes for one period, with each limit multiplied by a share.</summary>
-    private static Need NeedOf(LoadLook load, ScaleRules rules, (int All, int Serving) now, double share)
+    private static Need NeedOf(LoadInfo load, ScaleRules rules, (int All, int Serving) now, double share)
     {
         var serving = now.Serving;
         var needs = new List<Need> { new(1, "", "") };

@@ -7,21 +7,21 @@ internal abstract record ScaleStep
     internal sealed record StartNodes(int Total) : ScaleStep;
 
     /// <summary>Add a shard at a node.</summary>
-    internal sealed record AddShard(int Number, NodeLook At) : ScaleStep;
+    internal sealed record AddShard(int Number, NodeInfo At) : ScaleStep;
 
     /// <summary>Remove a shard; its slots go to the others.</summary>
     internal sealed record RemoveShard(int Number) : ScaleStep;
 
     /// <summary>Remove a node from its shards, and end it once other nodes have its replicas.</summary>
-    internal sealed record EndNode(NodeLook Node, int Left) : ScaleStep;
+    internal sealed record EndNode(NodeInfo Node, int Left) : ScaleStep;
 
     /// <summary>
     /// Returns the next step; null if the cluster has the wanted size. Nodes are added before their shards and removed after
     /// them; the newest go first.
     /// </summary>
-    public static ScaleStep? Next(ClusterLook look, ScaleWish wish)
+    public static ScaleStep? Next(ClusterInfo info, ScaleWish wish)
     {
-        var (nodes, shards) = (look.Nodes, look.Shards);
+        var (nodes, shards) = (info.Nodes, info.Shards);
         if (nodes.Count < wish.Nodes)
         {
             return new StartNodes(wish.Nodes);
@@ -33,7 +33,7 @@ internal abstract record ScaleStep
             // Choose among equal nodes by name, so that a second controller asks for the same shard at the same node.
             var idle = nodes.OrderBy(static node => node.IsDrained).ThenBy(static node => node.Replicas)
                 .ThenBy(static node => node.Leads).ThenBy(static node => node.Name, NodeOrder.Instance).First();
-            return new AddShard(look.NextShard, idle);
+            return new AddShard(info.NextShard, idle);
         }
 
         if (shards.Count > wish.Shards)

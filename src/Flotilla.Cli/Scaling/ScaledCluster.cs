@@ -26,7 +26,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     public TimeProvider Time => options.TimeProvider;
 
     /// <summary>Reads the state of the cluster, or returns why no node answers.</summary>
-    public async Task<(ClusterLook? Look, string? Problem)> LookAsync(CancellationToken stop)
+    public async Task<(ClusterInfo? Info, string? Problem)> DescribeAsync(CancellationToken stop)
     {
         var (answer, problem) = await AskAsync((at, cancel) => _http.GetAsync(new Uri($"http://{at}/console/report"), cancel), stop);
         if (answer is null)
@@ -39,9 +39,9 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
             try
             {
                 var report = await answer.Content.ReadAsByteArrayAsync(stop);
-                var look = new ReportReader(JsonSerializer.Deserialize(report, ConsoleJson.Default.ReportSection)!).Look();
-                _known = [.. look.Nodes.Select(AddressOf).OfType<HostPort>()];
-                return (look, null);
+                var info = new ReportReader(JsonSerializer.Deserialize(report, ConsoleJson.Default.ReportSection)!).Describe();
+                _known = [.. info.Nodes.Select(AddressOf).OfType<HostPort>()];
+                return (info, null);
             }
             catch (Exception e) when (e is JsonException or NullReferenceException or KeyNotFoundException)
             {
@@ -72,7 +72,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     }
 
     /// <summary>Adds a shard at a node. Returns null, or the reason for a failure.</summary>
-    public async Task<string?> AddShardAsync(int number, NodeLook at, CancellationToken stop) =>
+    public async Task<string?> AddShardAsync(int number, NodeInfo at, CancellationToken stop) =>
         ErrorIn(await _client.AddShardAsync(number, AddressOf(at), stop));
 
     /// <summary>Removes a shard. Returns null, or the reason for a failure.</summary>
@@ -96,7 +96,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
         _client.Dispose();
     }
 
-    private static HostPort? AddressOf(NodeLook node) => HostPort.TryParse(node.Http, out var address, out _) ? address : null;
+    private static HostPort? AddressOf(NodeInfo node) => HostPort.TryParse(node.Http, out var address, out _) ? address : null;
 
     private static string? ErrorIn<T>(DocumentResult<T> result)
         where T : class => RefusedException.Check(result).Document is not null ? null : result.Error?.Message ?? result.Outcome.ToString();

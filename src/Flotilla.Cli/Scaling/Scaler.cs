@@ -30,7 +30,7 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
             {
                 try
                 {
-                    await LookAsync(stop);
+                    await TickAsync(stop);
                 }
                 catch (Exception e) when (!stop.IsCancellationRequested && !(EndsWhenRefused && e is RefusedException))
                 {
@@ -47,16 +47,16 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
         }
     }
 
-    private async Task LookAsync(CancellationToken stop)
+    private async Task TickAsync(CancellationToken stop)
     {
-        var (look, problem) = await cluster.LookAsync(stop);
-        if (look is null)
+        var (info, problem) = await cluster.DescribeAsync(stop);
+        if (info is null)
         {
             await SayAsync(problem!, stop);
             return;
         }
 
-        var decision = ScaleDecision.Of(look, rules);
+        var decision = ScaleDecision.Of(info, rules);
         if (decision.Wish is not { } wish)
         {
             await SayAsync(decision.Why, stop);
@@ -70,9 +70,9 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
             await SayAsync(decision.Why, stop);
         }
 
-        if (fleet is not null && ScaleStep.Next(look, wish) is { } step)
+        if (fleet is not null && ScaleStep.Next(info, wish) is { } step)
         {
-            var refusal = await TakeAsync(step, look, stop);
+            var refusal = await TakeAsync(step, info, stop);
             if (refusal is not null)
             {
                 await SayAsync(refusal, stop);
@@ -81,12 +81,12 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
     }
 
     /// <summary>Takes a step, or begins it. Returns null, or the reason for a failure.</summary>
-    private async Task<string?> TakeAsync(ScaleStep step, ClusterLook look, CancellationToken stop)
+    private async Task<string?> TakeAsync(ScaleStep step, ClusterInfo info, CancellationToken stop)
     {
         switch (step)
         {
             case ScaleStep.StartNodes start:
-                return await fleet!.StartAsync(start.Total, look, stop);
+                return await fleet!.StartAsync(start.Total, info, stop);
             case ScaleStep.AddShard add:
                 return await cluster.AddShardAsync(add.Number, add.At, stop);
             case ScaleStep.RemoveShard remove:

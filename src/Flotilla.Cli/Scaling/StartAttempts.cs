@@ -32,7 +32,7 @@ internal sealed class StartAttempts
     }
 
     /// <summary>Forgets the attempts of nodes that are in the cluster.</summary>
-    public void Forget(IEnumerable<NodeLook> nodes)
+    public void Forget(IEnumerable<NodeInfo> nodes)
     {
         foreach (var node in nodes)
         {

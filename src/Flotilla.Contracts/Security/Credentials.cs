@@ -13,7 +13,7 @@ public sealed class Credentials
     internal const string NodeFile = "node.crt";
     internal const string NodeKeyFile = "node.key";
 
-    private const int LookEveryMs = 1000;
+    private const int PollIntervalMs = 1000;
 
     private readonly Lock _gate = new();
     private readonly string? _authorities;
@@ -23,7 +23,7 @@ public sealed class Credentials
     private CertificateFiles _files;
     private CertificateFile? _trusted;
     private CertificateSet _set;
-    private long _lookedAt;
+    private long _checkedAt;
     private string? _mismatch;
     private volatile string? _problem;
 
@@ -71,14 +71,14 @@ public sealed class Credentials
 
     /// <summary>The certificates of a second ago at most. Costs nothing, so that each request can ask.</summary>
     internal CertificateSet Recent =>
-        Environment.TickCount64 - Volatile.Read(ref _lookedAt) < LookEveryMs ? Volatile.Read(ref _set) : Set;
+        Environment.TickCount64 - Volatile.Read(ref _checkedAt) < PollIntervalMs ? Volatile.Read(ref _set) : Set;
 
     /// <summary>The present certificates. Never throws: while the files can't be used, the earlier ones stay.</summary>
     internal CertificateSet Set
     {
         get
         {
-            Volatile.Write(ref _lookedAt, Environment.TickCount64);
+            Volatile.Write(ref _checkedAt, Environment.TickCount64);
             lock (_gate)
             {
                 Refresh();

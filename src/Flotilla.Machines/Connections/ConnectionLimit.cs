@@ -13,7 +13,7 @@ public sealed partial class ConnectionLimit
     internal const int IdleMs = 1000;
 
     // How many connections are checked for each new one, which bounds the cost of a flood. The next check continues behind the last one.
-    private const int MaxLooks = 64;
+    private const int MaxVisits = 64;
     private const int LogPeriodMs = 60_000;
     private const int FailureMs = 10_000;
     private const string Raise =
@@ -99,7 +99,7 @@ public sealed partial class ConnectionLimit
                 IsAtLimit(Listener, _most, _effect, _remedy);
             }
 
-            if (CloseIdle(MaxLooks, 1) > 0 || _connections.Count < _most + _extra)
+            if (CloseIdle(MaxVisits, 1) > 0 || _connections.Count < _most + _extra)
             {
                 return true;
             }
@@ -147,14 +147,14 @@ public sealed partial class ConnectionLimit
                 NotTaken(Listener, reason, Raise);
             }
 
-            _ = CloseIdle(_connections.Count, MaxLooks);
+            _ = CloseIdle(_connections.Count, MaxVisits);
         }
     }
 
-    private int CloseIdle(int looks, int wanted)
+    private int CloseIdle(int visits, int wanted)
     {
         var closed = 0;
-        for (looks = Math.Min(looks, _connections.Count); looks > 0 && closed < wanted; looks--)
+        for (visits = Math.Min(visits, _connections.Count); visits > 0 && closed < wanted; visits--)
         {
             var next = _connections.First!;
             _connections.RemoveFirst();

@@ -44,7 +44,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
         var seen = new long[loops.Count];
         while (SleepUntilNeeded())
         {
-            if (!Look(seen))
+            if (!Check(seen))
             {
                 // A loop that begins to wait after this line wakes the thread again, and one that began before is found by the next.
                 _ = Interlocked.Exchange(ref _isWatching, 0);
@@ -74,7 +74,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
     }
 
     /// <summary>Rescues the loops that still wait as at the last look. Returns whether any loop has waited since then.</summary>
-    private bool Look(long[] seen)
+    private bool Check(long[] seen)
     {
         var isNeeded = false;
         for (var i = 0; i < seen.Length; i++)

@@ -10,7 +10,7 @@ namespace Flotilla.Machines.RocksDb;
 /// </remarks>
 internal sealed class MergeGate(FileDisk files)
 {
-    private const int LookEveryMs = 1000;
+    private const int PollIntervalMs = 1000;
 
     /// <summary>RocksDB deletes the inputs of a merge soon after it has reported its end.</summary>
     private const int DeletedAfterMs = 1000;
@@ -74,7 +74,7 @@ internal sealed class MergeGate(FileDisk files)
         {
             while (_isClosed && _requests == 0 && files.FreeBytes < bytes)
             {
-                _ = Monitor.Wait(_gate, LookEveryMs);
+                _ = Monitor.Wait(_gate, PollIntervalMs);
             }
         }
     }

@@ -31,7 +31,7 @@ internal sealed class Silences(
     private static readonly TimeSpan DefaultRemovalTimeout = TimeSpan.FromMinutes(10);
 
     private volatile ImmutableDictionary<NodeId, Silence> _nodes = ImmutableDictionary<NodeId, Silence>.Empty;
-    private Instant _lookedAt = NodeClock.Now;
+    private Instant _checkedAt = NodeClock.Now;
 
     /// <summary>Whether a node answers, and does not say that it makes no progress.</summary>
     public bool Works(NodeId node) => cluster.IsAlive(node) && cluster.TraitsOf(node) is not { IsStalled: true };
@@ -78,12 +78,12 @@ internal sealed class Silences(
         !directory.IsNone && cluster.DirectoryOf(node) is { IsNone: false } present && present != directory;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var others = cluster.Nodes.Keys.Where(node => node != cluster.Self).ToList();
         var hearsOthers = others.Exists(cluster.IsAlive);
-        var ms = hearsOthers ? Math.Min(NodeClock.Now.MsSince(_lookedAt), 2 * PeriodMs) : 0;
-        _lookedAt = NodeClock.Now;
+        var ms = hearsOthers ? Math.Min(NodeClock.Now.MsSince(_checkedAt), 2 * PeriodMs) : 0;
+        _checkedAt = NodeClock.Now;
         _nodes = others.ToImmutableDictionary(static node => node, node =>
         {
             var before = _nodes.GetValueOrDefault(node);

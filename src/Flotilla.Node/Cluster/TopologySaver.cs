@@ -22,7 +22,7 @@ internal sealed class TopologySaver(Action<byte[]> write) : PeriodicTask(What)
     public void KeepAtEnd() => Obstacles.Try(What, Write);
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         Write();
         return new(Period);

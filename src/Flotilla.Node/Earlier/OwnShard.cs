@@ -58,7 +58,7 @@ internal sealed class OwnShard(
     private string? _said;
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         if (host.Replicas.Any(hosted => hosted.Genesis.Shard == single.Shard))
         {

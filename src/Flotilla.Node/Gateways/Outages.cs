@@ -6,7 +6,7 @@ namespace Flotilla.Node.Gateways;
 
 /// <summary>
 /// Finds the shards that do not answer this node, and for how long. A missing leader or majority is only a reason to ask: another node may
-/// pass requests on, and in mode async one replica is enough. One task calls <see cref="Look"/>; any thread may call the rest.
+/// pass requests on, and in mode async one replica is enough. One task calls <see cref="Check"/>; any thread may call the rest.
 /// </summary>
 /// <remarks>Time is counted in looks, so a pause of this process is no outage of a shard.</remarks>
 /// <param name="cluster">The shards and nodes.</param>
@@ -15,7 +15,7 @@ namespace Flotilla.Node.Gateways;
 internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>> probe, double requestTimeoutMs)
 {
     /// <summary>The time between two looks.</summary>
-    public const int LookMs = 500;
+    public const int PollIntervalMs = 500;
 
     /// <summary>A failover takes less, even with a split vote.</summary>
     private const int FailoverMs = 3000;
@@ -39,7 +39,7 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
         Outcome.Of(ResultCode.NoQuorum, $"shard {route.Shard} is down; nothing was written");
 
     /// <summary>Asks the shards that lack a leader or a majority.</summary>
-    public void Look()
+    public void Check()
     {
         var outages = new Dictionary<ShardRoute, Outage>();
         foreach (var route in cluster.Table.Shards.Where(IsInTrouble))
@@ -47,7 +47,7 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
             var known = _outages.GetValueOrDefault(route);
             var isAsking = known is { Probe.IsCompleted: false };
             outages[route] = known is null || known.HasEnded ? new Outage(0, probe(route))
-                : new Outage(known.Ms + LookMs, isAsking ? known.Probe : probe(route));
+                : new Outage(known.Ms + PollIntervalMs, isAsking ? known.Probe : probe(route));
         }
 
         _outages = outages;

@@ -21,7 +21,7 @@ internal sealed class ShardProbes : IShardProbes
     private readonly ClusterState _cluster;
     private readonly PeerTransport _transport;
 
-    /// <summary>Creates it. It finds outages once something calls <see cref="Outages.Look"/>.</summary>
+    /// <summary>Creates it. It finds outages once something calls <see cref="Outages.Check"/>.</summary>
     public ShardProbes(
         ClusterState cluster, PeerTransport transport, ITargets targets, CallRunner runner, CallMeter meter, TimeSpan requestTimeout)
     {

@@ -18,7 +18,7 @@ internal sealed class ClockWatch(NodeId self, PeerTransport transport, ClusterCl
     protected override bool IsVital => false;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         agreed.Refresh();
         LogStep();

@@ -31,7 +31,7 @@ internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTa
     protected override bool IsVital => false;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         StatusProblem[] problems = [.. Problems];
         foreach (var problem in problems.Except(_logged))

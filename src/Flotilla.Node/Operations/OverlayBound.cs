@@ -32,7 +32,7 @@ internal sealed class OverlayBound(
     private Instant _freesAt;
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var overlays = replicas.Host.Replicas
             .Select(static hosted => (hosted.Genesis.Shard, hosted.View.Epoch))

@@ -38,7 +38,7 @@ internal sealed class RollbackWatch(
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
-    private const int LooksUntilForeign = 10; // Enough for the node that is the member to return from a restart.
+    private const int ChecksUntilForeign = 10; // Enough for the node that is the member to return from a restart.
 
     private readonly ConcurrentDictionary<GroupId, IReadOnlyList<KnownPromise>> _promises = [];
     private readonly Dictionary<GroupId, (Term Term, LogIndex Commit)> _asked = [];
@@ -47,7 +47,7 @@ internal sealed class RollbackWatch(
     private volatile string? _reason = files.Reason;
     private volatile string? _obstacle;
     private bool _hasTold;
-    private int _foreignLooks;
+    private int _foreignChecks;
 
     /// <summary>The problem, for an operator; null if there is none.</summary>
     public string? Warning => _reason is not { } reason ? null
@@ -67,7 +67,7 @@ internal sealed class RollbackWatch(
     }
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         Keep();
         foreach (var hosted in host.Replicas)
@@ -95,13 +95,13 @@ internal sealed class RollbackWatch(
         return Period;
     }
 
-    private bool IsForeign => _foreignLooks >= LooksUntilForeign;
+    private bool IsForeign => _foreignChecks >= ChecksUntilForeign;
 
     /// <summary>Whether the directory is another cluster's. Several checks in a row must say so, because nodes come and go.</summary>
     private string? Foreign()
     {
         var reason = OtherDirectories.Refusal(host.Replicas, transport.Links);
-        _foreignLooks = reason is null ? 0 : _foreignLooks + 1;
+        _foreignChecks = reason is null ? 0 : _foreignChecks + 1;
         return IsForeign ? reason : null;
     }
 

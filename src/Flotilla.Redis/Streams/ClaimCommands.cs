@@ -4,7 +4,7 @@ namespace Flotilla.Redis.Streams;
 internal sealed class ClaimCommands(DataRun call)
 {
     private const int DefaultCount = 100;
-    private const int LooksPerClaim = 10;
+    private const int VisitsPerClaim = 10;
 
     private readonly List<(StreamId Id, ReadOnlyMemory<byte> Fields)> _claimed = [];
     private readonly List<StreamId> _deleted = [];
@@ -44,9 +44,9 @@ internal sealed class ClaimCommands(DataRun call)
             return;
         }
 
-        var looks = (int)Math.Min(most * LooksPerClaim, DataRun.MaxSteps);
-        var ids = group.Pending.Between(first, StreamId.Max, looks + 1).Select(static pending => pending.Id).ToList();
-        var passed = Claim(group, [.. ids.Take(looks)], most);
+        var visits = (int)Math.Min(most * VisitsPerClaim, DataRun.MaxSteps);
+        var ids = group.Pending.Between(first, StreamId.Max, visits + 1).Select(static pending => pending.Id).ToList();
+        var passed = Claim(group, [.. ids.Take(visits)], most);
         call.Reply.Array(3);
         call.Reply.Id(ids.ElementAtOrDefault(passed));
         ReplyClaimed();

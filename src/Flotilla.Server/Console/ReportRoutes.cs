@@ -12,7 +12,7 @@ namespace Flotilla.Server.Console;
 internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
 {
     private const int TimeoutMs = 1000;
-    private const int LookMs = 20;
+    private const int PollIntervalMs = 20;
 
     /// <summary>Asks every node. Answers when all live nodes have answered, at the latest after a second.</summary>
     public async Task Report(HttpExchange exchange)
@@ -27,7 +27,7 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
         told.Ask();
         while (Machine.Current.GetElapsedTime(asked).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(told.All, ms))
         {
-            await Machine.Current.Delay(LookMs);
+            await Machine.Current.Delay(PollIntervalMs);
         }
 
         var (view, all, now) = (gateway.View, told.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());

@@ -11,13 +11,13 @@ namespace Flotilla.Server.Grpc;
 internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
 {
     // The gateway has snapshots but no events, so changes are found by polling. This interval limits the delay.
-    private static readonly TimeSpan Look = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(100);
 
     /// <summary>Sends events until the caller disconnects.</summary>
     public async Task StreamAsync(
         TimeSpan interval, RpcStreamWriter<MonitorEvent> writer, Func<bool> mayGoOn, CancellationToken cancellation)
     {
-        using var timer = new PeriodicTimer(Look, time);
+        using var timer = new PeriodicTimer(PollInterval, time);
         MonitorEvent? sent = null;
         var sentAt = 0L;
         ClusterView? seen = null;

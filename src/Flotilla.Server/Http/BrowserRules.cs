@@ -63,12 +63,12 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
 {
     private const string Nothing = "Nothing was read or written.";
 
-    private readonly bool _looksAtHost = isLoopback || allowed.Count > 0;
+    private readonly bool _checksHost = isLoopback || allowed.Count > 0;
 
     /// <summary>A quick check of <c>Host</c> for each request, without allocations. True if the header is certainly valid.</summary>
     public bool Takes(string? host)
     {
-        if (!_looksAtHost || string.IsNullOrEmpty(host))
+        if (!_checksHost || string.IsNullOrEmpty(host))
         {
             return true;
         }

@@ -18,8 +18,8 @@ internal static class InfoCommand
 {
     /// <summary>The age up to which the report of another node tells the keys of a shard, and how long a new one is awaited.</summary>
     private const int ReportMs = 1000;
-    private const int ReportLookMs = 10;
-    private const int ReportLooks = 25;
+    private const int ReportPollIntervalMs = 10;
+    private const int ReportPolls = 25;
 
     private static readonly string[] Sections =
         ["Server", "Clients", "Memory", "Persistence", "Stats", "Replication", "CPU", "Commandstats", "Errorstats", "Cluster", "Keyspace"];
@@ -132,20 +132,20 @@ internal static class InfoCommand
             ? new ShardKeys(here.Keys, here.Expiring, here.Databases)
             : null);
         var isLost = Array.Exists(shards, shard => !shard.Voters.Except(view.Silent).Any());
-        for (var looks = 0; Array.IndexOf(counts, null) >= 0; looks++)
+        for (var polls = 0; Array.IndexOf(counts, null) >= 0; polls++)
         {
-            if (served.Reports is not { } reports || looks > ReportLooks || isLost)
+            if (served.Reports is not { } reports || polls > ReportPolls || isLost)
             {
                 return [];
             }
 
-            if (looks == 1)
+            if (polls == 1)
             {
                 reports.Ask();
                 await client.FlushAsync();
             }
 
-            await Machine.Current.Delay(looks == 0 ? 0 : ReportLookMs);
+            await Machine.Current.Delay(polls == 0 ? 0 : ReportPollIntervalMs);
             var told = reports.All;
             counts = [.. counts.Zip(shards, (known, shard) => known ?? CountOf(shard.Shard, told))];
         }

@@ -17,7 +17,7 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 internal static class LongReplies
 {
-    private const int LookMs = 1;
+    private const int PollIntervalMs = 1;
 
     private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(5);
 
@@ -57,7 +57,7 @@ internal static class LongReplies
                 return true;
             }
 
-            await Machine.Current.Delay(LookMs);
+            await Machine.Current.Delay(PollIntervalMs);
         }
 
         return false;

@@ -23,7 +23,7 @@ internal sealed partial class RedisClient
     private const int PacketBytes = 1024;
 
     private const int NodeTimeoutMs = 20_000;
-    private const int NodeLookMs = 100;
+    private const int NodePollIntervalMs = 100;
 
     private (int Commands, int Replies, bool MayHaveWrite) _arrival; // A write behind its first command.
     private (RedisCommand? Entry, bool Runs) _replying;
@@ -180,7 +180,7 @@ internal sealed partial class RedisClient
     {
         await FinishPipelineAsync();
         await FlushAsync();
-        for (var waitedMs = 0; _server.IsLoading || !_server.Options.KnowsUsers(); waitedMs += NodeLookMs)
+        for (var waitedMs = 0; _server.IsLoading || !_server.Options.KnowsUsers(); waitedMs += NodePollIntervalMs)
         {
             if (waitedMs >= NodeTimeoutMs || HasEnded)
             {
@@ -188,7 +188,7 @@ internal sealed partial class RedisClient
                 return false;
             }
 
-            await Machine.Current.Delay(NodeLookMs);
+            await Machine.Current.Delay(NodePollIntervalMs);
         }
 
         return true;

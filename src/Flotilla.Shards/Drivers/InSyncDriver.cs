@@ -47,7 +47,7 @@ internal sealed class InSyncDriver(ReplicaContext context, InSyncGate gate, Prop
         else if (writes.HasHeld || Ownership.NeedsAllInSync)
         {
             writes.Release(gate.HeldByAll(Raft, Ownership, LastApplied), Output);
-            if (Ownership.NeedsAllInSync && gate.Look(Raft, Ownership, LastApplied, Now) is { } step)
+            if (Ownership.NeedsAllInSync && gate.Check(Raft, Ownership, LastApplied, Now) is { } step)
             {
                 _ = moves.Propose(step);
             }

@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Drivers;
 /// <summary>Finds the transactions of a shard that their gateways have not ended (docs/internals/transactions.md).</summary>
 internal sealed class OverdueTransactions(ReplicaContext context, SyncModes modes) : ReplicaPart(context)
 {
-    private readonly List<(Instant At, LogIndex Applied)> _looks = [];
+    private readonly List<(Instant At, LogIndex Applied)> _samples = [];
 
     /// <summary>
     /// The parts and decisions that have outlived their patience. Call it regularly: their age counts from the first call that has seen
@@ -19,14 +19,14 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
     public (Part[] Parts, Decision[] Decisions) Find(Instant now)
     {
         var held = modes.HeldByAll ?? LastApplied;
-        _looks.Add((now, LastApplied));
-        _looks.RemoveRange(0, Math.Max(0, _looks.FindLastIndex(look => now.MsSince(look.At) >= TransactionAttempt.MaxTimeoutMs)));
+        _samples.Add((now, LastApplied));
+        _samples.RemoveRange(0, Math.Max(0, _samples.FindLastIndex(sample => now.MsSince(sample.At) >= TransactionAttempt.MaxTimeoutMs)));
         return !Leads ? ([], []) : (
             [.. Machine.Transactions.Parts.Where(part => IsOverdue(part.Attempt, part.Index) || IsOld(part))],
             [.. Machine.Transactions.Decisions.Where(decision => IsOverdue(decision.Attempt, decision.Index))]);
 
         bool IsOverdue(TransactionAttempt attempt, LogIndex index) =>
-            index <= held && index <= _looks.FindLast(look => now.MsSince(look.At) >= attempt.TimeoutMs).Applied;
+            index <= held && index <= _samples.FindLast(sample => now.MsSince(sample.At) >= attempt.TimeoutMs).Applied;
 
         bool IsOld(Part part) => part.Index <= held && Machine.LogTimeMs - part.LogTimeMs >= 2 * part.Attempt.TimeoutMs;
     }

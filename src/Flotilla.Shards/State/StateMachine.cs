@@ -314,13 +314,14 @@ public sealed partial class StateMachine
     }
 
     /// <summary>Whether a read of one key must wait; see <see cref="Part.HoldsUp"/>.</summary>
-    internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstLook) =>
-        Transactions.HolderOf(key)?.HoldsUp(firstLook, LogTimeMs) == true;
+    internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstBlockedAt) =>
+        Transactions.HolderOf(key)?.HoldsUp(firstBlockedAt, LogTimeMs) == true;
 
     /// <summary>A part that holds up a key that a page has, or would have if it existed; null for none.</summary>
-    internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstLook) => request.Keys is { } keys
-        ? keys.Where(key => HoldsUp(key, firstLook)).Select(Transactions.HolderOf).FirstOrDefault()
-        : Transactions.Parts.FirstOrDefault(part => part.HoldsUp(firstLook, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
+    internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstBlockedAt) => request.Keys is { } keys
+        ? keys.Where(key => HoldsUp(key, firstBlockedAt)).Select(Transactions.HolderOf).FirstOrDefault()
+        : Transactions.Parts.FirstOrDefault(
+        part => part.HoldsUp(firstBlockedAt, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
             key.Span.StartsWith(request.Prefix.Span) && BytewiseOrder.Instance.Compare(key, request.From) >= 0
             && (!page.More || BytewiseOrder.Instance.Compare(key, page.Records[^1].Key) <= 0))));
 

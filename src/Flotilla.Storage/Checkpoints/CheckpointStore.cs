@@ -91,7 +91,7 @@ public sealed class CheckpointStore
         // harmless. The log had not released anything yet, so the previous checkpoint, which a crash would restore, is as good.
         foreach (var group in found)
         {
-            store._files.Add(group.Value, store.Look(group));
+            store._files.Add(group.Value, store.Inspect(group));
         }
 
         return store;
@@ -221,7 +221,7 @@ public sealed class CheckpointStore
     /// <summary>Deletes an unneeded file. If this fails, the next checkpoint and the next start try again.</summary>
     internal void Abandon(string name) => _leftovers.Delete(name);
 
-    private CheckpointInfo Look(GroupId group)
+    private CheckpointInfo Inspect(GroupId group)
     {
         using var file = _disk.Open(CheckpointInfo.NameOf(group));
         _ = ReadHeader(file, group, out var info);

@@ -53,7 +53,7 @@ internal static class SnapshotCatalog
             for (var i = 0; i < found.Count; i++)
             {
                 var isNewest = i == found.Count - 1;
-                var (bytes, damage) = Look(disk, found[i]);
+                var (bytes, damage) = Inspect(disk, found[i]);
                 if (damage is not null && isNewest)
                 {
                     throw damage;
@@ -70,7 +70,7 @@ internal static class SnapshotCatalog
         (name.EndsWith(UnfinishedExtension, StringComparison.Ordinal) && SnapshotInfo.TryParse(name[..^UnfinishedExtension.Length], out _))
         || (name.EndsWith(ReceivedExtension, StringComparison.Ordinal) && SnapshotInfo.TryParse(name[..^ReceivedExtension.Length], out _));
 
-    private static (long Bytes, IOException? Damage) Look(IDisk disk, SnapshotInfo named)
+    private static (long Bytes, IOException? Damage) Inspect(IDisk disk, SnapshotInfo named)
     {
         using var file = disk.Open(named.FileName);
         var bytes = file.Length;

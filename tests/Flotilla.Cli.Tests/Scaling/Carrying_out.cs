@@ -73,8 +73,8 @@ public sealed class Carrying_out
         var told = Path.Combine(Terminal.TempDir(), "told");
         var fleet = new CommandFleet($"echo \"$FLOTILLA_REMOVED of $FLOTILLA_NODES\" >>'{told}';:", TextWriter.Null, new ManualClock());
         var stop = TestContext.Current.CancellationToken;
-        Assert.Null(await fleet.EndAsync(new NodeLook("n5", null, 0, 0), 4, stop));
-        Assert.Null(await fleet.StartAsync(5, new ClusterLook(0, [], [], 1, []), stop));
+        Assert.Null(await fleet.EndAsync(new NodeInfo("n5", null, 0, 0), 4, stop));
+        Assert.Null(await fleet.StartAsync(5, new ClusterInfo(0, [], [], 1, []), stop));
         Assert.Equal("n5 of 4\n of 5\n", await File.ReadAllTextAsync(told, stop));
     }
 
@@ -83,12 +83,12 @@ public sealed class Carrying_out
     {
         Needs.Linux();
         var called = Path.Combine(Terminal.TempDir(), "called");
-        var (clock, look, stop) = (new ManualClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
+        var (clock, info, stop) = (new ManualClock(), new ClusterInfo(0, [], [], 1, []), TestContext.Current.CancellationToken);
         var fleet = new CommandFleet($"echo $FLOTILLA_NODES >>'{called}'; exit 3;", TextWriter.Null, clock);
         foreach (var (second, total) in new[] { (0, 4), (2, 4), (59, 5), (60, 6), (119, 6) })
         {
             clock.Advance(TimeSpan.FromSeconds(second) - clock.Elapsed);
-            Assert.Contains("has ended with exit code 3", await fleet.StartAsync(total, look, stop), StringComparison.Ordinal);
+            Assert.Contains("has ended with exit code 3", await fleet.StartAsync(total, info, stop), StringComparison.Ordinal);
         }
 
         Assert.Equal("4\n6\n", await File.ReadAllTextAsync(called, stop));
@@ -99,24 +99,24 @@ public sealed class Carrying_out
     {
         Needs.Linux();
         var called = Path.Combine(Terminal.TempDir(), "called");
-        var (clock, look, stop) = (new ManualClock(), new ClusterLook(0, [], [], 1, []), TestContext.Current.CancellationToken);
+        var (clock, info, stop) = (new ManualClock(), new ClusterInfo(0, [], [], 1, []), TestContext.Current.CancellationToken);
         var output = new Pipe();
         await using var say = new StreamWriter(output.Writer.AsStream()) { AutoFlush = true };
         var fleet = new CommandFleet($"echo called >>'{called}'; echo running; exec sleep 1000;:", say, clock);
         foreach (var total in new[] { 5, 6 })
         {
-            var starting = fleet.StartAsync(total, look, stop);
+            var starting = fleet.StartAsync(total, info, stop);
             await clock.PassAsync(TimeSpan.FromSeconds(10));
             Assert.StartsWith("The command for 5 nodes still runs, and is ended after 10", await starting, StringComparison.Ordinal);
         }
 
         _ = await output.Reader.ReadAsync(stop);
         await clock.PassAsync(TimeSpan.FromSeconds(580));
-        Assert.StartsWith("The command for 5 nodes did not end", await fleet.StartAsync(6, look, stop), StringComparison.Ordinal);
+        Assert.StartsWith("The command for 5 nodes did not end", await fleet.StartAsync(6, info, stop), StringComparison.Ordinal);
         Assert.Equal("called\n", await File.ReadAllTextAsync(called, stop));
 
         using var interrupt = new CancellationTokenSource();
-        var interrupted = new CommandFleet("exec sleep 1000;:", TextWriter.Null, clock).StartAsync(6, look, interrupt.Token);
+        var interrupted = new CommandFleet("exec sleep 1000;:", TextWriter.Null, clock).StartAsync(6, info, interrupt.Token);
         await interrupt.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => interrupted);
     }
@@ -136,10 +136,10 @@ public sealed class Carrying_out
     {
         public int Calls { get; private set; }
 
-        public Task<string?> StartAsync(int total, ClusterLook look, CancellationToken stop) =>
+        public Task<string?> StartAsync(int total, ClusterInfo info, CancellationToken stop) =>
             ++Calls == 1 ? throw new IOException("No space left on device") : Task.FromResult<string?>(null);
 
-        public Task<string?> EndAsync(NodeLook node, int left, CancellationToken stop) => Task.FromResult<string?>(null);
+        public Task<string?> EndAsync(NodeInfo node, int left, CancellationToken stop) => Task.FromResult<string?>(null);
     }
 
     /// <summary>A busy cluster of three nodes. Further nodes join as soon as they are called for, and shards at once.</summary>

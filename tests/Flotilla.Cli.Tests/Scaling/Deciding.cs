@@ -55,7 +55,7 @@ public sealed class Deciding
         Assert.Equal(4, Of(new(0, DiskShare: 0.6)));
         Assert.Null(Of(new(0, P99: TimeSpan.FromMilliseconds(50), Keys: 300, MemoryUsed: 50, MemoryBudget: 100)));
 
-        int? Of(LoadLook load) => ScaleDecision.Of(Cluster(3, 3) with { Load = [load, load, load] }, rules).Wish?.Nodes;
+        int? Of(LoadInfo load) => ScaleDecision.Of(Cluster(3, 3) with { Load = [load, load, load] }, rules).Wish?.Nodes;
     }
 
     [Fact]
@@ -97,9 +97,9 @@ public sealed class Deciding
         Refuses(busy with { Nodes = [], Shards = [] }, "No shard is known yet");
         Refuses(Cluster(3, 7, 5000), "remove-shard, or use flotilla autoscale --shards-per-node 3");
 
-        static void Refuses(ClusterLook look, string why)
+        static void Refuses(ClusterInfo info, string why)
         {
-            var decision = ScaleDecision.Of(look, Rules);
+            var decision = ScaleDecision.Of(info, Rules);
             Assert.Null(decision.Wish);
             Assert.Contains(why, decision.Why, StringComparison.Ordinal);
         }
@@ -130,11 +130,11 @@ public sealed class Deciding
     [Fact]
     public void A_new_node_gets_its_second_shard_although_old_nodes_lead_less_than_it()
     {
-        var look = Cluster(4, 7) with
+        var info = Cluster(4, 7) with
         {
             Nodes = [new("n1", null, 6, 7), new("n2", null, 0, 7), new("n3", null, 0, 6), new("n4", null, 1, 1)],
         };
-        Assert.Equal("n4", Assert.IsType<ScaleStep.AddShard>(ScaleStep.Next(look, new(4, 8))).At.Name);
+        Assert.Equal("n4", Assert.IsType<ScaleStep.AddShard>(ScaleStep.Next(info, new(4, 8))).At.Name);
     }
 
     [Fact]
@@ -168,11 +168,11 @@ public sealed class Deciding
     [Fact]
     public void The_newest_node_is_removed_and_ended_whether_it_has_replicas_or_not()
     {
-        var look = WithVoters(Cluster(4, 3), "n1", "n2", "n3");
-        var last = look.Nodes[3];
-        Assert.Equal(new ScaleStep.EndNode(last, 3), ScaleStep.Next(look, new(3, 3)));
-        look = look with { Shards = [look.Shards[0], .. WithVoters(look, "n1", "n2", "n4").Shards.Skip(1)] };
-        Assert.Equal(new ScaleStep.EndNode(last, 3), ScaleStep.Next(look, new(3, 3)));
+        var info = WithVoters(Cluster(4, 3), "n1", "n2", "n3");
+        var last = info.Nodes[3];
+        Assert.Equal(new ScaleStep.EndNode(last, 3), ScaleStep.Next(info, new(3, 3)));
+        info = info with { Shards = [info.Shards[0], .. WithVoters(info, "n1", "n2", "n4").Shards.Skip(1)] };
+        Assert.Equal(new ScaleStep.EndNode(last, 3), ScaleStep.Next(info, new(3, 3)));
     }
 
     [Fact]
@@ -193,9 +193,9 @@ public sealed class Deciding
     [Fact]
     public void A_shard_is_not_born_at_a_node_that_was_removed()
     {
-        var look = Cluster(5, 3);
-        look = look with { Nodes = [.. look.Nodes.Select(static node => node with { IsDrained = node.Name == "n4" })] };
-        Assert.Equal("n5", Assert.IsType<ScaleStep.AddShard>(ScaleStep.Next(look, new(5, 5))).At.Name);
+        var info = Cluster(5, 3);
+        info = info with { Nodes = [.. info.Nodes.Select(static node => node with { IsDrained = node.Name == "n4" })] };
+        Assert.Equal("n5", Assert.IsType<ScaleStep.AddShard>(ScaleStep.Next(info, new(5, 5))).At.Name);
     }
 
     [Theory]
@@ -207,17 +207,17 @@ public sealed class Deciding
     public void Latency_adds_and_removes_one_node(int nodes, int shards, int ms, int? wished)
     {
         var rules = Rules with { Requests = null, P99 = TimeSpan.FromMilliseconds(50) };
-        LoadLook load = new(0, P99: TimeSpan.FromMilliseconds(ms));
+        LoadInfo load = new(0, P99: TimeSpan.FromMilliseconds(ms));
         Assert.Equal(wished, ScaleDecision.Of(Cluster(nodes, shards) with { Load = [load, load, load] }, rules).Wish?.Nodes);
     }
 
-    private static ClusterLook WithVoters(ClusterLook look, params string[] voters) =>
-        look with { Shards = [.. look.Shards.Select(shard => shard with { Voters = voters })] };
+    private static ClusterInfo WithVoters(ClusterInfo info, params string[] voters) =>
+        info with { Shards = [.. info.Shards.Select(shard => shard with { Voters = voters })] };
 
-    private static ClusterLook Cluster(int nodes, int shards, params double[] requests) => new(
+    private static ClusterInfo Cluster(int nodes, int shards, params double[] requests) => new(
         Now,
-        [.. Enumerable.Range(1, nodes).Select(i => new NodeLook($"n{i}", null, i <= shards ? 1 : 0, i <= shards ? 3 : 0))],
-        [.. Enumerable.Range(1, shards).Select(static i => new ShardLook(i))],
+        [.. Enumerable.Range(1, nodes).Select(i => new NodeInfo($"n{i}", null, i <= shards ? 1 : 0, i <= shards ? 3 : 0))],
+        [.. Enumerable.Range(1, shards).Select(static i => new ShardInfo(i))],
         NextShard: 8,
-        [.. (requests.Length == 1 ? [requests[0], requests[0], requests[0]] : requests).Select(static rate => new LoadLook(rate))]);
+        [.. (requests.Length == 1 ? [requests[0], requests[0], requests[0]] : requests).Select(static rate => new LoadInfo(rate))]);
 }

@@ -15,10 +15,10 @@ public sealed class Reading
     [Fact]
     public void A_dead_node_counts_only_if_it_has_replicas()
     {
-        var look = Look(Report([.. Three, Node("n4", 0) with { Alive = false }, Node("n5", 1) with { Alive = false }]));
-        Assert.Equal(["n1", "n2", "n3", "n5"], look.Nodes.Select(static node => node.Name));
-        Assert.False(look.Nodes[3].IsAlive);
-        Assert.Equal((3, "127.0.0.1:50051"), (look.Replicas, look.JoinAddress.ToString()));
+        var info = Describe(Report([.. Three, Node("n4", 0) with { Alive = false }, Node("n5", 1) with { Alive = false }]));
+        Assert.Equal(["n1", "n2", "n3", "n5"], info.Nodes.Select(static node => node.Name));
+        Assert.False(info.Nodes[3].IsAlive);
+        Assert.Equal((3, "127.0.0.1:50051"), (info.Replicas, info.JoinAddress.ToString()));
     }
 
     [Fact]
@@ -28,15 +28,15 @@ public sealed class Reading
         {
             Replicas = [Removed("n1"), Removed("n4")],
         };
-        Assert.Equal(["n4"], Look(report).Nodes.Where(static node => node.IsDrained).Select(static node => node.Name));
+        Assert.Equal(["n4"], Describe(report).Nodes.Where(static node => node.IsDrained).Select(static node => node.Name));
     }
 
     [Fact]
     public void What_came_and_what_went_are_told_apart()
     {
-        var calm = Look(Report(Three));
+        var calm = Describe(Report(Three));
         Assert.Equal((0, 0, 0), (calm.LastCameMs, calm.LastWentMs, calm.LastChangeMs));
-        var look = Look(Report(Three) with
+        var info = Describe(Report(Three) with
         {
             Timeline =
             [
@@ -47,18 +47,18 @@ public sealed class Reading
                 Incident(500, "scale", null, null),
             ],
         });
-        Assert.Equal((100, 300, 400), (look.LastCameMs, look.LastWentMs, look.LastChangeMs));
-        Assert.Equal(Now, Look(Report([.. Three, Node("n9", 0)])).LastCameMs); // The node has not reported anything yet.
-        Assert.Equal(990_000, Look(Report([.. Three, Node("n4", 0)])).LastCameMs);
+        Assert.Equal((100, 300, 400), (info.LastCameMs, info.LastWentMs, info.LastChangeMs));
+        Assert.Equal(Now, Describe(Report([.. Three, Node("n9", 0)])).LastCameMs); // The node has not reported anything yet.
+        Assert.Equal(990_000, Describe(Report([.. Three, Node("n4", 0)])).LastCameMs);
     }
 
     [Fact]
     public void Requests_that_the_load_keeps_from_an_answer_count_as_load()
     {
         var report = Report(Three);
-        Assert.Equal([2.0], Look(report).Load.Select(static load => load.Requests)); // Nodes of earlier releases count only answers.
+        Assert.Equal([2.0], Describe(report).Load.Select(static load => load.Requests)); // Nodes of earlier releases count only answers.
         _total["excess"] = [450, null];
-        Assert.Equal([452.0], Look(report).Load.Select(static load => load.Requests));
+        Assert.Equal([452.0], Describe(report).Load.Select(static load => load.Requests));
     }
 
     [Fact]
@@ -66,10 +66,10 @@ public sealed class Reading
     {
         var report = Report(Three);
         _total["keys"] = [null, 1];
-        Assert.Null(Assert.Single(Look(report).Load).Keys);
+        Assert.Null(Assert.Single(Describe(report).Load).Keys);
     }
 
-    private static ClusterLook Look(ReportSection report) => new ReportReader(report).Look();
+    private static ClusterInfo Describe(ReportSection report) => new ReportReader(report).Describe();
 
     private static ReplicaPart Removed(string node) => new(1, node, "removed", 0, 0, 0, 0, 0, 0, 0, 0, 0, []);
 

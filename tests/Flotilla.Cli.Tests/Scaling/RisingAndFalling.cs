@@ -28,8 +28,8 @@ public sealed class RisingAndFalling
             cluster.Pass(RequestsAt(second) + random.Next(-150, 150));
             for (var i = 0; i < controllers && second % 2 == 0; i++)
             {
-                var look = cluster.Look();
-                if (ScaleDecision.Of(look, Rules).Wish is { } wish && ScaleStep.Next(look, wish) is { } step)
+                var info = cluster.Describe();
+                if (ScaleDecision.Of(info, Rules).Wish is { } wish && ScaleStep.Next(info, wish) is { } step)
                 {
                     cluster.Take(step);
                 }
@@ -53,7 +53,7 @@ public sealed class RisingAndFalling
     /// <summary>A simulated cluster. Nodes take 4 s to join, and shards take 8 s to come and go.</summary>
     private sealed class Reckoned
     {
-        private readonly List<LoadLook> _load = [];
+        private readonly List<LoadInfo> _load = [];
         private readonly Dictionary<string, int> _joining = [];
         private double _sum;
         private int _now = 1000;
@@ -77,9 +77,9 @@ public sealed class RisingAndFalling
         {
             _now++;
             _sum += requests;
-            if (_now % ClusterLook.StretchSeconds == 0)
+            if (_now % ClusterInfo.StretchSeconds == 0)
             {
-                _load.Add(new LoadLook(_sum / ClusterLook.StretchSeconds));
+                _load.Add(new LoadInfo(_sum / ClusterInfo.StretchSeconds));
                 _sum = 0;
             }
 
@@ -99,10 +99,10 @@ public sealed class RisingAndFalling
             }
         }
 
-        public ClusterLook Look() => new(
+        public ClusterInfo Describe() => new(
             _now * 1000L,
-            [.. Nodes.Select((node, i) => new NodeLook(node, null, i < Shards.Count ? 1 : 0, 0))],
-            [.. Shards.Select(shard => new ShardLook(shard) { IsChanging = _settled > _now })],
+            [.. Nodes.Select((node, i) => new NodeInfo(node, null, i < Shards.Count ? 1 : 0, 0))],
+            [.. Shards.Select(shard => new ShardInfo(shard) { IsChanging = _settled > _now })],
             _next,
             [.. _load])
         { LastChangeMs = _changed * 1000L, LastCameMs = _came * 1000L, LastWentMs = _went * 1000L };

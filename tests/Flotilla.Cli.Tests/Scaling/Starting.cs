@@ -18,7 +18,7 @@ public sealed class Starting
         Assert.Equal([0, 5, 15, 35, 75, 155, 315, 615, 915], begun);
         Assert.EndsWith("Its last line: port 8004 is in use", attempts.ProblemOf("n4", "port 8004 is in use"), StringComparison.Ordinal);
         Assert.True(attempts.Begin("n5", TimeSpan.FromSeconds(1000)));
-        attempts.Forget([new NodeLook("n4", null, 0, 0)]);
+        attempts.Forget([new NodeInfo("n4", null, 0, 0)]);
         Assert.Null(attempts.ProblemOf("n4", ""));
         Assert.True(attempts.Begin("n4", TimeSpan.FromSeconds(1000)));
     }
@@ -26,11 +26,11 @@ public sealed class Starting
     [Fact]
     public void Ports_of_workers_with_names_of_their_own_are_taken()
     {
-        var look = new ClusterLook(0, [Worker("alice", 8001), Worker("w8002", 8002), Worker("w8004", 9000)], [], 1, []);
-        Assert.Equal([8003, 8005], WorkerFleet.MissingPorts(8001, 5, look));
-        Assert.Empty(WorkerFleet.MissingPorts(8001, 3, look));
+        var info = new ClusterInfo(0, [Worker("alice", 8001), Worker("w8002", 8002), Worker("w8004", 9000)], [], 1, []);
+        Assert.Equal([8003, 8005], WorkerFleet.MissingPorts(8001, 5, info));
+        Assert.Empty(WorkerFleet.MissingPorts(8001, 3, info));
 
-        static NodeLook Worker(string name, int port) => new(name, null, 0, 0) { Rpc = new HostPort("localhost", port) };
+        static NodeInfo Worker(string name, int port) => new(name, null, 0, 0) { Rpc = new HostPort("localhost", port) };
     }
 
     [Fact]

@@ -40,13 +40,13 @@ public sealed class DiskWatchTests
     [SimulatedFact, Trait("Hazard", "16")]
     public async Task A_defect_in_the_check_ends_the_node_once_and_the_check()
     {
-        var looks = 0;
-        await using var watch = Watch(() => ++looks == 1 ? 1000 : throw new InvalidOperationException("what the disk said"));
+        var checks = 0;
+        await using var watch = Watch(() => ++checks == 1 ? 1000 : throw new InvalidOperationException("what the disk said"));
         Start(watch);
         await Claim.WithinAsync(1.01, () => _failures.Count > 0, "the failure is told");
         Assert.Contains("what the disk said", Assert.IsType<NodeFailedException>(_failures.Single()).Message, StringComparison.Ordinal);
         await Claim.PassAsync(3);
-        Assert.Equal(2, looks);
+        Assert.Equal(2, checks);
         Assert.Single(_failures);
     }
 

@@ -13,15 +13,15 @@ internal sealed class LeaderWorld
 {
     private const int StepsOfSecond = 20;
 
-    private readonly ShardLook[] _shards;
-    private ShardLook[] _heard = [];
+    private readonly ShardInfo[] _shards;
+    private ShardInfo[] _heard = [];
 
     /// <summary>Makes a cluster in which each node has a machine of its own, and the lowest voter of each shard leads.</summary>
     public LeaderWorld(int nodes = 3, int shards = 3)
     {
         Nodes = [.. Enumerable.Range(1, nodes).Select(static number => new Member(number))];
         var genesis = Genesis.Compute([.. Nodes.Select(static node => new ClusterMember(node.Id, $"{node.Id}:1"))], shards, 3);
-        _shards = [.. genesis.Shards.Select(static s => new ShardLook(s.Shard, s.Voters[0], s.Voters, s.Voters.Min()) { IsNew = true })];
+        _shards = [.. genesis.Shards.Select(static s => new ShardInfo(s.Shard, s.Voters[0], s.Voters, s.Voters.Min()) { IsNew = true })];
     }
 
     public IReadOnlyList<Member> Nodes { get; }
@@ -44,7 +44,7 @@ internal sealed class LeaderWorld
     public Member this[int number] => Nodes[number - 1];
 
     /// <summary>Changes every shard.</summary>
-    public void Change(Func<ShardLook, ShardLook> change) => _shards.Select(change).ToArray().CopyTo(_shards, 0);
+    public void Change(Func<ShardInfo, ShardInfo> change) => _shards.Select(change).ToArray().CopyTo(_shards, 0);
 
     /// <summary>An election or an operator gives a shard to a node.</summary>
     public void Elect(int shard, int node) => _shards[shard - 1] = _shards[shard - 1] with { Leader = this[node].Id, IsNew = false };
@@ -63,12 +63,12 @@ internal sealed class LeaderWorld
             living.ForEach(static node => node.Published = node.Rule.Load);
             var now = default(Instant).PlusMs(Seconds * 1000.0);
             var all = demand(Seconds);
-            var looks = living.ConvertAll(node => (Node: node, Look: LookOf(node)));
-            looks.ForEach(one => one.Node.Rule.Measure(LoadOf(one.Node, all), one.Look, now));
-            for (var step = 1; looks.Count > 0; step++, now = now.PlusMs(1000.0 / StepsOfSecond))
+            var infos = living.ConvertAll(node => (Node: node, Info: InfoOf(node)));
+            infos.ForEach(one => one.Node.Rule.Measure(LoadOf(one.Node, all), one.Info, now));
+            for (var step = 1; infos.Count > 0; step++, now = now.PlusMs(1000.0 / StepsOfSecond))
             {
-                looks.ForEach(one => Carry(one.Node, one.Node.Rule.Next(one.Look, now)));
-                looks = [.. living.Where(node => step < StepsOfSecond && node.Rule.IsMoving).Select(node => (node, LookOf(node)))];
+                infos.ForEach(one => Carry(one.Node, one.Node.Rule.Next(one.Info, now)));
+                infos = [.. living.Where(node => step < StepsOfSecond && node.Rule.IsMoving).Select(node => (node, InfoOf(node)))];
             }
         }
     }
@@ -90,10 +90,10 @@ internal sealed class LeaderWorld
         }
     }
 
-    private LeaderLook LookOf(Member self) => new(
+    private LeadershipInfo InfoOf(Member self) => new(
         [.. _shards.Zip(_heard, (present, heard) => present.Leader == self.Id || heard.Leader == self.Id ? present : heard)],
         Nodes.Where(node => node != self).ToDictionary(
-            static node => node.Id, node => new PeerLook(node.Published, node.IsAlive, node.IsReluctant, node.Machine != self.Machine)),
+            static node => node.Id, node => new PeerInfo(node.Published, node.IsAlive, node.IsReluctant, node.Machine != self.Machine)),
         (_, voter) => !Nodes.Single(node => node.Id == voter).Lags);
 
     internal sealed class Member

@@ -79,9 +79,9 @@ public sealed class OutagesTests
 
     private void Pass(int ms)
     {
-        for (; ms > 0; ms -= Outages.LookMs)
+        for (; ms > 0; ms -= Outages.PollIntervalMs)
         {
-            _outages.Look();
+            _outages.Check();
         }
     }
 }

@@ -24,15 +24,15 @@ public sealed class PeriodicTaskTests
     [InlineData(typeof(OperationCanceledException))]
     public async Task A_failure_that_may_pass_is_tried_again_and_told_once_until_it_has_passed(Type type)
     {
-        var (looks, fails) = (0, true);
+        var (checks, fails) = (0, true);
         await using var task = new PeriodicCheck(What, () =>
         {
-            looks++;
+            checks++;
             return fails ? throw (Exception)Activator.CreateInstance(type)! : 1;
         });
         task.Start(_obstacles, _failures.Add);
         await Claim.PassAsync(3.5);
-        Assert.Equal(4, looks);
+        Assert.Equal(4, checks);
         Assert.StartsWith($"{What} fails, and is tried again: ", Assert.Single(_obstacles.Warnings), StringComparison.Ordinal);
         fails = false;
         await Claim.WithinAsync(1, () => _obstacles.Warnings.Count == 0, "the warning ends");
@@ -44,25 +44,25 @@ public sealed class PeriodicTaskTests
     [SimulatedFact]
     public async Task A_defect_ends_the_node_and_the_task()
     {
-        var looks = 0;
+        var checks = 0;
         await using var task = new PeriodicCheck(What, () =>
         {
-            looks++;
+            checks++;
             throw new InvalidOperationException("two suns");
         });
         task.Start(_obstacles, _failures.Add, here: true);
         task.Wake();
         await Claim.PassAsync(3);
         Assert.Contains($"{What} (InvalidOperationException: two suns)", Assert.Single(_failures).Message, StringComparison.Ordinal);
-        Assert.Equal(1, looks);
+        Assert.Equal(1, checks);
         Assert.Empty(_obstacles.Warnings);
     }
 
     [SimulatedFact]
     public async Task A_process_without_data_tries_again_after_a_defect_too()
     {
-        var looks = 0;
-        await using var task = new PeriodicCheck(What, () => ++looks < 3 ? throw new InvalidOperationException("two suns") : 1000);
+        var checks = 0;
+        await using var task = new PeriodicCheck(What, () => ++checks < 3 ? throw new InvalidOperationException("two suns") : 1000);
         task.Start(_obstacles, fatal: null, here: true);
         Assert.Contains("two suns", Assert.Single(_obstacles.Warnings), StringComparison.Ordinal);
         await Claim.WithinAsync(2.01, () => _obstacles.Warnings.Count == 0, "the third run works");
@@ -71,17 +71,17 @@ public sealed class PeriodicTaskTests
     [SimulatedFact]
     public async Task A_task_may_be_woken_and_ends_at_once_when_it_is_disposed_of()
     {
-        var looks = 0;
+        var checks = 0;
         await using var task = new PeriodicCheck(What, () =>
         {
-            looks++;
+            checks++;
             return 1e9;
         });
         task.Start(_obstacles, _failures.Add);
-        await Claim.WithinAsync(0.001, () => looks == 1, "the first look");
+        await Claim.WithinAsync(0.001, () => checks == 1, "the first look");
         task.Wake();
-        await Claim.WithinAsync(0.001, () => looks == 2, "the second look");
+        await Claim.WithinAsync(0.001, () => checks == 2, "the second look");
         await task.DisposeAsync().AsTask().Within(TimeSpan.FromMilliseconds(1));
-        Assert.Equal(2, looks);
+        Assert.Equal(2, checks);
     }
 }

@@ -71,15 +71,15 @@ public sealed class ReportTests
     /// <summary>Two nodes, of which the second answers at the third look.</summary>
     private sealed class FakeReports : IReports
     {
-        private int _looks;
+        private int _checks;
 
         public List<Incident> Told { get; } = [];
 
         public int Refused { get; private set; }
 
-        public IReadOnlyList<ProcessReport> All => ++_looks < 3 ? [Of("n1", 20)] : [Of("n1", 20), Of("n2", 40)];
+        public IReadOnlyList<ProcessReport> All => ++_checks < 3 ? [Of("n1", 20)] : [Of("n1", 20), Of("n2", 40)];
 
-        public void Ask() => _looks = 0;
+        public void Ask() => _checks = 0;
 
         public void Forget() => Assert.Fail("nobody has looked at the page");
 

@@ -110,18 +110,18 @@ public sealed class HiddenPageTests
     [Fact]
     public void A_move_reads_only_the_pages_of_its_slots()
     {
-        Assert.Equal((_replicas.Warm.Records.Count, 10), (LookedAt(Slot.Of(Key)), LookedAt(default)));
+        Assert.Equal((_replicas.Warm.Records.Count, 10), (VisitedIn(Slot.Of(Key)), VisitedIn(default)));
 
-        long LookedAt(Slot slot)
+        long VisitedIn(Slot slot)
         {
             var content = new MoveContent(_replicas.Warm.Store, SlotEpochs.Of(SlotSet.Of([slot]), SlotEpoch.First));
             content.Compare();
-            for (var looks = 10; !content.IsDone; looks = 10)
+            for (var visits = 10; !content.IsDone; visits = 10)
             {
-                _ = content.Next(1000, ref looks);
+                _ = content.Next(1000, ref visits);
             }
 
-            return content.Looked;
+            return content.Visited;
         }
     }
 

@@ -11,7 +11,7 @@ public sealed class LargeSlotTests
     private const int Records = 400;
 
     private static readonly Slot Large = Slot.Of("{redis:1}"u8);
-    private static readonly MoveOptions Options = new() { LargeSlotBytes = 1000, ChunkBytes = 500, PurgeLooks = 20 };
+    private static readonly MoveOptions Options = new() { LargeSlotBytes = 1000, ChunkBytes = 500, PurgeVisits = 20 };
 
     [Fact]
     public void After_a_new_leader_without_a_bookmark_the_target_drops_a_large_slot_in_steps()
@@ -20,7 +20,7 @@ public sealed class LargeSlotTests
         var (term, staged) = (source.Term, 0L);
         Pair.Run(source, target, each: () =>
         {
-            Assert.True(staged - target.Machine.Records.Count <= Options.PurgeLooks);
+            Assert.True(staged - target.Machine.Records.Count <= Options.PurgeVisits);
             staged = target.Machine.Records.Count;
             if (staged > Records / 4 && source.Term == term)
             {
@@ -40,16 +40,16 @@ public sealed class LargeSlotTests
     public void Moves_and_purges_of_other_slots_jump_over_a_database()
     {
         string[] others = ["a", "{redis:1|", "{redis:1~", "{redis:2}a", "{z}"];
-        var (slots, options) = (SlotSet.Of(others.Select(static key => Slot.Of(B(key)))), Options with { LooksPerStep = 20 });
+        var (slots, options) = (SlotSet.Of(others.Select(static key => Slot.Of(B(key)))), Options with { VisitsPerStep = 20 });
         var (source, target) = (new Shard(1, options, [Large, .. slots.Slots()]), new Shard(2, options, []));
         Fill(source, others);
         Begin(source, target, slots);
-        var (purges, looked) = (0, 0L);
+        var (purges, visited) = (0, 0L);
         source.Applied = (step, _) => purges += step is ShardLogEntry.Purge ? 1 : 0;
         Pair.Run(source, target, each: () =>
-            looked = Math.Max(looked, source.Driver!.Progress(source.Machine, default).Sum(static move => move.Looked)));
+            visited = Math.Max(visited, source.Driver!.Progress(source.Machine, default).Sum(static move => move.Visited)));
         Assert.Equal((Records, others.Length), (source.Machine.Records.Count, target.Machine.Records.Count));
-        Assert.Equal((2, 23), (purges, looked));
+        Assert.Equal((2, 23), (purges, visited));
     }
 
     private static void Fill(Shard shard, params string[] others)

@@ -16,7 +16,7 @@ public sealed class MovePlanTests
     [InlineData(1UL)]
     public void Shards_that_come_and_go_end_with_what_the_ring_gives_them(ulong seed)
     {
-        var options = new MoveOptions { PurgeLooks = 1000 };
+        var options = new MoveOptions { PurgeVisits = 1000 };
         var shards = Enumerable.Range(1, 4).Select(i => new Shard(i, options, i == 1 ? Harness.Words.AllSlots : [])).ToArray();
         var random = new SplitMix64(seed);
         foreach (var active in (int[][])[[1, 2], [1, 2, 3, 4], [2, 4], [3]])

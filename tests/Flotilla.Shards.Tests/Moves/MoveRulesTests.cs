@@ -150,8 +150,8 @@ public sealed class MoveRulesTests
     [Trait("Hazard", "26")]
     public void An_image_taken_at_any_step_behaves_as_the_state_it_was_taken_of()
     {
-        var source = new Shard(1, new MoveOptions { ChunkBytes = 60, PurgeLooks = 2 }, [A, B1]);
-        var target = new Shard(2, new MoveOptions { ChunkBytes = 60, PurgeLooks = 2 }, []);
+        var source = new Shard(1, new MoveOptions { ChunkBytes = 60, PurgeVisits = 2 }, [A, B1]);
+        var target = new Shard(2, new MoveOptions { ChunkBytes = 60, PurgeVisits = 2 }, []);
         source.Propose(CommandCodec.Encode(
             1000,
             [
@@ -175,7 +175,7 @@ public sealed class MoveRulesTests
     [Fact]
     public void What_is_left_is_purged_at_the_pace_of_the_copy_and_nothing_is_due_while_it_may_not()
     {
-        var options = new MoveOptions { PurgeLooks = 2 };
+        var options = new MoveOptions { PurgeVisits = 2 };
         var source = new Shard(1, options, [A, B1]);
         source.Propose(CommandCodec.Encode(1000, [.. Enumerable.Range(0, 4).Select(i => Command.Put(B($"{{a}}{i}"), B("v")))]));
         source.Propose(ShardLogCodec.Encode(1000, new ShardLogEntry.Begin(source.Group, new ShardId(2), new GroupId(2), Slots(1, A))));

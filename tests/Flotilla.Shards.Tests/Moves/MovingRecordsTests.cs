@@ -55,9 +55,9 @@ public sealed class MovingRecordsTests
     public void Writes_during_a_comparison_make_no_slot_differ()
     {
         var earlier = new MoveContent(_store, SlotEpochs.Of(SlotSet.All, SlotEpoch.First));
-        var looks = 100;
+        var visits = 100;
         earlier.Compare();
-        Assert.Null(earlier.Next(1, ref looks));
+        Assert.Null(earlier.Next(1, ref visits));
 
         _content.Compare();
         Put("{a}new");
@@ -71,10 +71,10 @@ public sealed class MovingRecordsTests
 
     private string Sent(Action? afterEachChunk = null)
     {
-        var (items, looks) = (new List<ChunkItem>(), 100);
-        while (!_content.IsDone && looks > 0)
+        var (items, visits) = (new List<ChunkItem>(), 100);
+        while (!_content.IsDone && visits > 0)
         {
-            items.AddRange(_content.Next(chunkBytes: 1, ref looks) is { } chunk ? Chunk.Read(chunk) : []);
+            items.AddRange(_content.Next(chunkBytes: 1, ref visits) is { } chunk ? Chunk.Read(chunk) : []);
             afterEachChunk?.Invoke();
         }
 

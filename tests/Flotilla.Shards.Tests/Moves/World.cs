@@ -27,8 +27,8 @@ internal sealed class World
     {
         ChunkBytes = 200,
         Window = 3,
-        LooksPerStep = 12,
-        PurgeLooks = 7,
+        VisitsPerStep = 12,
+        PurgeVisits = 7,
         SmallRestBytes = 300,
         RoundMs = 3,
         EarlyRoundMs = 10,

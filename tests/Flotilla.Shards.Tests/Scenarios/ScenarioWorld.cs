@@ -23,7 +23,7 @@ internal sealed class ScenarioWorld : StoryWorld
         SlowRetryMs = 400,
         TimeoutMs = 1000,
         FrozenMs = 300,
-        PurgeLooks = 3,
+        PurgeVisits = 3,
     };
 
     private readonly List<(int From, int To, MoveMessage Message)> _messages = [];

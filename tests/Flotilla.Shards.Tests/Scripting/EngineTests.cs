@@ -19,8 +19,8 @@ public sealed class EngineTests
     [Fact]
     public void An_endless_script_is_stopped_without_an_effect_and_cannot_catch_that()
     {
-        var looks = 0;
-        var shard = new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 10, MemoryBytes = 12 << 20, ClockMs = () => looks++ / 8.0 });
+        var checks = 0;
+        var shard = new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 10, MemoryBytes = 12 << 20, ClockMs = () => checks++ / 8.0 });
         Assert.All(Lines("endless.txt"), body =>
         {
             Assert.StartsWith(Stopped, shard.Run($"redis.call('set', 'k', 1) pcall(function() {body} end)"), StringComparison.Ordinal);
@@ -44,11 +44,11 @@ public sealed class EngineTests
     [InlineData(9, 0, "limit of 100 ms")]
     public void Waits_for_a_processor_or_the_garbage_collector_do_not_count(int runningMs, int collectingMs, string reply)
     {
-        var looks = 0;
+        var checks = 0;
         var shard = new ScriptedReplicas(new ScriptEngine
         {
-            ClockMs = () => ++looks * 9,
-            ThreadTime = () => (TimeSpan.FromMilliseconds(looks * runningMs), TimeSpan.FromMilliseconds(looks * collectingMs)),
+            ClockMs = () => ++checks * 9,
+            ThreadTime = () => (TimeSpan.FromMilliseconds(checks * runningMs), TimeSpan.FromMilliseconds(checks * collectingMs)),
         });
         const string Pack = "local row = {('x'):rep(10):byte(1, 10)} local t = {} for i = 1, 2000 do t[i] = row end cmsgpack.pack(t)";
         Assert.Contains(reply, shard.Run($"{Pack} return 20000"), StringComparison.Ordinal);
@@ -58,11 +58,11 @@ public sealed class EngineTests
     [InlineData("cjson.decode('[' .. ('[1],'):rep(19999) .. '1]')"), InlineData(@"cmsgpack.unpack('\220\78\32' .. ('\145\1'):rep(20000))")]
     public void Decoding_may_take_all_the_time_of_its_script(string call)
     {
-        var looks = 0;
-        var shard = new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 20_000, ClockMs = () => ++looks / 4.0 });
+        var checks = 0;
+        var shard = new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 20_000, ClockMs = () => ++checks / 4.0 });
         var reply = shard.Run($"return #{call}");
         Assert.True(reply == ":20000|", reply);
-        Assert.InRange(looks / 4, 300, 20_000);
+        Assert.InRange(checks / 4, 300, 20_000);
     }
 
     [Theory]

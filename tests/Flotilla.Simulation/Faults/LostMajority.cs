@@ -20,7 +20,7 @@ internal sealed class LostMajority
     private const long RestUs = 5_000_000;
     private const long AgeUs = 1_500_000;
     private const long TimeoutUs = 8_000_000;
-    private const long LookEveryUs = 20_000;
+    private const long PollIntervalUs = 20_000;
     private readonly World _world;
     private readonly Workload.Workload _workload;
     private readonly Chance _chance;
@@ -176,9 +176,9 @@ internal sealed class LostMajority
     private void Await(Func<bool> condition, string what, Action then)
     {
         var untilUs = _world.Scheduler.NowUs + TimeoutUs;
-        Look();
+        Check();
 
-        void Look()
+        void Check()
         {
             if (condition())
             {
@@ -190,7 +190,7 @@ internal sealed class LostMajority
             }
             else
             {
-                _world.Scheduler.After(LookEveryUs, Look);
+                _world.Scheduler.After(PollIntervalUs, Check);
             }
         }
     }

@@ -28,7 +28,7 @@ internal sealed class MemberTrouble
     private const long SettleUs = 4_000_000;
     private const long ServeUs = 1_000_000;
     private const long AwayUs = 200_000;
-    private const long LookEveryUs = 10_000;
+    private const long PollIntervalUs = 10_000;
     private readonly World _world;
     private readonly Workload.Workload _workload;
     private readonly Operator _operator;
@@ -97,7 +97,7 @@ internal sealed class MemberTrouble
 
         if (_world.Scheduler.NowUs < untilUs)
         {
-            _world.Scheduler.After(LookEveryUs, () => Watch(newest, untilUs));
+            _world.Scheduler.After(PollIntervalUs, () => Watch(newest, untilUs));
             return;
         }
 
@@ -172,7 +172,7 @@ internal sealed class MemberTrouble
         lost.Wipe();
         _world.Scheduler.After(AwayUs, () => _world.StartIfDown(lost));
         var untilUs = _world.Scheduler.NowUs + ReplaceUs;
-        void Look()
+        void Check()
         {
             if (!lost.Wiped && AllHaveMembers())
             {
@@ -180,7 +180,7 @@ internal sealed class MemberTrouble
             }
             else if (_world.Scheduler.NowUs < untilUs)
             {
-                _world.Scheduler.After(LookEveryUs, Look);
+                _world.Scheduler.After(PollIntervalUs, Check);
             }
             else
             {
@@ -190,7 +190,7 @@ internal sealed class MemberTrouble
             }
         }
 
-        Look();
+        Check();
     }
 
     private bool AllHaveMembers() => _world.Nodes.All(n => n.Up) && _world.Shards.All(s => HasMembers(s.Shard, _members)());
@@ -198,7 +198,7 @@ internal sealed class MemberTrouble
     private void Await(Func<bool> there, Action then)
     {
         var untilUs = _world.Scheduler.NowUs + TimeoutUs;
-        void Look()
+        void Check()
         {
             if (there())
             {
@@ -206,7 +206,7 @@ internal sealed class MemberTrouble
             }
             else if (_world.Scheduler.NowUs < untilUs)
             {
-                _world.Scheduler.After(LookEveryUs, Look);
+                _world.Scheduler.After(PollIntervalUs, Check);
             }
             else
             {
@@ -217,7 +217,7 @@ internal sealed class MemberTrouble
             }
         }
 
-        Look();
+        Check();
     }
 
     // Whether exactly these nodes are voters, and a leader other than the victim knows that this is committed.

@@ -33,7 +33,7 @@ public sealed class Operator
     {
         if (_world.Options.Members)
         {
-            Look();
+            Check();
         }
     }
 
@@ -92,7 +92,7 @@ public sealed class Operator
         }
     }
 
-    private void Look() => _world.Scheduler.After(_chance.Between(50_000, 500_000), () =>
+    private void Check() => _world.Scheduler.After(_chance.Between(50_000, 500_000), () =>
     {
         Ask();
         foreach (var node in _world.Nodes.Where(n => n.Wiped))
@@ -108,7 +108,7 @@ public sealed class Operator
             }
         }
 
-        Look();
+        Check();
     });
 
     // A leader refuses a second change at the same time, so it is safe to request all at once.

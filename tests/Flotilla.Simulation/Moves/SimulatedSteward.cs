@@ -24,7 +24,7 @@ public sealed class SimulatedSteward
     private readonly Dictionary<HostedReplica, long> _retiredSince = [];
     private readonly long _bytesPerPace;
     private readonly long _retiredStayUs;
-    private long _nextLookUs;
+    private long _nextCheckUs;
     private Ring? _ring;
     private int _replicas;
 
@@ -51,10 +51,10 @@ public sealed class SimulatedSteward
             if (!_node.Paused)
             {
                 isMoving = Pace();
-                if (_world.Scheduler.NowUs >= _nextLookUs)
+                if (_world.Scheduler.NowUs >= _nextCheckUs)
                 {
-                    Look();
-                    _nextLookUs = IsSlow ? _world.Scheduler.NowUs + _chance.Between(300_000, 3_000_000) : 0;
+                    Reconcile();
+                    _nextCheckUs = IsSlow ? _world.Scheduler.NowUs + _chance.Between(300_000, 3_000_000) : 0;
                 }
             }
 
@@ -78,7 +78,7 @@ public sealed class SimulatedSteward
         return isMoving;
     }
 
-    private void Look()
+    private void Reconcile()
     {
         var view = _node.Topology!.View;
         if (!IsSlow)
@@ -90,7 +90,7 @@ public sealed class SimulatedSteward
         {
             if (hosted.Replica.Raft.Role == Role.Leader)
             {
-                Look(hosted, view);
+                Reconcile(hosted, view);
             }
         }
 
@@ -125,7 +125,7 @@ public sealed class SimulatedSteward
         }
     }
 
-    private void Look(HostedReplica hosted, OwnershipView view)
+    private void Reconcile(HostedReplica hosted, OwnershipView view)
     {
         var state = hosted.Replica.Ownership.State;
         if (state == ShardState.Retired

@@ -8,7 +8,7 @@ public sealed class DiskTiming(Chance chance)
     // Limits a slow sync, which must not delay the healing, nor a request for as long as clients wait. In sync and chain every
     // disk must have a write (seed 30092).
     private const long LongestUs = 1_000_000;
-    private const long LookAgainUs = 20_000;
+    private const long PollIntervalUs = 20_000;
 
     /// <summary>Multiplies every latency.</summary>
     public double Slowness { get; set; } = 1;
@@ -24,7 +24,7 @@ public sealed class DiskTiming(Chance chance)
     }
 
     /// <summary>When to check a stalled sync again. A stall may end earlier than planned.</summary>
-    public long StalledSyncEndsAt(long nowUs) => Math.Min(StalledUntilUs, nowUs + LookAgainUs) + chance.Exponential(250);
+    public long StalledSyncEndsAt(long nowUs) => Math.Min(StalledUntilUs, nowUs + PollIntervalUs) + chance.Exponential(250);
 
     /// <summary>The duration of a read.</summary>
     public long ReadUs() => (long)(chance.Exponential(100) * Slowness);

@@ -19,7 +19,7 @@ public sealed class NodeClock(Scheduler scheduler, long originUs)
     /// <summary>The highest rate that leases allow.</summary>
     public const double FastestRate = 1.1;
 
-    private const long LookAgainUs = 5_000;
+    private const long PollIntervalUs = 5_000;
 
     private long _fromUs;
     private long _localUs = originUs;
@@ -49,7 +49,7 @@ public sealed class NodeClock(Scheduler scheduler, long originUs)
     public long TrueTimeOf(Instant instant) =>
         instant.Microseconds >= long.MaxValue / 4
             ? long.MaxValue / 4
-            : Rate < SlowestRate ? scheduler.NowUs + (instant.Microseconds > LocalUs ? LookAgainUs : 0)
+            : Rate < SlowestRate ? scheduler.NowUs + (instant.Microseconds > LocalUs ? PollIntervalUs : 0)
             : _fromUs + (long)Math.Ceiling((instant.Microseconds - _localUs) / Rate);
 
     private long LocalUs => _localUs + (long)((scheduler.NowUs - _fromUs) * Rate);

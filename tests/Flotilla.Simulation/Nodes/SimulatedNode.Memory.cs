@@ -43,7 +43,7 @@ public sealed partial class SimulatedNode
         _world.Scheduler.After(TellEveryUs, () => TellMemory(boot));
     }
 
-    private void LookAtMemory()
+    private void CheckMemory()
     {
         if (_world.Options.FullMemory)
         {

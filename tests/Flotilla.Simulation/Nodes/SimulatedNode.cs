@@ -312,7 +312,7 @@ public sealed partial class SimulatedNode
         var clock = Clock.Read();
         MeasureLateness(clock.Now);
         ListenFirst();
-        LookAtMemory();
+        CheckMemory();
         foreach (var hosted in Replicas)
         {
             if (hosted.Inbox.Count > 0 || hosted.Replica.NextDeadline <= clock.Now || hosted.WakeAtUs == long.MaxValue)

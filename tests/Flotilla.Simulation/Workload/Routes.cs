@@ -13,7 +13,7 @@ internal sealed class Routes(World world, Chance chance, int home)
 {
     private readonly Dictionary<ushort, Reason.Moved> _hints = [];
     private OwnershipView? _view;
-    private long _nextLookUs;
+    private long _nextCheckUs;
 
     /// <summary>The shard for requests about a key.</summary>
     public ShardId Of(ReadOnlySpan<byte> key)
@@ -30,7 +30,7 @@ internal sealed class Routes(World world, Chance chance, int home)
             return chance.Pick(world.Shards).Shard;
         }
 
-        Look();
+        Check();
         var slot = Slot.Of(key);
         var owner = _view?.OwnerOf(slot)?.Shard ?? world.OwnerOf(key);
         return _hints.TryGetValue(slot.Value, out var hint) && hint.Epoch > (_view?.EpochOf(slot) ?? default) ? hint.Shard : owner;
@@ -44,16 +44,16 @@ internal sealed class Routes(World world, Chance chance, int home)
             return [.. world.Genesis.Shards.Select(s => s.Shard)];
         }
 
-        Look();
+        Check();
         var known = _view?.Shards.Where(d => d.Slots.Slots.Overlaps(slots)).Select(d => d.Shard)
             ?? world.Genesis.Shards.Select(s => s.Shard);
         return [.. known.Distinct()];
     }
 
     // While its node is down, the gateway continues with its old view, or uses another node.
-    private void Look()
+    private void Check()
     {
-        if (world.Scheduler.NowUs < _nextLookUs && !world.IsHealing)
+        if (world.Scheduler.NowUs < _nextCheckUs && !world.IsHealing)
         {
             return;
         }
@@ -61,7 +61,7 @@ internal sealed class Routes(World world, Chance chance, int home)
         var node = world.Nodes[home % world.Nodes.Count];
         node = node.Up || chance.Hit(0.5) ? node : chance.Pick(world.Nodes);
         _view = node.Topology?.View ?? _view;
-        _nextLookUs = world.Options.OldMaps && !world.IsHealing ? world.Scheduler.NowUs + chance.Between(50_000, 3_000_000) : 0;
+        _nextCheckUs = world.Options.OldMaps && !world.IsHealing ? world.Scheduler.NowUs + chance.Between(50_000, 3_000_000) : 0;
     }
 
     /// <summary>

@@ -106,7 +106,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
     }
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         List<ulong> read;
         lock (_gate)

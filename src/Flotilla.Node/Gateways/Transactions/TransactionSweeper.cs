@@ -18,10 +18,10 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
 {
     private readonly ConcurrentQueue<(Party Own, Part[] Parts, Decision[] Decisions)> _overdue = new();
     private readonly Dictionary<(Party Anchor, Party Holder, bool IsOfParts), Task> _running = [];
-    private Instant _nextLook;
+    private Instant _nextCheck;
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         foreach (var (pair, ended) in _running.Where(static one => one.Value.IsCompleted).ToArray())
         {
@@ -34,9 +34,9 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
             Sweep(next.Own, next.Parts, next.Decisions);
         }
 
-        if (NodeClock.Now >= _nextLook)
+        if (NodeClock.Now >= _nextCheck)
         {
-            _nextLook = NodeClock.Now.PlusMs(Wheel.TickMs / 2.0);
+            _nextCheck = NodeClock.Now.PlusMs(Wheel.TickMs / 2.0);
             foreach (var hosted in replicas.Host.Replicas.Where(static hosted => hosted.HasTransactions))
             {
                 Ask(hosted);

@@ -16,7 +16,7 @@ internal sealed class AccessHandover(ClusterState cluster, ChangeServer changes)
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(100);
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         if (!cluster.Access.IsKept
             && cluster.Access.Keeper is { } keeper

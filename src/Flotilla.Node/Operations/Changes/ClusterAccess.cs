@@ -96,7 +96,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
     }
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         await _wanted.Task.Until(stop);
         var began = NodeClock.Now;

@@ -27,7 +27,7 @@ internal sealed class BootstrapIdKeeper(ClusterState cluster, IAccess access, Ho
     private readonly UserChanges _document = new(access);
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         if (cluster.Level < FormatLevel.BootstrapIds)
         {

@@ -40,16 +40,16 @@ internal sealed class LeaderMover : PeriodicTask
         && !own.Host.Equals(address.Host, StringComparison.OrdinalIgnoreCase);
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        var (look, now) = (Look(), NodeClock.Now);
+        var (info, now) = (Describe(), NodeClock.Now);
         if (_meter.Take(now) is { } share)
         {
-            _rule.Measure(share, look, now);
+            _rule.Measure(share, info, now);
             _cluster.LearnLoad(_cluster.Self, _rule.Load);
         }
 
-        if (_rule.Next(look, now) is var (shard, to, reason) && _cluster.Table.Of(shard) is { Hosted: { } local })
+        if (_rule.Next(info, now) is var (shard, to, reason) && _cluster.Table.Of(shard) is { Hosted: { } local })
         {
             var why = Describe(reason);
             _log.MovesLeader(shard, to, why);
@@ -66,26 +66,26 @@ internal sealed class LeaderMover : PeriodicTask
         _ => "leaders cost less on one node",
     };
 
-    private LeaderLook Look()
+    private LeadershipInfo Describe()
     {
-        ShardLook[] shards = [.. _cluster.Table.Shards.Where(static route => route.Voters.Count > 0).Select(Look)];
+        ShardInfo[] shards = [.. _cluster.Table.Shards.Where(static route => route.Voters.Count > 0).Select(Describe)];
         var peers = shards.SelectMany(static shard => shard.Voters).Distinct().Where(voter => voter != _cluster.Self);
-        return new LeaderLook(shards, peers.ToDictionary(static peer => peer, Look), IsUpToDate);
+        return new LeadershipInfo(shards, peers.ToDictionary(static peer => peer, Describe), IsUpToDate);
     }
 
-    private ShardLook Look(ShardRoute route)
+    private ShardInfo Describe(ShardRoute route)
     {
         // The replica here knows before the route whether it leads.
         var (known, leads) = (route.Leader, route.Local is { View.Role: Role.Leader });
         var leader = leads ? _cluster.Self : known.Leader == _cluster.Self ? default : known.Leader;
-        return new ShardLook(route.Shard, route.First, route.Voters, leader)
+        return new ShardInfo(route.Shard, route.First, route.Voters, leader)
         {
             IsNew = route.Local is { View.Term.Value: 1 } && !route.First.IsNone,
             IsLeaderless = route.Facts.IsOpen,
         };
     }
 
-    private PeerLook Look(NodeId peer) => new(
+    private PeerInfo Describe(NodeId peer) => new(
         _cluster.LoadOf(peer),
         _cluster.IsAlive(peer),
         _cluster.IsReluctant(peer),

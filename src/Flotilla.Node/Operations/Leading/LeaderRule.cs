@@ -10,7 +10,7 @@ namespace Flotilla.Node.Operations.Leading;
 /// <param name="First">The voter that genesis put first; none if unknown.</param>
 /// <param name="Voters">Its voters, at least one.</param>
 /// <param name="Leader">Its leader; none if unknown.</param>
-internal readonly record struct ShardLook(ShardId Shard, NodeId First, IReadOnlyList<NodeId> Voters, NodeId Leader)
+internal readonly record struct ShardInfo(ShardId Shard, NodeId First, IReadOnlyList<NodeId> Voters, NodeId Leader)
 {
     /// <summary>It is a shard of genesis, and still has its first leader.</summary>
     public bool IsNew { get; init; }
@@ -24,14 +24,14 @@ internal readonly record struct ShardLook(ShardId Shard, NodeId First, IReadOnly
 /// <param name="IsAlive">It answers.</param>
 /// <param name="IsReluctant">It would rather not lead.</param>
 /// <param name="IsElsewhere">It runs on another machine.</param>
-internal readonly record struct PeerLook(NodeLoad Load, bool IsAlive, bool IsReluctant, bool IsElsewhere);
+internal readonly record struct PeerInfo(NodeLoad Load, bool IsAlive, bool IsReluctant, bool IsElsewhere);
 
 /// <summary>The cluster as one node knows it.</summary>
 /// <param name="Shards">All shards.</param>
 /// <param name="Peers">All their voters but this node.</param>
 /// <param name="IsUpToDate">Whether a voter has nearly the whole log of a shard that this node leads.</param>
-internal sealed record LeaderLook(
-    IReadOnlyList<ShardLook> Shards, IReadOnlyDictionary<NodeId, PeerLook> Peers, Func<ShardId, NodeId, bool> IsUpToDate);
+internal sealed record LeadershipInfo(
+    IReadOnlyList<ShardInfo> Shards, IReadOnlyDictionary<NodeId, PeerInfo> Peers, Func<ShardId, NodeId, bool> IsUpToDate);
 
 /// <summary>
 /// Decides which shards this node hands over, and to which nodes (docs/internals/leaders.md). Leaders on one node share their syncs and
@@ -76,50 +76,50 @@ internal sealed class LeaderRule(NodeId self, bool alwaysSpreads)
     /// Adds this node's load of the last second, from 0 to 1. It does not count if all voters share one machine, where leaders are
     /// best together under any load.
     /// </summary>
-    public void Measure(double share, LeaderLook look, Instant now) => _load.Add(
-        look.Peers.Values.Any(static peer => peer.IsElsewhere) ? share : 0,
-        look.Peers.Values.Any(static peer => peer is { IsAlive: true, Load: NodeLoad.Busy }),
+    public void Measure(double share, LeadershipInfo info, Instant now) => _load.Add(
+        info.Peers.Values.Any(static peer => peer.IsElsewhere) ? share : 0,
+        info.Peers.Values.Any(static peer => peer is { IsAlive: true, Load: NodeLoad.Busy }),
         now);
 
     /// <summary>Returns the move to begin now, or null. Call it once a second, and more often while <see cref="IsMoving"/>.</summary>
-    public LeaderMove? Next(LeaderLook look, Instant now)
+    public LeaderMove? Next(LeadershipInfo info, Instant now)
     {
-        _firstLeaderAt ??= look.Shards.Any(static shard => !shard.Leader.IsNone) ? now : null;
+        _firstLeaderAt ??= info.Shards.Any(static shard => !shard.Leader.IsNone) ? now : null;
         var begins = now.MsSince(_firstLeaderAt ?? now) < BeginningMs;
-        var spreads = alwaysSpreads || look.Peers.Values.Any(static peer => peer.Load == NodeLoad.Untold);
+        var spreads = alwaysSpreads || info.Peers.Values.Any(static peer => peer.Load == NodeLoad.Untold);
         var isBusy = !spreads && _load.Share >= LoadHistory.BusyShare;
-        var moves = spreads ? ToPlan(look, MoveReason.Spread) : isBusy ? ToPlan(look, MoveReason.Busy) : ToMost(look, begins);
+        var moves = spreads ? ToPlan(info, MoveReason.Spread) : isBusy ? ToPlan(info, MoveReason.Busy) : ToMost(info, begins);
         return _schedule.Next(
-            [.. moves.Where(move => Takes(look.Peers[move.To]) && look.IsUpToDate(move.Shard, move.To))],
-            isBusy ? SpreadMs / Math.Max(1, look.Shards.Count(shard => shard.Voters.Contains(self))) : 0,
+            [.. moves.Where(move => Takes(info.Peers[move.To]) && info.IsUpToDate(move.Shard, move.To))],
+            isBusy ? SpreadMs / Math.Max(1, info.Shards.Count(shard => shard.Voters.Contains(self))) : 0,
             now);
     }
 
-    private static bool Takes(PeerLook peer) => peer is { IsAlive: true, IsReluctant: false };
+    private static bool Takes(PeerInfo peer) => peer is { IsAlive: true, IsReluctant: false };
 
-    private static bool Relieves(ShardLook shard, PeerLook to) =>
+    private static bool Relieves(ShardInfo shard, PeerInfo to) =>
         !shard.IsLeaderless && to is { IsElsewhere: true, Load: not NodeLoad.Busy };
 
-    private IEnumerable<LeaderMove> ToPlan(LeaderLook look, MoveReason reason)
+    private IEnumerable<LeaderMove> ToPlan(LeadershipInfo info, MoveReason reason)
     {
-        var plan = LeadershipPlan.Of(look.Shards.Select(static shard => (shard.Shard, shard.First, shard.Voters)));
-        return look.Shards
+        var plan = LeadershipPlan.Of(info.Shards.Select(static shard => (shard.Shard, shard.First, shard.Voters)));
+        return info.Shards
             .Where(shard => shard.Leader == self && plan[shard.Shard] != self)
-            .Where(shard => reason == MoveReason.Spread || Relieves(shard, look.Peers[plan[shard.Shard]]))
+            .Where(shard => reason == MoveReason.Spread || Relieves(shard, info.Peers[plan[shard.Shard]]))
             .Select(shard => new LeaderMove(shard.Shard, plan[shard.Shard], reason));
     }
 
-    private IEnumerable<LeaderMove> ToMost(LeaderLook look, bool begins)
+    private IEnumerable<LeaderMove> ToMost(LeadershipInfo info, bool begins)
     {
-        var highest = look.Peers.Values.Where(static peer => peer.IsAlive).Select(static peer => peer.Load).Append(Load).Max();
-        var shards = look.Shards.Where(static shard => !shard.IsLeaderless).ToArray();
+        var highest = info.Peers.Values.Where(static peer => peer.IsAlive).Select(static peer => peer.Load).Append(Load).Max();
+        var shards = info.Shards.Where(static shard => !shard.IsLeaderless).ToArray();
         var leads = shards.CountBy(static shard => shard.Leader).ToDictionary();
         foreach (var shard in shards)
         {
             var isNew = begins && shard.IsNew;
             if (shard.Leader == self && highest <= (isNew ? NodeLoad.Moderate : NodeLoad.Light))
             {
-                var most = shard.Voters.Where(voter => voter != self && Takes(look.Peers[voter])).Append(self)
+                var most = shard.Voters.Where(voter => voter != self && Takes(info.Peers[voter])).Append(self)
                     .MinBy(voter => (-leads.GetValueOrDefault(voter), voter));
                 if (most != self)
                 {

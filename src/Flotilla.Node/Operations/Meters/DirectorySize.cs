@@ -17,7 +17,7 @@ internal sealed class DirectorySize(Func<long> measure) : PeriodicTask("the meas
     protected override bool IsVital => false;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         Volatile.Write(ref _bytes, measure());
         return new(Pause);

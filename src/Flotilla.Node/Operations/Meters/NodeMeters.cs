@@ -108,12 +108,12 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     protected override bool IsVital => false;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         TakeIncidents();
         var nowMs = NodeClock.Read().WallMs;
         var view = sources.View();
-        foreach (var incident in _history.Look(view, nowMs))
+        foreach (var incident in _history.Observe(view, nowMs))
         {
             Tell(incident);
         }

@@ -18,7 +18,7 @@ internal sealed class ShardHistory
     /// </summary>
     /// <param name="view">The cluster as this node knows it.</param>
     /// <param name="timeMs">The time, in milliseconds since 1970.</param>
-    public IReadOnlyList<Incident> Look(ClusterView view, long timeMs)
+    public IReadOnlyList<Incident> Observe(ClusterView view, long timeMs)
     {
         var news = new List<Incident>();
         foreach (var shard in view.Shards)

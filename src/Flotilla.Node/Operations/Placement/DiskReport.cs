@@ -56,7 +56,7 @@ internal sealed class DiskReport(
     ];
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         _syncMs = replicas.SyncTimes.TakeMeanMs() is { } ms ? ((3 * _syncMs) + ms) / 4 : _syncMs;
         var told = cluster.TraitsOf(cluster.Self) ?? default;

@@ -43,7 +43,7 @@ internal sealed class Placer(
     private readonly Dictionary<(ShardId Shard, NodeId Node), Instant> _refusals = [];
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var led = cluster.Table.Shards.Select(LedShardOf).OfType<LedShard>().ToList();
         _copies.KeepOnly(led.Where(static shard => !shard.Configuration.Copy.IsNone).Select(static shard => shard.Route.Shard));

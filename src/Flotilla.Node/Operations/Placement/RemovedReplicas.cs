@@ -54,7 +54,7 @@ internal sealed class RemovedReplicas(
     ];
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         while (_unfinished.TryDequeue(out var deleted))
         {

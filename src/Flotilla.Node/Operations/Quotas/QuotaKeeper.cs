@@ -27,7 +27,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
     private Task _confirming = Task.CompletedTask;
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var table = cluster.Quotas();
         var routes = cluster.Table.Shards.Where(route => route.Hosted is { View: var view } && IsConcerned(view, table)).ToList();
@@ -67,10 +67,10 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         var voters = route.Voters.Where(cluster.IsAlive).Select(voter => cluster.TraitsOf(voter) ?? default).ToList();
         var diskLimit = CacheRoom.LimitOf(voters, majority: (route.Voters.Count / 2) + 1);
         return route.Hosted is { } local
-            ? ChangeServer.ActAsync<Visit?>(local, (replica, _) => Look(replica), otherwise: null, Timeout)
+            ? ChangeServer.ActAsync<Visit?>(local, (replica, _) => Check(replica), otherwise: null, Timeout)
             : Task.FromResult<Visit?>(null);
 
-        Visit Look(Replica replica)
+        Visit Check(Replica replica)
         {
             replica.Quotas.DiskLimit = diskLimit;
             replica.Quotas.IsDiskShort = disk.IsShort;

@@ -18,7 +18,7 @@ internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, Change
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         host.KeepLevel();
         host.Record.ForgetAbandonedWrite();

@@ -30,13 +30,13 @@ internal sealed class NodeShards(
     private string? _said;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        Look();
+        Reconcile();
         return new(Period);
     }
 
-    private void Look()
+    private void Reconcile()
     {
         if (!gossip.IsCompared
             || !cluster.MayHoldReplicas(cluster.Self)

@@ -31,7 +31,7 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
     private readonly Dictionary<ShardKey, Instant> _since = [];
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var now = NodeClock.Now;
         foreach (var hosted in replicas.Host.Replicas)

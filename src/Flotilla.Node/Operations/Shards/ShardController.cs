@@ -47,13 +47,13 @@ internal sealed class ShardController(
     private bool _rests;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var moves = Pace();
         if (NodeClock.Now >= _next)
         {
             _next = NodeClock.Now.PlusMs(PeriodMs);
-            _rests = Look() && !moves;
+            _rests = Reconcile() && !moves;
         }
 
         return new(_rests ? Resting : Pacing);
@@ -73,7 +73,7 @@ internal sealed class ShardController(
     }
 
     /// <summary>Returns true if every shard led here has its slots.</summary>
-    private bool Look()
+    private bool Reconcile()
     {
         var compared = gossip.Comparisons.Within(MissedMoves.TimeoutMs); // First, so that the view has what these nodes have told.
         var view = gossip.View;
@@ -84,14 +84,14 @@ internal sealed class ShardController(
         {
             if (replica.View.Role == Role.Leader)
             {
-                isSettled &= Look(replica, view, compared);
+                isSettled &= Reconcile(replica, view, compared);
             }
         }
 
         return isSettled;
     }
 
-    private bool Look(HostedReplica hosted, OwnershipView view, NodeId[] compared)
+    private bool Reconcile(HostedReplica hosted, OwnershipView view, NodeId[] compared)
     {
         var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
         var (configuration, isCommitted) = hosted.Configuration;

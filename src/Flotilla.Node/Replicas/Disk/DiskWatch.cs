@@ -155,13 +155,13 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     }
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        Look();
+        Check();
         return new(TimeSpan.FromMilliseconds(IsNews ? 0 : _refused || Room < reserve ? PeriodWithLittleRoomMs : PeriodMs));
     }
 
-    private void Look()
+    private void Check()
     {
         if (IsGone())
         {

@@ -16,7 +16,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
 {
     private volatile bool _isTooLong;
     private long _longest;
-    private long _lookAt;
+    private long _checkAt;
     private volatile bool _isReadingAgain;
 
     /// <summary>The log is longer than <see cref="LogUpkeep.TargetBytes"/>. Any thread.</summary>
@@ -48,12 +48,12 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     {
         var (length, written, groups) = (wal.LengthBytes, wal.WrittenBytes, wal.GroupCount);
         var isUrgent = shortens && length > upkeep.TargetBytes(groups);
-        if (written < _lookAt && !isUrgent)
+        if (written < _checkAt && !isUrgent)
         {
             return;
         }
 
-        _lookAt = written + LogUpkeep.MinSpacingBytes;
+        _checkAt = written + LogUpkeep.MinSpacingBytes;
         _isTooLong = length > upkeep.TargetBytes(groups);
         _longest = Math.Max(_longest, length);
         GrowthBytes = Math.Max(0, (upkeep.TargetBytes(groups) / 2) - _longest);

@@ -302,7 +302,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             Quotas = Replica.Quotas.Report(),
             QuotaVersion = Replica.Ownership.Quotas.Version,
             IsEvictionStuck = Replica.Quotas.IsStuck,
-            Transactions = _transactions.Look(Replica, _published),
+            Transactions = _transactions.Measure(Replica, _published),
             Waiting = Replica.Admission.Count == 0
                 ? null
                 : Enum.GetValues<WaitReason>().ToDictionary(static reason => reason, Replica.Admission.CountOf),

@@ -45,7 +45,7 @@ internal sealed class MemberBudgets : PeriodicTask
     }
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var known = _known;
         if (known != _stored)

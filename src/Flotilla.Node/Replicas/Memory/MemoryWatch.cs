@@ -94,7 +94,7 @@ internal sealed class MemoryWatch : PeriodicTask
             + "Delete records, or start the node with more memory (--memory)";
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var (percent, smallest) = (Measure(), _budget);
         var reports = new List<(NodeId, int)> { (_node, percent) };

@@ -39,7 +39,7 @@ internal sealed class ProgressWatch(ClusterState cluster, DiskWatch disk, Handov
     public string? Problem => _problem;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var stall = stalls().OfType<Stall>().FirstOrDefault(one => !(one.LacksSpace && disk.IsLow));
 

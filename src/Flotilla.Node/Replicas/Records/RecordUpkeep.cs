@@ -18,7 +18,7 @@ namespace Flotilla.Node.Replicas.Records;
 internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, DiskWatch disk, Action<Exception> failed)
     : PeriodicTask("the check of the records on disk")
 {
-    private const long CheckedBytesPerLook = 16 << 20;
+    private const long CheckedBytesPerTick = 16 << 20;
     private const double CheckEveryMs = 24 * 3_600_000;
     private const double FirstCheckMs = 60_000;
 
@@ -54,7 +54,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     public void AskForCompaction() => _isAsked = true;
 
     /// <inheritdoc/>
-    protected override async ValueTask<TimeSpan?> LookAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         if (stores.Disk.MergeFailure is { } failure)
         {
@@ -120,7 +120,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     {
         try
         {
-            _unchecked = stores.Check(_unchecked, CheckedBytesPerLook) ?? [];
+            _unchecked = stores.Check(_unchecked, CheckedBytesPerTick) ?? [];
             _checkAt = _unchecked.Length == 0 ? NodeClock.Now.PlusMs(CheckEveryMs) : _checkAt;
         }
         catch (DamagedRecordsException e)

@@ -11,7 +11,7 @@ namespace Flotilla.Shards.Admission.Blocking;
 /// <summary>The waiters for the elements of one key, or of one group of a stream, and what the applied state has for them.</summary>
 internal sealed class Line(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMemory<byte>? group)
 {
-    private RedisRead? _look; // While it waits for the disk.
+    private RedisRead? _read; // While it waits for the disk.
     private long _supply;
 
     public ReadOnlyMemory<byte> Key => key;
@@ -53,21 +53,21 @@ internal sealed class Line(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMe
     }
 
     /// <summary>Reads the key. False if a record must come from the disk or is locked, or the slot is not served now.</summary>
-    public bool TryLook(StateMachine machine, ref int budget)
+    public bool TryRefresh(StateMachine machine, ref int budget)
     {
-        if (_look is null)
+        if (_read is null)
         {
-            _look = new RedisRead { Head = new BatchHead(BatchForm.Piece, default), FirstLook = machine.LastApplied };
-            _look.Add(new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Look), Slot.Of(key.Span), 2)[1] = key;
+            _read = new RedisRead { Head = new BatchHead(BatchForm.Piece, default), FirstBlockedAt = machine.LastApplied };
+            _read.Add(new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Refresh), Slot.Of(key.Span), 2)[1] = key;
         }
 
-        IsKnown = _look.Run(machine, machine.LogTimeMs, ref budget, out var result).State == ReadState.Answered
+        IsKnown = _read.Run(machine, machine.LogTimeMs, ref budget, out var result).State == ReadState.Answered
             && result.Code == ResultCode.Ok;
-        _look = IsKnown ? null : _look;
+        _read = IsKnown ? null : _read;
         return IsKnown;
     }
 
-    private void Look(DataRun call)
+    private void Refresh(DataRun call)
     {
         var elements = call.Open(key, type);
         var stream = type == RecordType.Stream && elements is not null ? new StreamValue(call, elements) : null;

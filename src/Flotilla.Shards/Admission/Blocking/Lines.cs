@@ -9,14 +9,14 @@ namespace Flotilla.Shards.Admission.Blocking;
 /// <summary>The lines of a leader. It hears of every change of a record, and reads only the keys that have changed.</summary>
 internal sealed class Lines : IKeyListener
 {
-    private const int WorkOfLook = 1024;
+    private const int WorkOfRefresh = 1024;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, List<Line>> _byKey = new(SameBytes.Instance);
     private readonly Queue<Line> _unknown = [];
     private readonly List<Line> _postponed = [];
     private byte[] _key = []; // Has room for the longest key of a line.
 
-    /// <summary><see cref="Look"/> has work.</summary>
+    /// <summary><see cref="Refresh"/> has work.</summary>
     public bool IsDue => _unknown.Count > 0;
 
     public void Join(Waiter waiter)
@@ -57,7 +57,7 @@ internal sealed class Lines : IKeyListener
         }
     }
 
-    /// <summary>Has the next <see cref="Look"/> return a line.</summary>
+    /// <summary>Has the next <see cref="Refresh"/> return a line.</summary>
     public void Forget(Line line)
     {
         if (line.IsKnown)
@@ -75,14 +75,14 @@ internal sealed class Lines : IKeyListener
     }
 
     /// <summary>Reads keys that have changed, within a budget of <see cref="Work"/>, and returns their lines.</summary>
-    public List<Line> Look(StateMachine machine, int budget)
+    public List<Line> Refresh(StateMachine machine, int budget)
     {
         var known = new List<Line>();
-        for (; budget > 0 && _unknown.TryDequeue(out var line); budget -= WorkOfLook)
+        for (; budget > 0 && _unknown.TryDequeue(out var line); budget -= WorkOfRefresh)
         {
             if (line.Waiters.Count > 0)
             {
-                (line.TryLook(machine, ref budget) ? known : _postponed).Add(line);
+                (line.TryRefresh(machine, ref budget) ? known : _postponed).Add(line);
             }
         }
 

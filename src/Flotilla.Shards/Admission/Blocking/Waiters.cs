@@ -107,7 +107,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         Expire();
         if (_lines.IsDue || _arrived.Count > 0)
         {
-            GiveTurns(_lines.Look(machine, options.ReadBytesPerFlush));
+            GiveTurns(_lines.Refresh(machine, options.ReadBytesPerFlush));
         }
 
         if (Newcomers.HasAnswer)

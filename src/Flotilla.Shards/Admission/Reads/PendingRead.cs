@@ -19,7 +19,7 @@ internal readonly record struct PendingRead(RequestId Id, Instant Deadline, Read
     public bool HasMissed { get; init; }
 
     /// <summary>The last applied entry when it first met a lock.</summary>
-    public LogIndex? FirstLook { get; init; }
+    public LogIndex? FirstBlockedAt { get; init; }
 
     /// <summary>Whose part a scan waits for.</summary>
     public TransactionAttempt? Obstacle { get; init; }

@@ -68,7 +68,7 @@ public sealed class RedisRead : IDataRecords
     internal bool LacksTurn { get; set; }
 
     /// <summary>Parts of later entries are no conflict. Only for a single key: see <see cref="Part.HoldsUp"/>.</summary>
-    internal LogIndex FirstLook { get; init; } = new(ulong.MaxValue);
+    internal LogIndex FirstBlockedAt { get; init; } = new(ulong.MaxValue);
 
     long IDataRecords.NowMs => _nowMs;
 
@@ -179,7 +179,7 @@ public sealed class RedisRead : IDataRecords
             throw new CommandInterruptedException(error: null);
         }
 
-        _hasMetLock |= _machine!.HoldsUp(Head.Prefix.IsEmpty ? key : Head.Prefix, FirstLook);
+        _hasMetLock |= _machine!.HoldsUp(Head.Prefix.IsEmpty ? key : Head.Prefix, FirstBlockedAt);
         _hasMetLock |= _machine.Guards.Holds.Any && _machine.Guards.Holds.Keeps(KeyOf(key.Span));
         if (!_machine.Store.TryGet(KeyOf(key.Span), out record) || LogTime.IsExpired(record.ExpiresAtMs, _machine.LogTimeMs))
         {

@@ -40,7 +40,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 
     private ReadOutcome TryGet(in PendingRead read, bool stale, long atMs)
     {
-        if (!stale && Machine.HoldsUp(read.Key, read.FirstLook ?? LastApplied))
+        if (!stale && Machine.HoldsUp(read.Key, read.FirstBlockedAt ?? LastApplied))
         {
             return new(ReadState.Locked);
         }
@@ -110,7 +110,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 
         if (!stale && Machine.Transactions.HasParts)
         {
-            if (Machine.ObstacleOf(request, page, read.FirstLook ?? LastApplied) is { } part)
+            if (Machine.ObstacleOf(request, page, read.FirstBlockedAt ?? LastApplied) is { } part)
             {
                 return new(ReadState.Locked, Obstacle: part.Attempt);
             }

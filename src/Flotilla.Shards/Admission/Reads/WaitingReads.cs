@@ -142,8 +142,8 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     public int CountOf(WaitReason reason) => reason switch
     {
         WaitReason.Read => Count - _fetching.Reads.Count - _fetchingStale.Reads.Count - _late.Reads.Count,
-        WaitReason.Lock => _fetching.Reads.Count(static read => read.FirstLook is not null),
-        WaitReason.Disk => _fetching.Reads.Count(static read => read.FirstLook is null) + _fetchingStale.Reads.Count,
+        WaitReason.Lock => _fetching.Reads.Count(static read => read.FirstBlockedAt is not null),
+        WaitReason.Disk => _fetching.Reads.Count(static read => read.FirstBlockedAt is null) + _fetchingStale.Reads.Count,
         WaitReason.Expiry => _late.Reads.Count,
         _ => 0,
     };
@@ -265,7 +265,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
                     (stale ? _fetchingStale : _fetching).Reads.Add(read with { HasMissed = true, Empty = empty });
                     break;
                 case ReadState.Locked:
-                    _fetching.Reads.Add(read with { FirstLook = read.FirstLook ?? LastApplied, Obstacle = outcome.Obstacle });
+                    _fetching.Reads.Add(read with { FirstBlockedAt = read.FirstBlockedAt ?? LastApplied, Obstacle = outcome.Obstacle });
                     break;
                 case ReadState.Late when RefusalOfLate() is { } code:
                     Refuse(in read, code);
@@ -288,7 +288,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         {
             if (open[i].Deadline <= Now)
             {
-                Refuse(in open[i], open[i].FirstLook is null ? ResultCode.NoQuorum : ResultCode.Locked);
+                Refuse(in open[i], open[i].FirstBlockedAt is null ? ResultCode.NoQuorum : ResultCode.Locked);
                 continue;
             }
 

@@ -51,10 +51,10 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     public bool SendsResets => _passes.TryPeek(out var pass) && pass is Resets;
 
     /// <summary>Records examined in scans of the whole shard.</summary>
-    public long Looked { get; private set; }
+    public long Visited { get; private set; }
 
     /// <summary>The records of the shard when these scans began.</summary>
-    public long ToLook { get; private set; }
+    public long ToVisit { get; private set; }
 
     /// <summary>The records of the move that the last scan has passed.</summary>
     public long Passed { get; private set; }
@@ -134,24 +134,24 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
 
     /// <summary>The next chunk, if one is complete; otherwise null.</summary>
     /// <param name="chunkBytes">The size of a full chunk. An early round gets half of it.</param>
-    /// <param name="looks">How many items may be examined. It becomes 0 when only the disk can help.</param>
+    /// <param name="visits">How many items may be examined. It becomes 0 when only the disk can help.</param>
     /// <param name="runsPasses">If false, only an early round goes on.</param>
-    public byte[]? Next(int chunkBytes, ref int looks, bool runsPasses = true)
+    public byte[]? Next(int chunkBytes, ref int visits, bool runsPasses = true)
     {
         var before = _chunk.Length;
 
         // After a large value the passes get a chunk of their own, or steady writes of such values would keep them out.
-        var roundEndsChunk = !_roundFilledChunk && AdvanceEarlyRound((chunkBytes + 1) / 2, looks);
+        var roundEndsChunk = !_roundFilledChunk && AdvanceEarlyRound((chunkBytes + 1) / 2, visits);
         _roundFilledChunk = _chunk.Length >= chunkBytes;
         _owedBytes = Math.Min(MaxOwedBytes, _owedBytes + (ScannedPerChangedByte * (long)(_chunk.Length - before)));
         if (runsPasses)
         {
-            AdvancePasses(chunkBytes, ref looks);
+            AdvancePasses(chunkBytes, ref visits);
         }
 
         if (!CanAdvance(runsPasses) && (_passes.Count > 0 || HasEarlyRound))
         {
-            looks = 0;
+            visits = 0;
         }
 
         var isComplete = roundEndsChunk || _chunk.Length >= chunkBytes || _passes.Count == 0 || SendsResets;
@@ -169,11 +169,11 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     public UInt128 Digest(long logTimeMs) => ItemDigest.OfMove(slots, Records.Digests, _sessions, logTimeMs);
 
     // True if the round has ended, or has used its part of the chunk.
-    private bool AdvanceEarlyRound(int bytes, int looks)
+    private bool AdvanceEarlyRound(int bytes, int visits)
     {
-        while (_earlyRound is { } round && looks > 0)
+        while (_earlyRound is { } round && visits > 0)
         {
-            if (round.Advance(_chunk, bytes, ref looks))
+            if (round.Advance(_chunk, bytes, ref visits))
             {
                 _earlyRound = null;
                 return true;
@@ -188,12 +188,12 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         return false;
     }
 
-    private void AdvancePasses(int chunkBytes, ref int looks)
+    private void AdvancePasses(int chunkBytes, ref int visits)
     {
-        while (_passes.TryPeek(out var pass) && looks > 0 && _chunk.Length < chunkBytes)
+        while (_passes.TryPeek(out var pass) && visits > 0 && _chunk.Length < chunkBytes)
         {
             var before = _chunk.Length;
-            var hasEnded = pass.Advance(_chunk, chunkBytes, ref looks);
+            var hasEnded = pass.Advance(_chunk, chunkBytes, ref visits);
             Count(pass, _chunk.Length - before);
             if (hasEnded)
             {
@@ -215,7 +215,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
         }
 
         _owedBytes = Math.Max(0, _owedBytes - step.ReadBytes);
-        Looked += step.Looked;
+        Visited += step.Visited;
         Passed += step.Moving;
         PassedBytes += step.MovingBytes;
         Cost += CostOf(step.Moving, sentBytes) + (step.ReadBytes / ReadBytesPerCost);
@@ -223,7 +223,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
 
     private void Scan()
     {
-        ToLook += Records.Store.Count;
+        ToVisit += Records.Store.Count;
         Passed = 0;
         PassedBytes = 0;
         _passes.Enqueue(new RecordScan(Records));

@@ -27,7 +27,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 public sealed class MoveDriver
 {
     private const int PurgedRecordBytes = 32;
-    private const int PurgeLookBytes = 2;
+    private const int PurgeVisitBytes = 2;
 
     private readonly MoveOptions _options;
     private readonly ShardId _shard;
@@ -253,11 +253,11 @@ public sealed class MoveDriver
         }
 
         _purge = null; // Without an allowance, nothing is due.
-        if (allowance > 0 && !PurgeWaitsForMoves(machine) && walk.Next(machine.Store, _options.PurgeLooks, out var removes) is { } step)
+        if (allowance > 0 && !PurgeWaitsForMoves(machine) && walk.Next(machine.Store, _options.PurgeVisits, out var removes) is { } step)
         {
             _purge = (step, now);
             output.Steps.Add(step);
-            output.Spent += (removes * PurgedRecordBytes) + ((long)_options.PurgeLooks * PurgeLookBytes);
+            output.Spent += (removes * PurgedRecordBytes) + ((long)_options.PurgeVisits * PurgeVisitBytes);
         }
     }
 }

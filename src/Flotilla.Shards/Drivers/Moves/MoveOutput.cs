@@ -63,8 +63,8 @@ public enum MoveStage : byte
 /// <param name="Slots">The number of slots; 0 once the move is decided.</param>
 /// <param name="Stage">The progress.</param>
 /// <param name="Attempt">The attempt.</param>
-/// <param name="Looked">Records examined in the first pass of this attempt.</param>
-/// <param name="ToLook">Records to examine in that pass.</param>
+/// <param name="Visited">Records examined in the first pass of this attempt.</param>
+/// <param name="ToVisit">Records to examine in that pass.</param>
 /// <param name="BytesSent">Bytes of chunks, without repetitions.</param>
 /// <param name="Rounds">Rounds of catching up.</param>
 /// <param name="Unacknowledged">Chunks under way.</param>
@@ -74,5 +74,5 @@ public enum MoveStage : byte
 /// <param name="BytesPassed">The keys and values of those records.</param>
 public readonly record struct MoveStatus(
     MoveId Id, ShardId Target, int Slots, MoveStage Stage, MoveAttempt Attempt,
-    long Looked, long ToLook, long BytesSent, int Rounds, int Unacknowledged,
+    long Visited, long ToVisit, long BytesSent, int Rounds, int Unacknowledged,
     double FrozenMs, TargetState TargetSays, long RecordsSent, long BytesPassed = 0);

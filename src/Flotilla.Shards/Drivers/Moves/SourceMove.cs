@@ -123,13 +123,13 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         else if (!(move.Phase == OutgoingPhase.Frozen ? EndsFrozen(move, now, output) : Cancels(isThrottled, now, output)))
         {
             // Continue as long as no step has to wait.
-            var looks = options.LooksPerStep;
+            var visits = options.VisitsPerStep;
             MoveStage before;
             do
             {
                 before = _state.Stage;
                 Advance(move, machine, now, output);
-                Send(move, now, ref allowance, ref looks, output);
+                Send(move, now, ref allowance, ref visits, output);
             }
             while (_state.Stage != before);
 
@@ -147,7 +147,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     {
         var copy = Copy;
         return new(
-            id, move.TargetShard, move.Slots.Count, _state.Stage, _attempt, copy?.Content.Looked ?? 0, copy?.Content.ToLook ?? 0,
+            id, move.TargetShard, move.Slots.Count, _state.Stage, _attempt, copy?.Content.Visited ?? 0, copy?.Content.ToVisit ?? 0,
             _bytesSent, _rounds, copy?.Unacknowledged.Count ?? 0,
             move.Phase == OutgoingPhase.Frozen && _slots is Frozen frozen ? now.MsSince(frozen.Since) : 0,
             _answer?.State ?? TargetState.Unknown, copy?.Content.Passed ?? 0, copy?.Content.PassedBytes ?? 0);
@@ -203,7 +203,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     private bool IsStuck(bool isThrottled, Instant now)
     {
         var waiting = Copy?.Unacknowledged.Count ?? 0;
-        var progress = (_state.Stage, Copy?.Sent ?? 0, waiting, Copy?.Content.Looked ?? 0, _rounds);
+        var progress = (_state.Stage, Copy?.Sent ?? 0, waiting, Copy?.Content.Visited ?? 0, _rounds);
         if (_slots is not Served served || progress != served.Progress || (isThrottled && waiting == 0))
         {
             _slots = served = new Served(progress, now);
@@ -377,7 +377,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         }
     }
 
-    private void Send(OutgoingMove move, Instant now, ref long allowance, ref int looks, MoveOutput output)
+    private void Send(OutgoingMove move, Instant now, ref long allowance, ref int visits, MoveOutput output)
     {
         if (Copy is not { } copy)
         {
@@ -395,10 +395,10 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             }
         }
 
-        while (!copy.Content.IsDone && looks > 0 && copy.Unacknowledged.Count < options.Window)
+        while (!copy.Content.IsDone && visits > 0 && copy.Unacknowledged.Count < options.Window)
         {
             var costBefore = copy.Content.Cost;
-            var items = copy.Content.Next(options.ChunkBytes, ref looks, MayRunPasses(move, allowance, now));
+            var items = copy.Content.Next(options.ChunkBytes, ref visits, MayRunPasses(move, allowance, now));
             var cost = copy.Content.Cost - costBefore;
             output.Spent += cost;
             allowance -= cost;

@@ -76,7 +76,7 @@ internal abstract record SourceSlots
 
     /// <param name="Progress">How far the move had come when it last made progress.</param>
     /// <param name="ProgressAt">When that was.</param>
-    public sealed record Served((MoveStage Stage, uint Sent, int Unacknowledged, long Looked, int Rounds) Progress, Instant ProgressAt)
+    public sealed record Served((MoveStage Stage, uint Sent, int Unacknowledged, long Visited, int Rounds) Progress, Instant ProgressAt)
         : SourceSlots;
 
     /// <param name="By">The attempt in which this leader first saw them frozen.</param>

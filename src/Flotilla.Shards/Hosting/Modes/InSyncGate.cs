@@ -41,7 +41,7 @@ internal sealed class InSyncGate(ReplicaOptions options, NodeId self)
     private Term _term;
     private Instant _proposeAt = new(long.MinValue);
     private (LogIndex Before, LogIndex Newer, Instant At) _committed;
-    private Instant _lookedAt = new(long.MinValue / 2);
+    private Instant _checkedAt = new(long.MinValue / 2);
     private Instant _inDoubtSince = new(long.MinValue / 2);
 
     /// <summary>
@@ -132,7 +132,7 @@ internal sealed class InSyncGate(ReplicaOptions options, NodeId self)
     /// Watches the members' progress, and returns the step that removes one from the set or adds it again. Call it
     /// after each batch of inputs, on a leader in a mode that <see cref="Ownership.NeedsAllInSync"/>.
     /// </summary>
-    public ShardLogEntry? Look(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
+    public ShardLogEntry? Check(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
     {
         _inDoubtSince = BeginsDoubt(raft, now) ? now : _inDoubtSince;
         if (raft.Term != _term)
@@ -142,7 +142,7 @@ internal sealed class InSyncGate(ReplicaOptions options, NodeId self)
             _watches.Clear();
         }
 
-        _lookedAt = now;
+        _checkedAt = now;
         _committed = now.MsSince(_committed.At) >= CaughtUpMs ? (_committed.Newer, raft.CommitIndex, now) : _committed;
         var members = Members(raft, ownership, applied);
         NodeId silent = default;
@@ -210,7 +210,7 @@ internal sealed class InSyncGate(ReplicaOptions options, NodeId self)
         raft.Term == _term && _watches.TryGetValue(member, out var watch) && watch.SilentSince is not null;
 
     // After a pause of this process, answers that arrived meanwhile are not read yet.
-    private bool BeginsDoubt(Raft.Raft raft, Instant now) => raft.Term != _term || now.MsSince(_lookedAt) > 0.75 * options.SyncSilenceMs;
+    private bool BeginsDoubt(Raft.Raft raft, Instant now) => raft.Term != _term || now.MsSince(_checkedAt) > 0.75 * options.SyncSilenceMs;
 
     private bool IsHeard(Raft.Raft raft, NodeId member, Instant now) => now.MsSince(raft.LastHeardOf(member)) < options.SyncSilenceMs;
 

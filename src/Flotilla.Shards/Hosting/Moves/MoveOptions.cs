@@ -17,10 +17,10 @@ public sealed record MoveOptions
     /// <summary>
     /// The most records of one move that a source examines in one step. Default 4096, which takes less than a millisecond.
     /// </summary>
-    public int LooksPerStep { get; init; } = 4096;
+    public int VisitsPerStep { get; init; } = 4096;
 
     /// <summary>The most records that one Purge step examines. Default 4096.</summary>
-    public int PurgeLooks { get; init; } = 4096;
+    public int PurgeVisits { get; init; } = 4096;
 
     /// <summary>From this size on, a shard is read only once for each target, and once for their purges. Default 16 MiB.</summary>
     public long LargeShardBytes { get; init; } = 16 << 20;

@@ -58,7 +58,7 @@ internal sealed class PurgeWalk
     /// The next step of a walk, which examines up to this many records, and how many it deletes. Null if no slot waits, or if the next
     /// records must come from the disk.
     /// </summary>
-    public ShardLogEntry.Purge? Next(ChecksummedStore store, int looks, out int removes)
+    public ShardLogEntry.Purge? Next(ChecksummedStore store, int visits, out int removes)
     {
         removes = 0;
         if (Pending.IsEmpty)
@@ -67,7 +67,7 @@ internal sealed class PurgeWalk
         }
 
         var from = Walking is null ? [] : At;
-        var keys = new KeyAfter(Walking ?? Pending, looks + 1);
+        var keys = new KeyAfter(Walking ?? Pending, visits + 1);
         var unknown = CursorOf(Walking ?? Pending, store).VisitKnown(from, ref keys);
         removes = keys.Hits;
         return unknown?.AsSpan().SequenceEqual(from) == true ? null

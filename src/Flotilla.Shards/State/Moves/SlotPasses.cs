@@ -18,15 +18,15 @@ internal abstract class SlotPass
 
     /// <summary>Continues until the chunk has this many bytes, this many items were examined, or it <see cref="Waits"/>.</summary>
     /// <returns>True when the pass is complete.</returns>
-    public abstract bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks);
+    public abstract bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits);
 }
 
 /// <summary>What one step of a <see cref="RecordScan"/> has done.</summary>
-/// <param name="Looked">The records that it examined.</param>
+/// <param name="Visited">The records that it examined.</param>
 /// <param name="ReadBytes">Their keys and values.</param>
 /// <param name="Moving">Those of them that belong to the move.</param>
 /// <param name="MovingBytes">The keys and values of those.</param>
-internal readonly record struct ScanStep(int Looked, long ReadBytes, int Moving, long MovingBytes);
+internal readonly record struct ScanStep(int Visited, long ReadBytes, int Moving, long MovingBytes);
 
 /// <summary>
 /// Scans all records in key order, and sends those that are ahead (<see cref="MovingRecords"/>). The first scan also computes the slots'
@@ -40,23 +40,23 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
     /// <summary>The work of the last <see cref="Advance"/>.</summary>
     public ScanStep Last { get; private set; }
 
-    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
-        var visitor = new Visitor(records, chunk, chunkBytes, looks);
+        var visitor = new Visitor(records, chunk, chunkBytes, visits);
         var unknown = _cursor.VisitKnown(_from, ref visitor);
-        var read = _cursor.TakeSkipped().Plus(looks - visitor.Looks, visitor.ReadBytes);
+        var read = _cursor.TakeSkipped().Plus(visits - visitor.Looks, visitor.ReadBytes);
         var next = RedisDatabase.SkipOther(unknown ?? visitor.Next, records.Slots);
         Last = new ScanStep(read.Count, read.Bytes, visitor.Moving, visitor.MovingBytes);
-        looks = visitor.Looks;
+        visits = visitor.Looks;
         _from = next ?? [];
         Waits = unknown is not null;
         records.Scanned(read.Bytes, next);
         return next is null;
     }
 
-    private struct Visitor(MovingRecords records, EncodedWriter chunk, int chunkBytes, int looks) : IRecordVisitor
+    private struct Visitor(MovingRecords records, EncodedWriter chunk, int chunkBytes, int visits) : IRecordVisitor
     {
-        public int Looks { get; private set; } = looks;
+        public int Looks { get; private set; } = visits;
 
         public long ReadBytes { get; private set; }
 
@@ -104,9 +104,9 @@ internal sealed class RecordChanges(MovingRecords records) : SlotPass
 {
     private readonly BTree _keys = records.TakeChanged();
 
-    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
-        var next = new KeysOf(Math.Min(looks, ChecksummedStore.FetchedTogether));
+        var next = new KeysOf(Math.Min(visits, ChecksummedStore.FetchedTogether));
         _keys.Visit([], ref next);
         records.Store.Prefetch(next.Keys.Select(static key => (ReadOnlyMemory<byte>)key));
         Waits = false;
@@ -123,7 +123,7 @@ internal sealed class RecordChanges(MovingRecords records) : SlotPass
 
             _keys.Remove(key);
             records.Sent(key, record.Value.Length);
-            looks--;
+            visits--;
         }
 
         return _keys.Count == 0;
@@ -137,19 +137,19 @@ internal sealed class KeyScan(KeyImage image, KeyImage? older, MovingRecords rec
     private int _run;
     private int _done;
 
-    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
         for (; _run < _runs.Count; _run++, _done = 0)
         {
             var run = _runs[_run];
             for (; run.From + _done < run.To; _done++)
             {
-                if (looks == 0 || chunk.Length >= chunkBytes)
+                if (visits == 0 || chunk.Length >= chunkBytes)
                 {
                     return false;
                 }
 
-                looks--;
+                visits--;
                 var key = run.Page[run.From + _done];
                 if (records.Indexes.IndexOf(key.Slot) >= 0)
                 {
@@ -171,14 +171,14 @@ internal sealed class Resets(SlotSet slots) : SlotPass
     private readonly Slot[] _slots = [.. slots.Slots()];
     private int _next;
 
-    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
         for (var n = 0; n < PerChunk && _next < _slots.Length; n++, _next++)
         {
             Chunk.Reset(chunk, _slots[_next]);
         }
 
-        looks = chunk.Length > 0 ? 0 : looks; // Sends the chunk at once.
+        visits = chunk.Length > 0 ? 0 : visits; // Sends the chunk at once.
         return _next == _slots.Length;
     }
 }
@@ -189,7 +189,7 @@ internal sealed class SessionScan(IReadOnlyList<CopiedSession> sessions) : SlotP
     private int _session = -1;
     private int _result = -1; // -1 if the session itself comes next
 
-    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int looks)
+    public override bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits)
     {
         if (_session < 0)
         {

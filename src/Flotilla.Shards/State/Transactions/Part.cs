@@ -119,5 +119,5 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// Whether a read of one of its keys must wait, which has first looked at the state after an entry. If the part is later, the read
     /// takes place just before it, so no chain of parts starves a read. That is over once the record looks expired.
     /// </summary>
-    internal bool HoldsUp(LogIndex firstLook, long logTimeMs) => !IsPin && (Index <= firstLook || DueMs <= logTimeMs);
+    internal bool HoldsUp(LogIndex firstBlockedAt, long logTimeMs) => !IsPin && (Index <= firstBlockedAt || DueMs <= logTimeMs);
 }

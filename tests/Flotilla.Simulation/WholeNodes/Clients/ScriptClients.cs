@@ -25,7 +25,7 @@ internal sealed class ScriptClients(WholeRun run)
         """;
 
     // Its writes do not name what it reads.
-    private const string Look = "local n = tonumber(redis.call('GET', KEYS[1]) or 0) redis.call('SET', '{script}seen', n) return n";
+    private const string ReadScript = "local n = tonumber(redis.call('GET', KEYS[1]) or 0) redis.call('SET', '{script}seen', n) return n";
 
     private const string Add = "local n = (redis.call('GET', KEYS[1]) or 0) + 1 redis.call('SET', KEYS[1], n) return n";
 
@@ -72,8 +72,8 @@ internal sealed class ScriptClients(WholeRun run)
         using var session = new RedisSession(run);
         string[][][] steps =
         [
-            [["EVAL", Add, "1", Counter]], [["EVAL", Look, "1", Counter]], [["INCR", Counter]], [["EVAL", Pick, "1", "{script}pool"]],
-            [["MULTI"], ["INCR", "elsewhere"], ["INCR", Counter], ["EXEC"], ["EVAL", Look, "1", Counter]],
+            [["EVAL", Add, "1", Counter]], [["EVAL", ReadScript, "1", Counter]], [["INCR", Counter]], [["EVAL", Pick, "1", "{script}pool"]],
+            [["MULTI"], ["INCR", "elsewhere"], ["INCR", Counter], ["EXEC"], ["EVAL", ReadScript, "1", Counter]],
             [["WATCH", Counter], ["MULTI"], ["EVAL", Add, "1", Counter], ["EXEC"]],
         ];
         for (; !run.IsOver && !run.Settings.UsesQuorum; await run.PauseAsync(0.5))
@@ -126,7 +126,7 @@ internal sealed class ScriptClients(WholeRun run)
                 continue;
             }
 
-            var isRight = command is [_, Look, ..] ? number >= least : number > least && _sums.Add(number);
+            var isRight = command is [_, ReadScript, ..] ? number >= least : number > least && _sums.Add(number);
             WholeRun.Require(isRight, $"Script: a counter is {number} after it was {least}, or a sum came twice");
             least = number;
             _highestCount = Math.Max(_highestCount, number);

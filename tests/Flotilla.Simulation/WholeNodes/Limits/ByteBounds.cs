@@ -19,18 +19,18 @@ internal sealed class ByteBounds(WholeRun run)
     /// <summary>Looks after each event, while the nodes have small limits.</summary>
     public async Task RunAsync()
     {
-        run.World.Stepped += Look;
+        run.World.Stepped += Poll;
         for (; run.Settings.HasSmallEntries; await Claim.PassAsync(0.05))
         {
             _nodes = [.. run.Supervisor.Nodes.Where(static node => node.Runs).Select(static node => (node, MetersOf(node)))];
         }
 
-        run.World.Stepped -= Look;
+        run.World.Stepped -= Poll;
     }
 
     private static Meter[] MetersOf(WholeNode node) => [.. node.Replicas.Select(static replica => new Meter(replica))];
 
-    private void Look(object? sender, EventArgs e)
+    private void Poll(object? sender, EventArgs e)
     {
         foreach (var (node, meters) in _nodes)
         {

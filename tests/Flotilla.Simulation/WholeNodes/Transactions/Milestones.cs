@@ -26,15 +26,15 @@ public static class Milestones
         var reached = new TaskCompletionSource<(WholeNode, TransactionAttempt)?>();
         var watches = cluster.Running.Select(node => cluster[node])
             .SelectMany(node => node.Replicas.Select(replica => new Watch(node, replica, milestone))).ToArray();
-        cluster.World.Stepped += Look;
+        cluster.World.Stepped += Check;
         return await reached.Task;
 
-        void Look(object? sender, EventArgs e)
+        void Check(object? sender, EventArgs e)
         {
             var found = Array.Find(watches, static watch => watch.HasReached());
             if (found is not null || cluster.World.Now >= end)
             {
-                cluster.World.Stepped -= Look;
+                cluster.World.Stepped -= Check;
                 _ = story.Enter(() => reached.TrySetResult(found is null ? null : (found.Node, found.Attempt!)));
             }
         }

@@ -8,8 +8,8 @@ namespace Flotilla.Cli.Scaling;
 /// <param name="Shards">All shards by number, without removed ones.</param>
 /// <param name="NextShard">The number for a new shard.</param>
 /// <param name="Load">The latest periods of <see cref="StretchSeconds"/> without a gap, oldest first.</param>
-internal sealed record ClusterLook(
-    long TimeMs, IReadOnlyList<NodeLook> Nodes, IReadOnlyList<ShardLook> Shards, int NextShard, IReadOnlyList<LoadLook> Load)
+internal sealed record ClusterInfo(
+    long TimeMs, IReadOnlyList<NodeInfo> Nodes, IReadOnlyList<ShardInfo> Shards, int NextShard, IReadOnlyList<LoadInfo> Load)
 {
     /// <summary>Length of a period in <see cref="Load"/>.</summary>
     public const int StretchSeconds = 10;
@@ -44,7 +44,7 @@ internal sealed record ClusterLook(
 /// <param name="Http">Its HTTP address, or null if unknown.</param>
 /// <param name="Leads">Number of shards that it leads.</param>
 /// <param name="Replicas">Number of its replicas.</param>
-internal sealed record NodeLook(string Name, string? Http, int Leads, int Replicas)
+internal sealed record NodeInfo(string Name, string? Http, int Leads, int Replicas)
 {
     /// <summary>Its RPC address, or null if unknown.</summary>
     public HostPort? Rpc { get; init; }
@@ -61,7 +61,7 @@ internal sealed record NodeLook(string Name, string? Http, int Leads, int Replic
 
 /// <summary>A shard.</summary>
 /// <param name="Number">Its number.</param>
-internal sealed record ShardLook(int Number)
+internal sealed record ShardInfo(int Number)
 {
     /// <summary>Its voters.</summary>
     public IReadOnlyList<string> Voters { get; init; } = [];
@@ -83,7 +83,7 @@ internal sealed record ShardLook(int Number)
 /// <param name="MemoryUsed">Memory that data takes on a node beside its cache, in bytes, on average.</param>
 /// <param name="MemoryBudget">Memory that data may take on a node, in bytes.</param>
 /// <param name="DiskShare">The share of their room on the disks that the records take.</param>
-internal sealed record LoadLook(
+internal sealed record LoadInfo(
     double Requests, TimeSpan P99 = default, long? Keys = 0, double MemoryUsed = 0, double MemoryBudget = 0, double DiskShare = 0);
 
 /// <summary>Sorts nodes in the order in which they are added: n2 before n10.</summary>

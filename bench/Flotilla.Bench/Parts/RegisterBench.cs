@@ -101,7 +101,7 @@ internal static class RegisterBench
             new(new RegisterOptions { CompareMs = 1e9, RetryMs = 1e9, SlowRetryMs = 1e9 }, 1, new RegisterRecovery());
         private readonly EpochLog _log;
         private readonly Voter _self;
-        private bool _isStirred;
+        private bool _isWoken;
 
         public Node(Voter self, RegisterKind kind)
         {
@@ -110,7 +110,7 @@ internal static class RegisterBench
             Apply(new EpochStep.Open(kind, [.. Enumerable.Range(0, Voters).Select(i => $"v{i}")]), 1);
         }
 
-        public bool HasWork => _isStirred || _inbox.Count > 0;
+        public bool HasWork => _isWoken || _inbox.Count > 0;
 
         public bool HasEnded { get; private set; }
 
@@ -123,7 +123,7 @@ internal static class RegisterBench
         public void Step(RegisterInput input)
         {
             _replica.Step(input, new Clocks(0, 1_000_000));
-            _isStirred = true;
+            _isWoken = true;
         }
 
         public void Apply(EpochStep step, ulong index)
@@ -153,9 +153,9 @@ internal static class RegisterBench
                 Step(new RegisterInput.Received(received.From, RegisterMessageCodec.Decode(received.Message)));
             }
 
-            while (_isStirred)
+            while (_isWoken)
             {
-                _isStirred = false;
+                _isWoken = false;
                 foreach (var effect in _replica.TakeEffects())
                 {
                     Carry(effect, nodes);

@@ -264,7 +264,7 @@ public sealed class Admission : ReplicaPart
     internal void Fetched(ClockReading clock)
     {
         _reads.Fetched();
-        Path.Quotas.Stir();
+        Path.Quotas.Wake();
         Path.Scripts.Fetched();
         Router.RouteFetched(clock);
     }
@@ -302,7 +302,7 @@ public sealed class Admission : ReplicaPart
             _seenObstacles = obstacles;
             Context.HasFetched = true;
             _reads.Fetched();
-            Path.Locks.Stir();
+            Path.Locks.Wake();
         }
     }
 

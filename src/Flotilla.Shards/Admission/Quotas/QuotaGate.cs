@@ -22,7 +22,7 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
     private readonly HashSet<ReadOnlyMemory<byte>> _waitingKeys = new(SameBytes.Instance);
     private readonly BytesUnderWay _underWay = new();
     private (LogIndex Applied, long DiskLimit, bool IsDiskShort, bool IsStuck) _seen;
-    private bool _isStirred;
+    private bool _isWoken;
 
     private enum Judgement
     {
@@ -37,7 +37,7 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
 
     public bool HasWaiting => _waiting.Count > 0;
 
-    private bool HasNews => _isStirred || _seen != (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
+    private bool HasNews => _isWoken || _seen != (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
 
     public Verdict Admit(in PendingWrite write)
     {
@@ -62,17 +62,17 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
     }
 
     /// <summary>A count has ended, or records have come from the disk.</summary>
-    public void Stir() => _isStirred = true;
+    public void Wake() => _isWoken = true;
 
     public void Release(ClockReading clock)
     {
-        _isStirred |= _underWay.ForgetUpTo(Leads ? LastApplied : new LogIndex(ulong.MaxValue));
+        _isWoken |= _underWay.ForgetUpTo(Leads ? LastApplied : new LogIndex(ulong.MaxValue));
         if (!HasWaiting || !(HasNews || Now >= path.NextRefusalIn(this)))
         {
             return;
         }
 
-        _isStirred = false;
+        _isWoken = false;
         _seen = (LastApplied, rules.DiskLimit, rules.IsDiskShort, rules.IsEvictionStuck);
         _waitingKeys.Clear();
         for (var left = _waiting.Count; left > 0; left--)
@@ -97,7 +97,7 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
     public void ForgetRefused()
     {
         HeldRequests.ForgetRefused(_waiting);
-        _isStirred = true;
+        _isWoken = true;
         if (!HasWaiting)
         {
             _waitingKeys.Clear();
@@ -110,7 +110,7 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
         if (_underWay.HasUnproposed && (!path.Proposals.HasGathered || !Leads))
         {
             _underWay.NoteProposed(Raft.Log.LastIndex);
-            _isStirred |= Raft.Log.LastIndex <= LastApplied;
+            _isWoken |= Raft.Log.LastIndex <= LastApplied;
         }
     }
 

@@ -49,11 +49,11 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     private Waiter? _takesRoom;
 
     private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
-    private bool _isStirred;
+    private bool _isWoken;
 
     public WaitReason WaitsFor => WaitReason.Lock;
 
-    public Instant NextRelease => _line.Count > 0 && _isStirred ? Now : _reservations.NextExpiry;
+    public Instant NextRelease => _line.Count > 0 && _isWoken ? Now : _reservations.NextExpiry;
 
     /// <summary>Until then all new parts are refused, for a backup.</summary>
     public Instant HeldUntil { get; set; }
@@ -101,7 +101,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     {
         _finishes[id] = [.. finish.Attempts.Select(static one => one.Id).Where(attempt => Table.PartOf(attempt) is not null)];
         _finishing.UnionWith(_finishes[id]);
-        _isStirred = true;
+        _isWoken = true;
         foreach (var (attempt, _) in finish.Attempts)
         {
             _reservations.Remove(attempt);
@@ -113,7 +113,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     }
 
     /// <summary>Parts have ended.</summary>
-    public void Stir() => _isStirred = true;
+    public void Wake() => _isWoken = true;
 
     /// <summary>Call it with all answers of a flush.</summary>
     public void NoteAnswers(List<(RequestId Id, CommandResult Result)> replies)
@@ -124,7 +124,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
             {
                 Array.ForEach(prepare.Locks, key => _claims.Remove(key));
                 _takesRoom = _takesRoom == prepare ? null : _takesRoom;
-                _isStirred = true;
+                _isWoken = true;
             }
             else if (_finishes.Remove(replies[i].Id, out var attempts))
             {
@@ -140,15 +140,15 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         if (Now >= _reservations.NextExpiry)
         {
             _reservations.Expire(Now);
-            _isStirred = true;
+            _isWoken = true;
         }
 
-        if (_line.Count == 0 || !_isStirred)
+        if (_line.Count == 0 || !_isWoken)
         {
             return;
         }
 
-        _isStirred = false;
+        _isWoken = false;
         foreach (var waiter in TakeLine())
         {
             if (waiter.Step is { Kind: not StepKind.Decide } late && _abandoned.Contains(late.Attempt.Id))
@@ -200,7 +200,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
             else
             {
                 CountRefusal(waiter);
-                _isStirred = true;
+                _isWoken = true;
             }
         }
     }
@@ -219,7 +219,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         }
 
         Insert(_line.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
-        _isStirred = true;
+        _isWoken = true;
         return new Verdict.Wait(waiter);
     }
 
@@ -302,7 +302,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         }
         else if (waiter.Step is { } decide && _reservations.Remove(decide.Attempt.Id))
         {
-            _isStirred = true;
+            _isWoken = true;
         }
     }
 

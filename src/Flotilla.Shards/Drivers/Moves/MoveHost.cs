@@ -19,7 +19,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     private SlotSet _meant = SlotSet.All;
     private LogIndex _seen;
     private long _spent;
-    private bool _isStirred;
+    private bool _isWoken;
     private bool _isOpen;
 
     /// <summary>
@@ -65,7 +65,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     /// <returns>The bytes that were spent since the last call.</returns>
     public long Allow(long bytes, long most)
     {
-        _isStirred |= Allowance <= 0 && _driver is not null;
+        _isWoken |= Allowance <= 0 && _driver is not null;
         Allowance = Math.Min(Allowance + bytes, Math.Max(bytes, most));
         var spent = _spent;
         _spent = 0;
@@ -84,7 +84,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     }
 
     /// <summary>Records have come from the disk.</summary>
-    public void Stir() => _isStirred = _driver is not null;
+    public void Wake() => _isWoken = _driver is not null;
 
     /// <summary>Receives a message about a move.</summary>
     public void Receive(MoveMessage message) => _driver?.Receive(message);
@@ -93,7 +93,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     public void TargetIsGone(GroupId target)
     {
         _driver?.TargetIsGone(target);
-        _isStirred = _driver is not null;
+        _isWoken = _driver is not null;
     }
 
     /// <summary>See <see cref="MoveDriver.Progress"/>; empty if this replica does not lead.</summary>
@@ -128,7 +128,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         {
             _driver = new MoveDriver(options, shard, group, term.Value) { Meant = _meant };
             _term = term.Value;
-            _isStirred = true;
+            _isWoken = true;
         }
 
         if (!isOpen)
@@ -143,9 +143,9 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         _driver.HasMemory = HasMemory;
         _driver.StampMs = StampMs;
         var isHeld = _driver.Awaited is { } awaited && (heldByAll is null || heldByAll >= awaited);
-        if (_isStirred || hasWork || isHeld || _driver.HasNews || _driver.NextDeadline <= now)
+        if (_isWoken || hasWork || isHeld || _driver.HasNews || _driver.NextDeadline <= now)
         {
-            _isStirred = machine.LastTerm != term; // Until an entry of the leader's own term is applied.
+            _isWoken = machine.LastTerm != term; // Until an entry of the leader's own term is applied.
             _seen = machine.LastApplied;
             _driver.Step(machine, now, Allowance, _output);
             var spent = Math.Min(_output.Spent, Allowance + MostDebt);

@@ -131,7 +131,7 @@ public sealed class ReplicaMoves : ReplicaPart
     public IReadOnlyList<MoveStatus> MoveStatus() => _host.Progress(Machine, Now);
 
     /// <summary>Records have come from the disk, for which a move may wait.</summary>
-    internal void Fetched() => _host.Stir();
+    internal void Fetched() => _host.Wake();
 
     /// <summary>Proposes the next steps. Runs after entries are applied, so that they follow at once. True if it proposed one.</summary>
     /// <param name="checkpointsLag">Clients wait for the disk, so neither chunks nor purges may add to its work.</param>

@@ -117,7 +117,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
             rules.WithoutVictims.Add(rules.Table.All[quota]);
         }
 
-        path.Quotas.Stir();
+        path.Quotas.Wake();
     }
 
     // The mark of a page may go once the page has gone. If both are written again, the mark gets another version.

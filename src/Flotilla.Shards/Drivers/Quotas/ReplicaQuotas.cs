@@ -130,7 +130,7 @@ public sealed class ReplicaQuotas : ReplicaPart
 
         if (_counter.Drive())
         {
-            _path.Quotas.Stir();
+            _path.Quotas.Wake();
         }
 
         _path.Scripts.EndDemands();

@@ -195,7 +195,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
         for (var i = 0; i < attempts.Length; i++)
         {
-            replicas.Kick(in shards[i].Target);
+            replicas.Flush(in shards[i].Target);
         }
 
         return attempts;
@@ -216,7 +216,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         {
             if (steps[i] == Step.Ask)
             {
-                replicas.Kick(in calls[i].Target);
+                replicas.Flush(in calls[i].Target);
             }
         }
 

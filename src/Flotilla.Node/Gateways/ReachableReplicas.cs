@@ -15,14 +15,14 @@ internal interface IReplicas
     /// <summary>Makes one attempt at a reachable target.</summary>
     /// <param name="target">The target.</param>
     /// <param name="ask">The request.</param>
-    /// <param name="more">More requests for the same target follow at once. Only <see cref="Kick"/> then wakes it.</param>
+    /// <param name="more">More requests for the same target follow at once. Only <see cref="Flush"/> then wakes it.</param>
     ValueTask<Outcome> AskAsync(in Target target, in Ask ask, bool more = false);
 
-    /// <summary>Makes the attempt of a batch, and fills in its outcomes. <see cref="Kick"/> must follow. The result is true.</summary>
+    /// <summary>Makes the attempt of a batch, and fills in its outcomes. <see cref="Flush"/> must follow. The result is true.</summary>
     ValueTask<bool> AskAsync(ShardBatch batch);
 
     /// <summary>Wakes a target after the last of several attempts. Does nothing if no attempt waits for that.</summary>
-    void Kick(in Target target);
+    void Flush(in Target target);
 }
 
 /// <summary>The replicas of this node, and other nodes over their streams.</summary>
@@ -95,7 +95,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     }
 
     /// <inheritdoc/>
-    public void Kick(in Target target)
+    public void Flush(in Target target)
     {
         if (target.Location == Location.Here)
         {
@@ -103,7 +103,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         }
         else
         {
-            transport.LinkOf(target.Node)?.Session?.KickIfDirty();
+            transport.LinkOf(target.Node)?.Session?.FlushIfDirty();
         }
     }
 

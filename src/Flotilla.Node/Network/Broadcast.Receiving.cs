@@ -137,7 +137,7 @@ internal sealed partial class Broadcast
         _done.Clear();
         if (count > 0 || pauseMs < RestMs)
         {
-            Kick();
+            Flush();
         }
 
         return pauseMs;

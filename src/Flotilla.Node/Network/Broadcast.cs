@@ -82,7 +82,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             }
         }
 
-        Kick();
+        Flush();
     }
 
     /// <inheritdoc/>
@@ -128,7 +128,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             return [];
         }
 
-        Kick();
+        Flush();
         await asked.Result;
         return asked.Answers.ConvertAll(static answer => answer.Bytes);
     }
@@ -142,7 +142,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             EnqueueForAll(new Publication(_published, PublicationKind.Last));
         }
 
-        Kick();
+        Flush();
     }
 
     /// <summary>A stream has begun, and nothing was received on it yet.</summary>
@@ -163,7 +163,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
                 });
             }
 
-            stream.KickIfDirty();
+            stream.FlushIfDirty();
         }
 
         lock (_receiving)
@@ -234,7 +234,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             }
         }
 
-        Kick();
+        Flush();
         return counts;
     }
 
@@ -260,7 +260,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             release.SetResult(null);
         }
 
-        Kick(); // First, so that a crash after the client's answer seldom takes the release with it.
+        Flush(); // First, so that a crash after the client's answer seldom takes the release with it.
         question.Set(true);
     }
 
@@ -272,11 +272,11 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
         }
     }
 
-    private void Kick()
+    private void Flush()
     {
         foreach (var stream in Receivers)
         {
-            stream.KickIfDirty();
+            stream.FlushIfDirty();
         }
     }
 }

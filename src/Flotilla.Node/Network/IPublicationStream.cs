@@ -16,7 +16,7 @@ internal interface IPublicationStream
     void Enqueue(in Publication publication);
 
     /// <summary>Sends what was queued.</summary>
-    void KickIfDirty();
+    void FlushIfDirty();
 
     /// <summary>Nothing has arrived for this many milliseconds, and no overload explains it.</summary>
     bool IsSilent(double ms);

@@ -127,6 +127,6 @@ internal sealed partial class PeerSession
         }
 
         _events.OnAll();
-        KickIfDirty(); // Sends pongs, and the refusals of requests that no loop has accepted.
+        FlushIfDirty(); // Sends pongs, and the refusals of requests that no loop has accepted.
     }
 }

@@ -22,7 +22,7 @@ internal sealed partial class PeerSession : IPublicationStream
     private readonly IPeerEvents _events;
     private readonly ulong _clusterId;
     private readonly Action _onForward;
-    private readonly Action _kick;
+    private readonly Action _flush;
     private readonly OutboundQueue _queue;
     private readonly AsyncSignal _signal = new();
     private readonly Dictionary<ulong, AwaitedReply> _forwards = [];
@@ -49,7 +49,7 @@ internal sealed partial class PeerSession : IPublicationStream
     public PeerSession(RpcDuplex stream, Hello remote, ulong clusterId, int maxQueueBytes, IPeerEvents events, Action onForward)
     {
         _onForward = onForward;
-        _kick = KickIfDirty;
+        _flush = FlushIfDirty;
         _stream = stream;
         _events = events;
         _clusterId = clusterId;
@@ -125,7 +125,7 @@ internal sealed partial class PeerSession : IPublicationStream
         }
     }
 
-    /// <summary>Adds a Raft message to the queue. <see cref="KickIfDirty"/> wakes the sender.</summary>
+    /// <summary>Adds a Raft message to the queue. <see cref="FlushIfDirty"/> wakes the sender.</summary>
     public void Enqueue(GroupId group, Message message) =>
         Queue((group, message), static (queue, sent) => queue.Add(sent.group, sent.message));
 
@@ -149,9 +149,9 @@ internal sealed partial class PeerSession : IPublicationStream
     /// Sends what was queued since the last call, on this thread. If another thread already sends, that one continues with it. An
     /// <see cref="EventLoop"/> sends once in its pass, after the step.
     /// </summary>
-    public void KickIfDirty()
+    public void FlushIfDirty()
     {
-        if (_dirty && !EventLoop.TryPutOff(_kick))
+        if (_dirty && !EventLoop.TryPutOff(_flush))
         {
             _dirty = false;
             _signal.Set(here: true);
@@ -230,7 +230,7 @@ internal sealed partial class PeerSession : IPublicationStream
             Ping();
         }
 
-        KickIfDirty();
+        FlushIfDirty();
         await Waits.Any(answered, Ended, Machine.Current.Delay(timeout));
         return answered.IsCompleted;
     }
@@ -243,12 +243,12 @@ internal sealed partial class PeerSession : IPublicationStream
             Ping();
         }
 
-        KickIfDirty();
+        FlushIfDirty();
     }
 
     /// <summary>
     /// Forwards a request under a number of this session. If the queue is full, the request completes as not sent. With
-    /// <paramref name="more"/> it does not wake the sender; <see cref="KickIfDirty"/> does.
+    /// <paramref name="more"/> it does not wake the sender; <see cref="FlushIfDirty"/> does.
     /// </summary>
     public ValueTask<Forwarded> ForwardAsync(AwaitedReply call, in CallRequest request, bool more = false)
     {
@@ -270,7 +270,7 @@ internal sealed partial class PeerSession : IPublicationStream
         {
             NodeMetrics.Forwarded.Add(1);
             _dirty = true;
-            if (!more && !EventLoop.TryPutOff(_kick))
+            if (!more && !EventLoop.TryPutOff(_flush))
             {
                 _signal.Set(here: isAlone); // If others wait, more will follow, and all share the next frame.
             }
@@ -370,7 +370,7 @@ internal sealed partial class PeerSession : IPublicationStream
     private void Say<T>(T what, Action<OutboundQueue, T> add)
     {
         Queue(what, add);
-        KickIfDirty();
+        FlushIfDirty();
     }
 
     private void Queue<T>(T what, Action<OutboundQueue, T> add)

@@ -145,7 +145,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
 
         foreach (var (_, link) in links)
         {
-            link.Session?.KickIfDirty();
+            link.Session?.FlushIfDirty();
         }
     }
 

@@ -168,7 +168,7 @@ internal sealed class BroadcastWorld
 
         public void Enqueue(in Publication publication) => _queue.Add(publication);
 
-        public void KickIfDirty()
+        public void FlushIfDirty()
         {
         }
 

@@ -62,7 +62,7 @@ internal sealed class FakeGateway : IDisposable
 
         public ValueTask<bool> AskAsync(ShardBatch batch) => Attempts.EachAsync(this, batch);
 
-        public void Kick(in Target target)
+        public void Flush(in Target target)
         {
             // Every shard answers at once.
         }

@@ -21,7 +21,7 @@ public sealed partial class NodeShell : IPeerEvents
 
     bool IPeerEvents.IsNode(NodeId name) => _cluster.Nodes.ContainsKey(name);
 
-    void IPeerEvents.OnAll() => _replicas.Host.Go();
+    void IPeerEvents.OnAll() => _replicas.Host.WakeLoops();
 
     void IPeerEvents.OnMessage(Hello from, in PeerEnvelope envelope) => _replicas.Receive(from, envelope);
 

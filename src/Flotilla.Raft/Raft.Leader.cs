@@ -356,7 +356,7 @@ public sealed partial class Raft
         }
         else if (follower.HasNoRoom)
         {
-            follower.GoOn();
+            follower.Continue();
         }
 
         ConfirmReads();

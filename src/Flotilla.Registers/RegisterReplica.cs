@@ -152,7 +152,7 @@ public sealed class RegisterReplica
                 Merge(merge);
                 break;
             case RegisterInput.MergeOn on when _merge?.Epoch == on.Epoch:
-                _merge.GoOn();
+                _merge.Continue();
                 break;
             case RegisterInput.MergeOff:
                 _merge?.Stop();

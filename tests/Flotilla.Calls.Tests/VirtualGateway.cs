@@ -45,7 +45,7 @@ internal sealed class VirtualGateway(IFakeReplicas replicas)
     {
         var ask = new Ask(command, default, Stale: false, forward, Now.PlusMs(timeoutMs));
         var pending = new Pending(new WriteCall(_book, in ask, isRetry), Now) { Done = done };
-        Go(pending, pending.Call.Next(Now));
+        Advance(pending, pending.Call.Next(Now));
         return pending;
     }
 
@@ -78,14 +78,15 @@ internal sealed class VirtualGateway(IFakeReplicas replicas)
         Pass(0);
     }
 
-    private void Go(Pending pending, Step step)
+    private void Advance(Pending pending, Step step)
     {
         var (call, turn) = (pending.Call, ++pending.Turn);
         Housekeep();
         switch (step)
         {
             case Step.Ask:
-                replicas.Ask(in call.Target, in call.Attempt, outcome => _time.After(0, () => Go(pending, call.Answered(in outcome, Now))));
+                replicas.Ask(
+                    in call.Target, in call.Attempt, outcome => _time.After(0, () => Advance(pending, call.Answered(in outcome, Now))));
                 break;
             case Step.Wait:
                 _time.After((long)Math.Ceiling(call.WaitMs * 1000), () => Wake(pending, turn));
@@ -106,7 +107,7 @@ internal sealed class VirtualGateway(IFakeReplicas replicas)
     {
         if (pending.Turn == turn)
         {
-            Go(pending, pending.Call.Next(Now));
+            Advance(pending, pending.Call.Next(Now));
         }
     }
 
@@ -115,7 +116,7 @@ internal sealed class VirtualGateway(IFakeReplicas replicas)
     {
         while (_book.TakeDue() is { } due)
         {
-            Go(new Pending(due, Now) { Done = _ => WakeAll() }, due.Next(Now));
+            Advance(new Pending(due, Now) { Done = _ => WakeAll() }, due.Next(Now));
         }
     }
 

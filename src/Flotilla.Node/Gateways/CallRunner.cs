@@ -18,13 +18,13 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     public bool HasEnded => _ended.IsCancellationRequested;
 
     /// <summary>Executes one call, until it has its <see cref="ClientCall.Outcome"/>.</summary>
-    public Task RunAsync(ClientCall call) => FinishAsync(call, Go(call, null, out var housekept), housekept);
+    public Task RunAsync(ClientCall call) => FinishAsync(call, Advance(call, null, out var housekept), housekept);
 
     /// <summary>Steps a call.</summary>
     /// <param name="call">The call.</param>
     /// <param name="outcome">The outcome of its attempt; null if none was under way.</param>
     /// <param name="housekept">Completes when a session is next opened or closed.</param>
-    public Step Go(ClientCall call, in Outcome? outcome, out Task housekept)
+    public Step Advance(ClientCall call, in Outcome? outcome, out Task housekept)
     {
         if (call is ReadCall)
         {
@@ -42,22 +42,22 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         }
     }
 
-    /// <summary>Makes the attempt for which <see cref="Go"/> has returned <see cref="Step.Ask"/>.</summary>
+    /// <summary>Makes the attempt for which <see cref="Advance"/> has returned <see cref="Step.Ask"/>.</summary>
     public ValueTask<Outcome> AskAsync(ClientCall call) => replicas.AskAsync(in call.Target, in call.Attempt);
 
-    /// <summary>Executes the rest of a call, after <see cref="Go"/> has returned this step and task.</summary>
+    /// <summary>Executes the rest of a call, after <see cref="Advance"/> has returned this step and task.</summary>
     public async Task FinishAsync(ClientCall call, Step step, Task housekept)
     {
         while (step != Step.Done)
         {
             if (step == Step.Ask)
             {
-                step = Go(call, await AskAsync(call), out housekept);
+                step = Advance(call, await AskAsync(call), out housekept);
             }
             else
             {
                 await WaitAsync(call, housekept);
-                step = Go(call, null, out housekept);
+                step = Advance(call, null, out housekept);
             }
         }
     }
@@ -143,7 +143,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     private async Task RunAsync(IReadOnlyList<ClientCall> calls)
     {
         var steps = new Step[calls.Count];
-        while (!GoAll(calls, steps, out var housekept))
+        while (!AdvanceAll(calls, steps, out var housekept))
         {
             await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], housekept);
         }
@@ -167,7 +167,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     }
 
     // Returns true once a call is ready for an attempt, or none is left to wait for.
-    private bool GoAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task housekept)
+    private bool AdvanceAll(IReadOnlyList<ClientCall> calls, Step[] steps, out Task housekept)
     {
         lock (_gate)
         {

@@ -92,8 +92,8 @@ internal sealed class Gateway : IGateway, IDisposable
 
             // Most calls end with their first attempt, and need no task of their own.
             var call = CallOf(in command, options, began);
-            var step = _runner.Go(call, null, out var housekept);
-            step = step == Step.Ask ? _runner.Go(call, await _runner.AskAsync(call), out housekept) : step;
+            var step = _runner.Advance(call, null, out var housekept);
+            step = step == Step.Ask ? _runner.Advance(call, await _runner.AskAsync(call), out housekept) : step;
             if (step != Step.Done)
             {
                 await _runner.FinishAsync(call, step, housekept);

@@ -36,7 +36,7 @@ internal sealed class LocalGets
         groups.RemoveAll(group => !group.TryBegin(targets, in how));
         foreach (var group in groups)
         {
-            group._route.Hosted?.Loop.Go();
+            group._route.Hosted?.Loop.Wake();
         }
 
         foreach (var group in groups)

@@ -99,7 +99,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     {
         if (target.Location == Location.Here)
         {
-            ((ShardRoute)target.Route!).Hosted?.Loop.Go();
+            ((ShardRoute)target.Route!).Hosted?.Loop.Wake();
         }
         else
         {

@@ -173,15 +173,15 @@ internal sealed class ReplicaHost
     }
 
     /// <summary>Wakes the loops after <see cref="Receive(Hello, in PeerEnvelope)"/>.</summary>
-    public void Go()
+    public void WakeLoops()
     {
         foreach (var loop in _loops)
         {
-            loop.Go();
+            loop.Wake();
         }
     }
 
-    /// <summary>Handles a Raft message. Any thread may call it. More messages or <see cref="Go"/> must follow.</summary>
+    /// <summary>Handles a Raft message. Any thread may call it. More messages or <see cref="WakeLoops"/> must follow.</summary>
     public void Receive(Hello from, in PeerEnvelope envelope)
     {
         if (Of(envelope.Group) is not { } hosted)
@@ -253,7 +253,7 @@ internal sealed class ReplicaHost
                 if (HostFor(from, route.Shard, group) is { } hosted)
                 {
                     Receive(from, envelope);
-                    hosted.Loop.Go();
+                    hosted.Loop.Wake();
                 }
             }
             catch (Exception e)

@@ -154,7 +154,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     }
 
     /// <summary>The follower's disk has room again.</summary>
-    public void GoOn()
+    public void Continue()
     {
         HasNoRoom = false;
         ProbeSent = false;

@@ -125,11 +125,11 @@ internal sealed class Comparison
                 break;
             case CompareReply reply when !_pages && IsAwaited(from, reply.Question):
                 FindSlots(reply);
-                GoOn(from);
+                Continue(from);
                 break;
             case PageReply reply when _pages && IsAwaited(from, reply.Question):
                 Mend(from, reply);
-                GoOn(from);
+                Continue(from);
                 break;
             default:
                 break;
@@ -146,7 +146,7 @@ internal sealed class Comparison
         _underWay = (to, question, tries, _context.Now.NowUs + (long)(waitMs * 1000));
     }
 
-    private void GoOn(Voter with)
+    private void Continue(Voter with)
     {
         if (_slots.Count == 0)
         {

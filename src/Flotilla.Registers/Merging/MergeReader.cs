@@ -67,7 +67,7 @@ internal sealed class MergeReader
     }
 
     /// <summary>The last part is in the log.</summary>
-    public void GoOn() => _isWaitedFor = true;
+    public void Continue() => _isWaitedFor = true;
 
     /// <summary>Cancels the merge. Answers of this replica's own disk that are still to come are ignored.</summary>
     public void Stop() => _isOff = true;

@@ -9,7 +9,7 @@ namespace Flotilla.Registers.Scanning;
 internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor acceptor, Func<Item, ulong> holdAndTell)
     : ScanRunner(context, acceptor)
 {
-    protected override void GoOn(Scan scan)
+    protected override void Continue(Scan scan)
     {
         scan.AskAtUs = Clocks.Never;
         var page = scan.Page;

@@ -66,7 +66,7 @@ internal sealed class QuorumScans(
         }
     }
 
-    protected override void GoOn(Scan scan)
+    protected override void Continue(Scan scan)
     {
         if (scan.Question == default)
         {
@@ -115,7 +115,7 @@ internal sealed class QuorumScans(
         }
         else
         {
-            GoOn(scan);
+            Continue(scan);
         }
     }
 

@@ -80,7 +80,7 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
         {
             if (acceptor.Standing == EpochStanding.Open)
             {
-                GoOn(scan);
+                Continue(scan);
             }
             else
             {
@@ -105,7 +105,7 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
     }
 
     /// <summary>Starts or continues a scan.</summary>
-    protected abstract void GoOn(Scan scan);
+    protected abstract void Continue(Scan scan);
 
     /// <summary>Whether a scan must wait for records of the state. It continues when some arrive, or after a pause.</summary>
     protected bool Waits(Scan scan)
@@ -158,7 +158,7 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
             if (!next.IsOver)
             {
                 _running.Add(next);
-                GoOn(next);
+                Continue(next);
             }
         }
     }

@@ -99,7 +99,7 @@ public sealed class GatewayProcess : ITargets
         _first = first;
         var step = call.Next(Now);
         _first = null;
-        Go(new Errand(call, _life) { Story = story, Done = done }, step);
+        Advance(new Errand(call, _life) { Story = story, Done = done }, step);
     }
 
     private void Renew()
@@ -125,7 +125,7 @@ public sealed class GatewayProcess : ITargets
         }
     }
 
-    private void Go(Errand errand, Step step)
+    private void Advance(Errand errand, Step step)
     {
         while (_book.TakeDue() is { } due)
         {
@@ -136,7 +136,7 @@ public sealed class GatewayProcess : ITargets
                 _world.Count("session opened ahead");
             }
 
-            Go(new Errand(due, _life), begun);
+            Advance(new Errand(due, _life), begun);
         }
 
         switch (step)
@@ -151,7 +151,7 @@ public sealed class GatewayProcess : ITargets
                 {
                     if (IsAlive(errand))
                     {
-                        Go(errand, errand.Call.Next(Now));
+                        Advance(errand, errand.Call.Next(Now));
                     }
                 });
                 break;
@@ -212,7 +212,7 @@ public sealed class GatewayProcess : ITargets
 
         errand.Answered = number;
         var said = outcome ?? Outcome.Of(ResultCode.Indeterminate, "no answer came");
-        Go(errand, errand.Call.Answered(in said, Now));
+        Advance(errand, errand.Call.Answered(in said, Now));
     }
 
     private bool IsAlive(Errand errand)

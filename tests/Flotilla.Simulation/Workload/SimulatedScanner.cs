@@ -75,7 +75,7 @@ internal sealed class SimulatedScanner
                     page.Take(answer);
                     if (--open == 0)
                     {
-                        Go(page);
+                        Advance(page);
                     }
                 }
             });
@@ -83,11 +83,11 @@ internal sealed class SimulatedScanner
 
         if (open == 0)
         {
-            Go(page);
+            Advance(page);
         }
     }
 
-    private void Go(Page page)
+    private void Advance(Page page)
     {
         if (page.Missing.IsEmpty)
         {

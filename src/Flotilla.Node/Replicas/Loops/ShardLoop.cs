@@ -113,18 +113,18 @@ internal sealed partial class ShardLoop : ILoopWork
     }
 
     /// <summary>Wakes the loop for the requests and messages in its inbox.</summary>
-    public void Go() => _loop.Wake();
+    public void Wake() => _loop.Wake();
 
     /// <summary>Adds a request. If the loop does not accept it, nothing was written, and the call still belongs to the caller.</summary>
     /// <param name="target">The replica.</param>
     /// <param name="call">The request.</param>
-    /// <param name="more">Do not wake the loop; <see cref="Go"/> follows.</param>
+    /// <param name="more">Do not wake the loop; <see cref="Wake"/> follows.</param>
     public Posted TrySubmit(HostedReplica target, Attempt call, bool more = false)
     {
         var posted = _inbox.TryPostCall(LoopInput.ForCall(target, call), call.Cost, call.Count);
         if (!more)
         {
-            Go();
+            Wake();
         }
 
         return posted;

@@ -7,13 +7,13 @@ namespace Flotilla.Calls;
 public static class Answers
 {
     /// <summary>How an attempt is named.</summary>
-    public static Naming NamingOf(in Ask ask) => !ask.IsWrite ? Naming.Read : ask.Command.WriteIdentity switch
+    public static Naming NamingOf(in ReplicaRequest request) => !request.IsWrite ? Naming.Read : request.Command.WriteIdentity switch
     {
         null => Naming.Plain,
         WriteIdentity.InSession => Naming.Own,
         WriteIdentity.ByKey => Naming.Given,
         WriteIdentity.NameWanted => Naming.Drawing,
-        WriteIdentity.ByRegister => ask.Command.FitsRegisters ? Naming.Register : Naming.Drawing,
+        WriteIdentity.ByRegister => request.Command.FitsRegisters ? Naming.Register : Naming.Drawing,
         WriteIdentity.SameWrite => Naming.SameWrite,
         _ => Naming.Housekeeping,
     };

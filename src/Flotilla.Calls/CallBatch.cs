@@ -22,7 +22,7 @@ namespace Flotilla.Calls;
 /// <param name="terms">What all commands share, such as the deadline. Its command is ignored.</param>
 /// <param name="inDoubt">Another process may have executed earlier attempts of the writes.</param>
 /// <param name="expected">How many commands it will probably get.</param>
-public sealed class CallBatch(SessionBook book, Ask terms, bool inDoubt, int expected)
+public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDoubt, int expected)
 {
     private readonly List<ShardBatch> _shards = [];
     private readonly List<(ShardBatch? Shard, int Position, ClientCall? Call)> _places = new(expected);
@@ -63,7 +63,7 @@ public sealed class CallBatch(SessionBook book, Ask terms, bool inDoubt, int exp
         {
             if (place.Shard is { HasBegun: false } shard)
             {
-                place.Call = new WriteCall(book, shard.AskOf(place.Position), inDoubt);
+                place.Call = new WriteCall(book, shard.RequestOf(place.Position), inDoubt);
             }
 
             if (place.Call is { } call)
@@ -96,7 +96,7 @@ public sealed class CallBatch(SessionBook book, Ask terms, bool inDoubt, int exp
             }
             else
             {
-                place.Call = WriteCall.AfterAttempt(book, shard.AskOf(place.Position), in shard.Target, shard.TicketOf(place.Position));
+                place.Call = WriteCall.AfterAttempt(book, shard.RequestOf(place.Position), in shard.Target, shard.TicketOf(place.Position));
                 (unended ??= []).Add((place.Call, outcome));
             }
         }

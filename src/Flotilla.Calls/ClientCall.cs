@@ -10,7 +10,7 @@ public enum Step : byte
     /// Ask <see cref="ClientCall.Target"/> for <see cref="ClientCall.Attempt"/>, then tell <see cref="ClientCall.Answered"/> how that
     /// ended.
     /// </summary>
-    Ask,
+    Send,
 
     /// <summary>
     /// Wait for <see cref="ClientCall.News"/>, for <see cref="ClientCall.WaitMs"/> at most, then go on with <see cref="ClientCall.Next"/>.
@@ -31,20 +31,20 @@ public abstract class ClientCall
     private readonly ITargets _targets;
     private Course? _course;
     private Target _target;
-    private Ask _attempt;
+    private ReplicaRequest _attempt;
     private Outcome _outcome;
 
-    private protected ClientCall(ITargets targets, in Ask ask)
+    private protected ClientCall(ITargets targets, in ReplicaRequest request)
     {
         _targets = targets;
-        Wanted = ask;
+        Wanted = request;
     }
 
     /// <summary>Whom to ask.</summary>
     public ref readonly Target Target => ref _target;
 
     /// <summary>For what.</summary>
-    public ref readonly Ask Attempt => ref _attempt;
+    public ref readonly ReplicaRequest Attempt => ref _attempt;
 
     /// <summary>How it ended.</summary>
     public ref readonly Outcome Outcome => ref _outcome;
@@ -62,7 +62,7 @@ public abstract class ClientCall
     public Instant Deadline => Wanted.Deadline;
 
     /// <summary>What is wanted, as it is asked for now.</summary>
-    private protected Ask Wanted { get; set; }
+    private protected ReplicaRequest Wanted { get; set; }
 
     /// <summary>What earlier attempts have taught.</summary>
     private protected Course Course => _course ??= new Course();
@@ -72,7 +72,7 @@ public abstract class ClientCall
     {
         _attempt = _course?.Next(Wanted) ?? Wanted;
         _target = _targets.Choose(in _attempt, _course?.Hint ?? default, _course?.Attempts ?? 0);
-        return _target.IsReachable ? Ask(now) : Rest(now);
+        return _target.IsReachable ? Send(now) : Rest(now);
     }
 
     /// <summary>The attempt has ended so; unclear if nobody will ever say how.</summary>
@@ -98,7 +98,7 @@ public abstract class ClientCall
     }
 
     /// <summary>Asks the target, unless something is missing for that.</summary>
-    private protected virtual Step Ask(Instant now) => Step.Ask;
+    private protected virtual Step Send(Instant now) => Step.Send;
 
     /// <summary>Decides by an answer; null to try again after a pause.</summary>
     private protected abstract Step? Judge(in Outcome outcome, Instant now);
@@ -110,10 +110,10 @@ public abstract class ClientCall
     private protected virtual Outcome GivenUp(in Outcome refusal) => refusal;
 
     /// <summary>Asks for what is wanted now, at the same place as before.</summary>
-    private protected Step AskAgain()
+    private protected Step Retry()
     {
         _attempt = _course?.Next(Wanted) ?? Wanted;
-        return Step.Ask;
+        return Step.Send;
     }
 
     /// <summary>Takes note that a <see cref="CallBatch"/> has made the first attempt at what is wanted.</summary>

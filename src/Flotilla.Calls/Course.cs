@@ -26,7 +26,7 @@ internal sealed class Course
     private string? _why;
     private bool _isMoving;
     private IRoute? _route;
-    private int _votersAsked; // In a row, without a pause.
+    private int _votersTried; // In a row, without a pause.
     private int _withoutRoom; // So many in a row said that they have no room for the write.
     private bool? _asOpen;
     private bool _wasOpen; // What the table said when it was found to be wrong.
@@ -51,11 +51,11 @@ internal sealed class Course
     public bool NobodyHasRoom => _withoutRoom > 0 && _withoutRoom >= VotersOf(_route!);
 
     /// <summary>The next attempt at a call, which goes where the key's slot went, and the way that the shard answers.</summary>
-    public Ask Next(in Ask ask)
+    public ReplicaRequest Next(in ReplicaRequest request)
     {
         // What a replica said of the way stands until the table says something else than it did then.
         var asOpen = _asOpen is not null && IsOpen(_route) == _wasOpen ? _asOpen : null;
-        var next = asOpen == ask.AsOpen ? ask : ask with { AsOpen = asOpen };
+        var next = asOpen == request.AsOpen ? request : request with { AsOpen = asOpen };
         return next.Shard == default && Moved != default ? next with { Shard = Moved } : next;
     }
 
@@ -82,8 +82,8 @@ internal sealed class Course
         {
             // Another voter may do better at once, and there are no more than so many.
             Hint = default;
-            _votersAsked = (_votersAsked + 1) % Math.Max(VotersOf(target.Route!), 1);
-            Note(target, outcome.Detail, _votersAsked == 0 ? null : 0);
+            _votersTried = (_votersTried + 1) % Math.Max(VotersOf(target.Route!), 1);
+            Note(target, outcome.Detail, _votersTried == 0 ? null : 0);
             return;
         }
 

@@ -13,10 +13,10 @@ public sealed class ReadCall : ClientCall
     private bool _takesAny; // All that answer do: what one of them has is better than nothing, unless the shard has left async meanwhile.
 
     /// <summary>A call that has not begun.</summary>
-    public ReadCall(ITargets targets, in Ask ask)
-        : base(targets, in ask)
+    public ReadCall(ITargets targets, in ReplicaRequest request)
+        : base(targets, in request)
     {
-        _isStale = ask.Stale;
+        _isStale = request.Stale;
     }
 
     private protected override Step? Judge(in Outcome outcome, Instant now)

@@ -44,7 +44,7 @@ public sealed class ShardBatch
     internal bool HasBegun => _outcomes.Length > 0;
 
     /// <summary>One of the writes as a request.</summary>
-    public Ask AskOf(int position) => new(Commands[position], default, Stale: false, _forwards, _deadline);
+    public ReplicaRequest RequestOf(int position) => new(Commands[position], default, Stale: false, _forwards, _deadline);
 
     /// <summary>Adds a write, and returns its position.</summary>
     internal int Add(in Command write)
@@ -58,7 +58,7 @@ public sealed class ShardBatch
     /// <summary>Chooses the target and names the writes, unless they must wait for something or go to registers.</summary>
     internal void Begin(SessionBook book, Instant now)
     {
-        _target = book.Targets.Choose(AskOf(0), default, attempt: 0);
+        _target = book.Targets.Choose(RequestOf(0), default, attempt: 0);
         if (_hasRegisterNames || !_target.IsReachable || _target.IsOpen || _target.Route!.Shard != Shard)
         {
             return;

@@ -6,8 +6,8 @@ namespace Flotilla.Calls;
 
 /// <summary>A step of a transaction that may be repeated, at one shard. It does not follow a slot that has left.</summary>
 /// <param name="targets">Chooses the replica.</param>
-/// <param name="ask">The step, and its shard.</param>
-public sealed class StepCall(ITargets targets, in Ask ask) : ClientCall(targets, in ask)
+/// <param name="request">The step, and its shard.</param>
+public sealed class StepCall(ITargets targets, in ReplicaRequest request) : ClientCall(targets, in request)
 {
     /// <summary>Why a request that has waited for a transaction gets no result.</summary>
     public const string KeyIsLocked =

@@ -56,8 +56,8 @@ public readonly record struct Target(Location Location, IRoute? Route, NodeId Le
 public interface ITargets
 {
     /// <summary>Chooses whom to ask.</summary>
-    /// <param name="ask">The call.</param>
+    /// <param name="request">The call.</param>
     /// <param name="hint">Another node than the last one asked, which that one believes to lead; or none.</param>
     /// <param name="attempt">How many attempts there were before.</param>
-    Target Choose(in Ask ask, NodeId hint, int attempt);
+    Target Choose(in ReplicaRequest request, NodeId hint, int attempt);
 }

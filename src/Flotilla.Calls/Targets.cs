@@ -16,22 +16,22 @@ public sealed class Targets(ICluster cluster) : ITargets
     private readonly VoterTargets _voters = new(cluster);
 
     /// <inheritdoc/>
-    public Target Choose(in Ask ask, NodeId hint, int attempt)
+    public Target Choose(in ReplicaRequest request, NodeId hint, int attempt)
     {
         // Read the news before what they are about, so that no change is missed in between.
         var tableNews = cluster.News;
 
         // A call that is bound to a shard, since an attempt may have been executed there, goes there also when the shard is gone: it says
         // where the slot went.
-        var route = ask.Shard == default ? cluster.Of(ask.Command.Key.Span) : cluster.Of(ask.Shard);
+        var route = request.Shard == default ? cluster.Of(request.Command.Key.Span) : cluster.Of(request.Shard);
         if (route is null)
         {
             return new Target(Location.Nowhere, null, default) { News = tableNews, TableNews = tableNews, WaitMs = double.MaxValue };
         }
 
         var (known, news) = route.Leader;
-        var isOpen = ask.AsOpen ?? route.EpochVoters.Count > 0;
-        var target = isOpen ? _voters.Choose(ask, route, attempt) : OfLog(ask, route, hint.IsNone ? known : hint, attempt);
+        var isOpen = request.AsOpen ?? route.EpochVoters.Count > 0;
+        var target = isOpen ? _voters.Choose(request, route, attempt) : OfLog(request, route, hint.IsNone ? known : hint, attempt);
 
         // If the table has changed meanwhile, it may have replaced the route, which then gets no more news.
         return target with { News = ReferenceEquals(tableNews, cluster.News) ? news : tableNews, TableNews = tableNews };
@@ -52,19 +52,20 @@ public sealed class Targets(ICluster cluster) : ITargets
         return tail == leader ? default : tail;
     }
 
-    private Target OfLog(in Ask ask, IRoute route, NodeId leader, int attempt)
+    private Target OfLog(in ReplicaRequest request, IRoute route, NodeId leader, int attempt)
     {
-        if (AsksHere(ask, route, leader, attempt))
+        if (RunsHere(request, route, leader, attempt))
         {
-            return new Target(Location.Here, route, leader) { WaitMs = ask.IsWrite || leader.IsNone || leader == cluster.Self ? null : 0 };
+            return new Target(
+                Location.Here, route, leader) { WaitMs = request.IsWrite || leader.IsNone || leader == cluster.Self ? null : 0 };
         }
 
-        if (!ask.Forward)
+        if (!request.Forward)
         {
             return new Target(Location.Elsewhere, route, MayLead(route, leader) ? leader : default);
         }
 
-        if (!ask.NeedsLeader && attempt == 0 && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
+        if (!request.NeedsLeader && attempt == 0 && TailFor(route, leader) is { IsNone: false } tail && cluster.Reaches(tail))
         {
             return new Target(Location.There, route, leader) { Node = tail, AnyReplica = true, WaitMs = 0, TimeoutMs = TailTimeoutMs };
         }
@@ -74,7 +75,7 @@ public sealed class Targets(ICluster cluster) : ITargets
             return new Target(Location.There, route, leader);
         }
 
-        if ((ask.Stale || attempt > 0) && AnotherOf(route, leader) is { IsNone: false } other)
+        if ((request.Stale || attempt > 0) && AnotherOf(route, leader) is { IsNone: false } other)
         {
             // Without a leader, that node may be the last one, which has fallen silent. So the attempt ends when another one leads.
             return new Target(Location.There, route, leader) { Node = other, AnyReplica = !leader.IsNone };
@@ -90,7 +91,7 @@ public sealed class Targets(ICluster cluster) : ITargets
     }
 
     /// <summary>Whether this attempt goes to the replica on this node: a write if it leads, a read also if it follows.</summary>
-    private bool AsksHere(in Ask ask, IRoute route, NodeId leader, int attempt)
+    private bool RunsHere(in ReplicaRequest request, IRoute route, NodeId leader, int attempt)
     {
         if (leader == cluster.Self && route.IsHere)
         {
@@ -102,13 +103,13 @@ public sealed class Targets(ICluster cluster) : ITargets
             return false;
         }
 
-        if (ask.Stale && attempt == 0)
+        if (request.Stale && attempt == 0)
         {
             return true;
         }
 
         // A follower gets its read index from the leader. If it could not, the next attempt goes to the leader itself.
-        return !ask.NeedsLeader && ask.Forward && !route.IsCatchingUpHere && (leader.IsNone ? attempt == 0 : attempt % 2 == 0);
+        return !request.NeedsLeader && request.Forward && !route.IsCatchingUpHere && (leader.IsNone ? attempt == 0 : attempt % 2 == 0);
     }
 
     /// <summary>

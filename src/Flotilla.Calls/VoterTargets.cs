@@ -22,20 +22,20 @@ internal sealed class VoterTargets(ICluster cluster)
     private const int MaxDoublings = 4;
 
     /// <summary>Chooses the voter for an attempt.</summary>
-    public Target Choose(in Ask ask, IRoute route, int attempt)
+    public Target Choose(in ReplicaRequest request, IRoute route, int attempt)
     {
         // The routing table may not show the epoch yet. Its voters are then those of the shard.
         var voters = route.EpochVoters is { Count: > 0 } known ? known : route.Voters;
         var isMine = route.IsHere && voters.Contains(cluster.Self);
-        if (isMine && (!ask.Forward || attempt % voters.Count == 0))
+        if (isMine && (!request.Forward || attempt % voters.Count == 0))
         {
             return Here(route);
         }
 
-        var index = (ask.Command.Key.IsEmpty ? route.Shard.Value : Slot.Of(ask.Command.Key.Span).Value) + attempt;
+        var index = (request.Command.Key.IsEmpty ? route.Shard.Value : Slot.Of(request.Command.Key.Span).Value) + attempt;
         var other = Reachable(voters, index, alsoSuspects: false);
         other = other.IsNone ? Reachable(voters, index, alsoSuspects: true) : other;
-        if (!ask.Forward)
+        if (!request.Forward)
         {
             return new Target(Location.Elsewhere, route, other) { IsOpen = true };
         }
@@ -62,13 +62,13 @@ internal sealed class VoterTargets(ICluster cluster)
         var count = 0;
         foreach (var voter in voters)
         {
-            count += MayAsk(voter, alsoSuspects) ? 1 : 0;
+            count += MayQuery(voter, alsoSuspects) ? 1 : 0;
         }
 
         var skip = count == 0 ? 0 : index % count;
         foreach (var voter in voters)
         {
-            if (MayAsk(voter, alsoSuspects) && skip-- == 0)
+            if (MayQuery(voter, alsoSuspects) && skip-- == 0)
             {
                 return voter;
             }
@@ -77,6 +77,6 @@ internal sealed class VoterTargets(ICluster cluster)
         return default;
     }
 
-    private bool MayAsk(NodeId voter, bool alsoSuspects) =>
+    private bool MayQuery(NodeId voter, bool alsoSuspects) =>
         voter != cluster.Self && cluster.Reaches(voter) && (alsoSuspects || !cluster.IsSuspect(voter));
 }

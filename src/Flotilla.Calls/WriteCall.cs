@@ -52,19 +52,19 @@ public sealed class WriteCall : ClientCall
 
     /// <summary>Creates a call, which does not begin yet.</summary>
     /// <param name="book">The sessions of this process.</param>
-    /// <param name="ask">The write: a plain one, one with an idempotency key, or the opening or closing of a session.</param>
+    /// <param name="request">The write: a plain one, one with an idempotency key, or the opening or closing of a session.</param>
     /// <param name="inDoubt">Another process may have executed an earlier attempt.</param>
-    public WriteCall(SessionBook book, in Ask ask, bool inDoubt = false)
-        : base(book.Targets, in ask)
+    public WriteCall(SessionBook book, in ReplicaRequest request, bool inDoubt = false)
+        : base(book.Targets, in request)
     {
         _book = book;
-        _command = ask.Command;
-        _isBound = ask.Shard != default;
+        _command = request.Command;
+        _isBound = request.Shard != default;
         _doubt = inDoubt ? "the write was sent before, and its answer is not known" : null;
         _needsSession = _command.WriteIdentity is null;
         if (_command.WriteIdentity is WriteIdentity.ByKey key)
         {
-            Wanted = ask with { Command = _command with { WriteIdentity = key with { IsRetry = inDoubt } } };
+            Wanted = request with { Command = _command with { WriteIdentity = key with { IsRetry = inDoubt } } };
         }
     }
 
@@ -82,7 +82,7 @@ public sealed class WriteCall : ClientCall
     /// <param name="attempt">The write with its name.</param>
     /// <param name="target">Where it was sent.</param>
     /// <param name="ticket">Its place in a session, which the call will end; default if it has an idempotency key.</param>
-    internal static WriteCall AfterAttempt(SessionBook book, in Ask attempt, in Target target, Ticket ticket)
+    internal static WriteCall AfterAttempt(SessionBook book, in ReplicaRequest attempt, in Target target, Ticket ticket)
     {
         var ofClient = ticket.Session is null ? attempt : attempt with { Command = attempt.Command with { WriteIdentity = null } };
         var call = new WriteCall(book, in ofClient)
@@ -107,7 +107,7 @@ public sealed class WriteCall : ClientCall
         return isTooShort ? key with { Terms = key.Terms with { LifeMs = neededMs } } : key;
     }
 
-    private protected override Step Ask(Instant now)
+    private protected override Step Send(Instant now)
     {
         KeepKey(now);
         _isBehindClosing = _closing is { IsDone: true };
@@ -121,7 +121,7 @@ public sealed class WriteCall : ClientCall
             return other;
         }
 
-        return AskAgain();
+        return Retry();
     }
 
     private protected override Step? Judge(in Outcome outcome, Instant now)
@@ -131,7 +131,7 @@ public sealed class WriteCall : ClientCall
         {
             (_name, _namedAt) = (drawn, Target.Route!.Shard);
             Wanted = Wanted with { Command = RegisterNames.First(in _command, _name, Target.Location) };
-            return AskAgain();
+            return Retry();
         }
 
         if (once is WriteIdentity.InSession && outcome.Result.Reason is Reason.Moving ahead)
@@ -269,7 +269,7 @@ public sealed class WriteCall : ClientCall
     }
 
     /// <summary>Results in a session stay at its shard, so retries go there too. Results of idempotency keys move with the slot.</summary>
-    private Ask AsRetry(WriteIdentity? once, in Outcome outcome) => once switch
+    private ReplicaRequest AsRetry(WriteIdentity? once, in Outcome outcome) => once switch
     {
         WriteIdentity.InSession inSession => Wanted with
         {

@@ -25,7 +25,7 @@ internal sealed class AutoBatcher : IDisposable
     public ValueTask<BatchResult> SendAsync(in BatchCommand command, CancellationToken cancel)
     {
         var started = _options.TimeProvider.GetTimestamp();
-        if (command.Key.Length + command.Value.Length > LongestCommand || _sender.MustAskForKey(command))
+        if (command.Key.Length + command.Value.Length > LongestCommand || _sender.MustRequestKey(command))
         {
             return _client.SendAsync(command, stale: false, started, cancel);
         }

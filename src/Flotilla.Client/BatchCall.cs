@@ -110,7 +110,7 @@ internal sealed class BatchCall(
                 Stale = stale,
                 IsRepeatable = Array.TrueForAll(indexes, index => commands[index].Op == BatchOp.Get),
             });
-            var isAnswered = await AskAsync(request, indexes, indexes);
+            var isAnswered = await RequestAsync(request, indexes, indexes);
             for (var again = 0; isAnswered && request.IdempotencyKey is not null
                 && Unended(indexes, CallOutcome.Unknown) is { Length: > 0 } inDoubt; again++)
             {
@@ -121,7 +121,7 @@ internal sealed class BatchCall(
                 }
 
                 request = request with { IsRetry = true };
-                isAnswered = await AskAsync(request, indexes, inDoubt);
+                isAnswered = await RequestAsync(request, indexes, inDoubt);
             }
 
             if (!isAnswered)
@@ -193,7 +193,7 @@ internal sealed class BatchCall(
     /// Sends the wanted commands of a request, and stores their results. False if there was no answer in time, or the whole
     /// request was refused.
     /// </summary>
-    private async Task<bool> AskAsync(KvRequest request, int[] indexes, int[] wanted)
+    private async Task<bool> RequestAsync(KvRequest request, int[] indexes, int[] wanted)
     {
         using var body = new PooledBuffer();
         BatchJson.Write(body, commands, indexes, wanted);

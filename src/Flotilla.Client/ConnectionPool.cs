@@ -118,9 +118,9 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     /// <summary>Takes a connection back, and closes it if it can't be used again.</summary>
     public void Return(Http1Connection connection)
     {
-        if (connection.UnansweredSince is { } asked)
+        if (connection.UnansweredSince is { } requested)
         {
-            Close(asked);
+            Close(requested);
         }
 
         if (connection.IsReusable)
@@ -238,7 +238,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     /// <exception cref="Http1Exception">There is none, and the connection is closed.</exception>
     private async ValueTask CheckPortAsync(Http1Connection connection, TimeSpan timeout)
     {
-        var answer = await AskFirstAsync(connection, KvRequest.ProbePath, timeout);
+        var answer = await RequestFirstAsync(connection, KvRequest.ProbePath, timeout);
 
         // Only the RPC port of a node refuses the probe like this. It names the right address.
         if (answer.Status == 400 && ProblemAnswer.Of(answer) is { Detail: { } hint })
@@ -251,7 +251,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     }
 
     /// <summary>Asks something before the caller's request.</summary>
-    private async ValueTask<Http1Response> AskFirstAsync(Http1Connection connection, string path, TimeSpan timeout)
+    private async ValueTask<Http1Response> RequestFirstAsync(Http1Connection connection, string path, TimeSpan timeout)
     {
         try
         {
@@ -303,7 +303,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
                 return;
             }
 
-            var answer = await AskFirstAsync(connection, "/status", timeout);
+            var answer = await RequestFirstAsync(connection, "/status", timeout);
             var found = answer.Status == 200
                 ? JsonSerializer.Deserialize(answer.Body.Span, DocumentsJson.Default.StatusDocument)?.ClusterId
                 : null;

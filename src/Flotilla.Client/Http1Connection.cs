@@ -82,7 +82,7 @@ internal sealed class Http1Connection : IDisposable
     /// </summary>
     private long _deadline = Idle;
     private long _timerDue = Idle;
-    private long _askedAt;
+    private long _requestedAt;
 
     private Http1Connection(Socket socket, SslStream? tls, HostPort endpoint, TimeProvider time)
     {
@@ -153,10 +153,10 @@ internal sealed class Http1Connection : IDisposable
     public async ValueTask<Http1Response> ExchangeAsync(TimeSpan timeout)
     {
         IsReusable = false;
-        _askedAt = _time.MonotonicMs();
-        var deadline = _askedAt + Math.Max(1, (long)timeout.TotalMilliseconds);
+        _requestedAt = _time.MonotonicMs();
+        var deadline = _requestedAt + Math.Max(1, (long)timeout.TotalMilliseconds);
         Volatile.Write(ref _deadline, deadline);
-        CheckAt(deadline, _askedAt);
+        CheckAt(deadline, _requestedAt);
         var sent = false;
         try
         {
@@ -189,7 +189,7 @@ internal sealed class Http1Connection : IDisposable
         }
         catch (Exception cause) when (cause is SocketException or ObjectDisposedException or IOException)
         {
-            UnansweredSince = _askedAt;
+            UnansweredSince = _requestedAt;
             throw Explain(cause, sent, timeout);
         }
         finally

@@ -27,7 +27,7 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
 
     private KvRequest _request = keys.WithNew(request);
     private CallError _last = new("timeout", "the time was over before anything could be sent", 0);
-    private bool _asksForKeys = true;
+    private bool _requestsKeys = true;
     private bool _anybody;
     private int _hints;
     private int _learned;
@@ -41,7 +41,7 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     public KvRequest Next => Prepares ? _request with { Prepares = true } : _request;
 
     /// <summary>The next attempt only requests a key. Pass the key to <see cref="Issued"/>.</summary>
-    public bool Prepares => _asksForKeys && keys.MustBeIssued(_request);
+    public bool Prepares => _requestsKeys && keys.MustBeIssued(_request);
 
     /// <summary>The endpoint for the next attempt; null for the usual one.</summary>
     public HostPort? Hint { get; private set; }
@@ -96,7 +96,7 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     public void Issued(string? key, HostPort by)
     {
         Attempts++;
-        (_request, _asksForKeys, Hint, Pause) = (keys.WithIssued(_request, key), key is not null, by, TimeSpan.Zero);
+        (_request, _requestsKeys, Hint, Pause) = (keys.WithIssued(_request, key), key is not null, by, TimeSpan.Zero);
     }
 
     /// <summary>Takes the result of a failed attempt. False if the request has ended.</summary>

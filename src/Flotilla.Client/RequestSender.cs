@@ -42,7 +42,7 @@ internal sealed class RequestSender : IDisposable
     /// <summary>
     /// Whether the shard issues the idempotency keys. Each such write needs a key of its own, so it can't be part of a batch.
     /// </summary>
-    public bool MustAskForKey(in BatchCommand command) =>
+    public bool MustRequestKey(in BatchCommand command) =>
         command.Op is BatchOp.Put or BatchOp.Delete && _keys.IsIssuedFor(command.Key.Span);
 
     /// <summary>Takes a shard's log time at which a key had ended. New keys then end later.</summary>
@@ -105,8 +105,9 @@ internal sealed class RequestSender : IDisposable
             var left = _options.Timeout - elapsed;
             if (course.Prepares)
             {
-                var asking = new Attempt<string?>(course.Next, pool, _options, KeyIn) { Forward = forward, Permit = permit, Keys = _keys };
-                var (refusal, issued) = await asking.RunAsync(left, cancel);
+                var requesting =
+                    new Attempt<string?>(course.Next, pool, _options, KeyIn) { Forward = forward, Permit = permit, Keys = _keys };
+                var (refusal, issued) = await requesting.RunAsync(left, cancel);
                 if (refusal is null)
                 {
                     course.Issued(issued, pool.Endpoint);

@@ -16,7 +16,7 @@ public interface IBroadcast
 
     /// <summary>Returns what <see cref="ISubscribers.Answer"/> says at the other nodes that answer.</summary>
     /// <param name="question">At least one byte.</param>
-    ValueTask<List<ReadOnlyMemory<byte>>> AskAsync(ReadOnlyMemory<byte> question);
+    ValueTask<List<ReadOnlyMemory<byte>>> RequestAsync(ReadOnlyMemory<byte> question);
 
     /// <summary>Sends a short note to the listeners of the other nodes. It may be lost, and nobody is told.</summary>
     void Tell(ReadOnlyMemory<byte> note);
@@ -43,7 +43,7 @@ public interface ISubscribers
     /// <summary>Releases have said that messages are missed. Their subscribers get no further one, wherever it is queued.</summary>
     void CloseMissed();
 
-    /// <summary>Answers a question of <see cref="IBroadcast.AskAsync"/> from another node.</summary>
+    /// <summary>Answers a question of <see cref="IBroadcast.RequestAsync"/> from another node.</summary>
     ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question);
 
     /// <summary>Messages of another node may be missing here. When this returns, the subscribers concerned get no further one.</summary>

@@ -14,7 +14,7 @@ public interface IInquiries
     void Serve(Func<ReadOnlyMemory<byte>, Task<byte[]>> answer);
 
     /// <summary>Asks once. The answer is empty if none came in time, or if the process runs an earlier release.</summary>
-    Task<ReadOnlyMemory<byte>> AskAsync(NodeId process, ReadOnlyMemory<byte> question, int timeoutMs);
+    Task<ReadOnlyMemory<byte>> QueryAsync(NodeId process, ReadOnlyMemory<byte> question, int timeoutMs);
 }
 
 /// <summary>Reads many records of the replicas here, without their loops and caches. Thread-safe.</summary>

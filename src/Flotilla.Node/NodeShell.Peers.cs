@@ -31,13 +31,14 @@ public sealed partial class NodeShell : IPeerEvents
     {
         if (request.Change is { Kind: >= ChangeKind.ViewCheck and <= ChangeKind.ViewDrop } step)
         {
-            var asked = request;
-            _ = Machine.Current.Pool.Run(() => ViewPeers.ServeAsync(_keptViews, session, asked, step));
+            var requested = request;
+            _ = Machine.Current.Pool.Run(() => ViewPeers.ServeAsync(_keptViews, session, requested, step));
         }
         else if (request.Change is { } change)
         {
-            var asked = request;
-            _ = Machine.Current.Pool.Run(() => _operations.Changes.ServeAsync(session, asked, change)); // It may wait for a lock or a file.
+            var requested = request;
+            // It may wait for a lock or a file.
+            _ = Machine.Current.Pool.Run(() => _operations.Changes.ServeAsync(session, requested, change));
         }
         else if (request.Kind == CallKind.Inquiry)
         {
@@ -49,7 +50,7 @@ public sealed partial class NodeShell : IPeerEvents
         }
     }
 
-    void IPeerEvents.OnReportAsked(PeerSession session, long from) => _operations.Reports.Answer(session, from);
+    void IPeerEvents.OnReportRequested(PeerSession session, long from) => _operations.Reports.Answer(session, from);
 
     void IPeerEvents.OnReport(Hello from, NodeReport report) => _operations.Reports.Take(from, report);
 

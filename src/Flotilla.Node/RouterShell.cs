@@ -27,7 +27,7 @@ namespace Flotilla.Node;
 /// </summary>
 public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 {
-    private const int AskAgainMs = 250;
+    private const int RetryMs = 250;
     private static readonly TimeSpan CloseTimeout = TimeSpan.FromMilliseconds(500);
 
     private static readonly TimeSpan QueryTimeout = TimeSpan.FromSeconds(2);
@@ -221,7 +221,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         // A router has no replicas.
     }
 
-    void IPeerEvents.OnReportAsked(PeerSession session, long from) => _reports.Answer(session, from);
+    void IPeerEvents.OnReportRequested(PeerSession session, long from) => _reports.Answer(session, from);
 
     void IPeerEvents.OnReport(Hello from, NodeReport report) => _reports.Take(from, report);
 
@@ -263,7 +263,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     }
 
     /// <summary>Asks the nodes of the flags until one tells about the cluster. Returns null then, else why the last one did not.</summary>
-    private async Task<string?> AskAroundAsync(HttpClient http, CancellationToken stop)
+    private async Task<string?> QueryAroundAsync(HttpClient http, CancellationToken stop)
     {
         string? reason = null;
         foreach (var node in _options.Nodes)
@@ -330,18 +330,18 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             if (router._transport.Links.Any(static link => link.Session is not null))
             {
                 _said = null;
-                return TimeSpan.FromMilliseconds(AskAgainMs);
+                return TimeSpan.FromMilliseconds(RetryMs);
             }
 
             using var http = Machine.Current.HttpClient(QueryTimeout, router._options.Credentials);
-            var reason = await router.AskAroundAsync(http, stop);
+            var reason = await router.QueryAroundAsync(http, stop);
             if (reason is not null && _said != reason && !stop.IsCancellationRequested)
             {
                 router._log.RouterKnowsNothing(reason, string.Join(", ", router._options.Nodes));
             }
 
             _said = reason;
-            return TimeSpan.FromMilliseconds(AskAgainMs);
+            return TimeSpan.FromMilliseconds(RetryMs);
         }
     }
 }

@@ -49,7 +49,7 @@ public sealed partial class Raft
             {
                 foreach (var follower in _followers)
                 {
-                    if (follower.OldestRelayed is { } oldest && oldest.Last > follower.AskedFor)
+                    if (follower.OldestRelayed is { } oldest && oldest.Last > follower.Requested)
                     {
                         next = Instant.Min(next, oldest.SentAt.PlusMs(_options.RelayStallMs));
                     }
@@ -94,7 +94,7 @@ public sealed partial class Raft
     }
 
     /// <summary>Checks with a heartbeat whether relayed messages arrived that have not been acknowledged for too long.</summary>
-    private void AskBehindRelays()
+    private void QueryBehindRelays()
     {
         if (_now < ChainDeadline)
         {
@@ -104,10 +104,10 @@ public sealed partial class Raft
         foreach (var follower in _followers)
         {
             if (follower.OldestRelayed is { } oldest
-                && oldest.Last > follower.AskedFor
+                && oldest.Last > follower.Requested
                 && _now.MsSince(oldest.SentAt) >= _options.RelayStallMs)
             {
-                follower.AskedFor = oldest.Last;
+                follower.Requested = oldest.Last;
                 SendHeartbeat(follower);
             }
         }

@@ -19,7 +19,7 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     private long _keptWhileFull;
-    private Instant _askFullFollowersAt;
+    private Instant _queryFullFollowersAt;
 
     /// <summary>
     /// This replica's disk is full. It stores almost no entries, accepts no proposals, and starts to receive no snapshot. The
@@ -53,14 +53,14 @@ public sealed partial class Raft
     private LogIndex LastForFullDisks => ConfigurationIndex > CommitIndex ? LogIndex.Max(_termStart, ConfigurationIndex) : _termStart;
 
     /// <summary>While a configuration waits for a majority, full followers are asked again from time to time.</summary>
-    private void AskFullFollowers()
+    private void QueryFullFollowers()
     {
-        if (ConfigurationIndex <= CommitIndex || _now < _askFullFollowersAt)
+        if (ConfigurationIndex <= CommitIndex || _now < _queryFullFollowersAt)
         {
             return;
         }
 
-        _askFullFollowersAt = _now.PlusMs(ElectionTimeoutMs);
+        _queryFullFollowersAt = _now.PlusMs(ElectionTimeoutMs);
         foreach (var follower in _followers.Where(static follower => follower.HasNoRoom))
         {
             follower.Stop(makesProgress: true);

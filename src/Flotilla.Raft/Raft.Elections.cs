@@ -33,7 +33,7 @@ public sealed partial class Raft
     private readonly bool _leadsFirst;
     private Instant _electionDeadline;
     private Instant _lastLeaderContact = new(long.MinValue / 2);
-    private Instant _askEmptyAt;
+    private Instant _queryEmptyAt;
 
     private readonly record struct Vote(bool Granted, Incarnation Incarnation, IReadOnlyList<KnownPeer> Known);
 
@@ -211,9 +211,9 @@ public sealed partial class Raft
     private void OnRequestVoteReply(NodeId from, Incarnation incarnation, RequestVoteReply reply)
     {
         var isExpected = reply.PreVote ? Role == Role.PreCandidate : CountsVotes;
-        var askedFor = reply.PreVote && reply.Granted ? Term.Next : Term;
+        var requested = reply.PreVote && reply.Granted ? Term.Next : Term;
         if (!isExpected
-            || reply.Term != askedFor
+            || reply.Term != requested
             || (reply.Granted
                 && Configuration.Find(_self) is { Incarnation.IsNone: true }
                 && _admission.ContradictsSelf(reply.Known)))
@@ -312,21 +312,21 @@ public sealed partial class Raft
         return false;
     }
 
-    private void AskWhetherOthersAreEmpty()
+    private void QueryWhetherOthersAreEmpty()
     {
         if (!_admission.IsInitial)
         {
             // A node that joins later waits until a leader adds it.
-            _askEmptyAt = Instant.Never;
+            _queryEmptyAt = Instant.Never;
             return;
         }
 
-        if (_now < _askEmptyAt)
+        if (_now < _queryEmptyAt)
         {
             return;
         }
 
-        _askEmptyAt = _now.PlusMs(_options.HeartbeatMs);
+        _queryEmptyAt = _now.PlusMs(_options.HeartbeatMs);
         foreach (var voter in _admission.Others)
         {
             Send(voter, new EmptyRequest(Term), default);

@@ -55,7 +55,7 @@ public sealed partial class Raft
     {
         BecomeFollower(IsBeyondRecovery(term) ? term : Term, default);
         _admission.Expel();
-        _askEmptyAt = _now;
+        _queryEmptyAt = _now;
         MarkIdentityDirty();
     }
 

@@ -188,7 +188,7 @@ public sealed partial class Raft
             return;
         }
 
-        AskBehindRelays();
+        QueryBehindRelays();
         if (_now >= _heartbeatAt)
         {
             _heartbeatAt = _now.PlusMs(_options.HeartbeatMs);
@@ -203,7 +203,7 @@ public sealed partial class Raft
             MarkSides();
             PromoteLearners();
             TellTheLost();
-            if (AskToBeQuiet())
+            if (RequestQuiet())
             {
                 return;
             }
@@ -232,7 +232,7 @@ public sealed partial class Raft
     /// </summary>
     private void SendAppends()
     {
-        AskFullFollowers();
+        QueryFullFollowers();
         foreach (var link in Chain)
         {
             if (FollowerOf(link) is { } follower)

@@ -184,7 +184,7 @@ public sealed partial class Raft
         var bytes = ConfigurationCodec.Encode(WithKnownIncarnations(configuration));
         AppendAsLeader(new Entry(Log.LastIndex.Next, Term, EntryKind.Configuration, bytes));
         SyncFollowers();
-        _askFullFollowersAt = _now;
+        _queryFullFollowersAt = _now;
     }
 
     private Configuration WithKnownIncarnations(Configuration configuration) =>

@@ -95,7 +95,7 @@ public sealed partial class Raft
 
         if (_witnesses.Note(node, presence) && presence == Presence.Present)
         {
-            _askEmptyAt = now;
+            _queryEmptyAt = now;
         }
     }
 
@@ -224,11 +224,11 @@ public sealed partial class Raft
         }
     }
 
-    private void AskWhatOthersRemember()
+    private void QueryWhatOthersRemember()
     {
-        if (_now >= _askEmptyAt)
+        if (_now >= _queryEmptyAt)
         {
-            _askEmptyAt = _now.PlusMs(Witnesses.AskMs);
+            _queryEmptyAt = _now.PlusMs(Witnesses.QueryIntervalMs);
             _witnesses.Count(_now);
             foreach (var voter in _witnesses.Awaited)
             {

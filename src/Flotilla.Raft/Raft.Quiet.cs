@@ -41,7 +41,7 @@ public sealed partial class Raft
     private Instant _busyAt;
     private Instant _wokeAt = new(long.MinValue / 2);
     private ulong _questions;
-    private Instant _askedToBeQuietAt = Instant.Never;
+    private Instant _quietRequestedAt = Instant.Never;
     private bool _hasToWake;
 
     /// <summary>This replica has no heartbeats to send and no election timer. Only a leader or a follower is ever quiet.</summary>
@@ -63,7 +63,7 @@ public sealed partial class Raft
     public bool StaysAwake { get; set; }
 
     /// <summary>This leader has sent <see cref="GoQuiet"/> and waits for the replies.</summary>
-    private bool IsAskingToBeQuiet => _askedToBeQuietAt != Instant.Never;
+    private bool IsRequestingQuiet => _quietRequestedAt != Instant.Never;
 
     /// <summary>When the leader, or a node heartbeat for it, was last heard by this follower; a time long ago if never.</summary>
     public Instant LastLeaderContact => _lastLeaderContact;
@@ -118,7 +118,7 @@ public sealed partial class Raft
         && _waitingReads.Count == 0 && _roundReads.Count == 0 && !Files.IsStoring
         && Configuration.IsVoter(_self) && !Configuration.IsJoint && Configuration.Learners.Count == 0;
 
-    private bool MayAskToBeQuiet =>
+    private bool MayRequestQuiet =>
         IsAtRest && AcceptsProposals && !SearchesForLost && !ReplicasDiffer && _farewells.Count == 0 && _followers.TrueForAll(IsAtRestToo);
 
     private bool IsAtRestToo(Follower follower) =>
@@ -126,23 +126,23 @@ public sealed partial class Raft
         && _now.MsSince(follower.LastHeard) < ElectionTimeoutMs;
 
     /// <summary>Sends <see cref="GoQuiet"/> instead of this tick's heartbeats. Returns false if normal heartbeats are due.</summary>
-    private bool AskToBeQuiet()
+    private bool RequestQuiet()
     {
         // At least one heartbeat comes between a refused request and the next one. Otherwise a follower that does not know the
         // commit index would refuse for ever.
-        if (!MayAskToBeQuiet || _now.MsSince(_busyAt) < Math.Max(_options.QuietAfterMs, 2 * _options.HeartbeatMs))
+        if (!MayRequestQuiet || _now.MsSince(_busyAt) < Math.Max(_options.QuietAfterMs, 2 * _options.HeartbeatMs))
         {
             // The heartbeats wake the followers that have agreed, so a late reply must not complete that request.
-            _askedToBeQuietAt = Instant.Never;
+            _quietRequestedAt = Instant.Never;
             return false;
         }
 
-        if (!IsAskingToBeQuiet)
+        if (!IsRequestingQuiet)
         {
-            _askedToBeQuietAt = _now;
+            _quietRequestedAt = _now;
             _questions++;
         }
-        else if (_now.MsSince(_askedToBeQuietAt) > ElectionTimeoutMs)
+        else if (_now.MsSince(_quietRequestedAt) > ElectionTimeoutMs)
         {
             // A follower is slow, or refuses: retry later.
             IsBusy();
@@ -166,7 +166,7 @@ public sealed partial class Raft
     private void IsBusy()
     {
         _busyAt = _now;
-        _askedToBeQuietAt = Instant.Never;
+        _quietRequestedAt = Instant.Never;
     }
 
     private void OnGoQuiet(NodeId from, Incarnation incarnation, GoQuiet request)
@@ -204,7 +204,7 @@ public sealed partial class Raft
             // The next heartbeats wake the followers that agreed.
             IsBusy();
         }
-        else if (IsAskingToBeQuiet && reply.Question == _questions)
+        else if (IsRequestingQuiet && reply.Question == _questions)
         {
             follower.AgreedToBeQuiet = reply.Question;
             GoQuietIfAllAgree();
@@ -213,7 +213,7 @@ public sealed partial class Raft
 
     private void GoQuietIfAllAgree()
     {
-        if (MayAskToBeQuiet && _followers.TrueForAll(follower => follower.AgreedToBeQuiet == _questions))
+        if (MayRequestQuiet && _followers.TrueForAll(follower => follower.AgreedToBeQuiet == _questions))
         {
             BeQuiet();
         }
@@ -222,7 +222,7 @@ public sealed partial class Raft
     private void BeQuiet()
     {
         IsQuiet = true;
-        _askedToBeQuietAt = Instant.Never;
+        _quietRequestedAt = Instant.Never;
 
         // Write the commit hint now instead of later, so that no timer remains.
         _commitHintDue |= CommitIndex > _persistedCommit;

@@ -24,7 +24,7 @@ namespace Flotilla.Raft;
 /// </remarks>
 public sealed partial class Raft
 {
-    private const double AskAllAfterMs = 3;
+    private const double QueryAllAfterMs = 3;
 
     private readonly List<WaitingRead> _waitingReads = [];
     private readonly List<WaitingRead> _roundReads = [];
@@ -33,9 +33,9 @@ public sealed partial class Raft
     private ulong _round;
     private LogIndex _roundIndex;
     private ulong _question;
-    private int _asked;
-    private Instant _askAgainAt = Instant.Never;
-    private Instant _askAllAt = Instant.Never;
+    private int _requested;
+    private Instant _retryAt = Instant.Never;
+    private Instant _queryAllAt = Instant.Never;
 
     /// <summary>A waiting read. <paramref name="From"/> is none for a read of this replica itself.</summary>
     private readonly record struct WaitingRead(ulong Id, NodeId From, Instant Deadline);
@@ -44,8 +44,8 @@ public sealed partial class Raft
     {
         get
         {
-            var next = Instant.Min(_askAgainAt, _waitingReads.Count > 0 ? _waitingReads[0].Deadline : Instant.Never);
-            return _roundReads.Count > 0 ? Instant.Min(Instant.Min(next, _askAllAt), _roundReads[0].Deadline) : next;
+            var next = Instant.Min(_retryAt, _waitingReads.Count > 0 ? _waitingReads[0].Deadline : Instant.Never);
+            return _roundReads.Count > 0 ? Instant.Min(Instant.Min(next, _queryAllAt), _roundReads[0].Deadline) : next;
         }
     }
 
@@ -128,17 +128,17 @@ public sealed partial class Raft
         _round++;
         if (first is not null)
         {
-            _askAllAt = _now.PlusMs(AskAllAfterMs);
+            _queryAllAt = _now.PlusMs(QueryAllAfterMs);
             SendHeartbeat(first);
             return;
         }
 
-        AskAll();
+        QueryAll();
     }
 
-    private void AskAll()
+    private void QueryAll()
     {
-        _askAllAt = Instant.Never;
+        _queryAllAt = Instant.Never;
         foreach (var follower in _followers)
         {
             SendHeartbeat(follower);
@@ -181,19 +181,19 @@ public sealed partial class Raft
     /// <summary>On a follower: asks the leader for a read index, unless a request is in progress.</summary>
     private void ForwardReads()
     {
-        if (_asked > 0 || _waitingReads.Count == 0 || Leader.IsNone)
+        if (_requested > 0 || _waitingReads.Count == 0 || Leader.IsNone)
         {
             return;
         }
 
-        _asked = _waitingReads.Count;
+        _requested = _waitingReads.Count;
         _question++;
-        AskLeader();
+        QueryLeader();
     }
 
-    private void AskLeader()
+    private void QueryLeader()
     {
-        _askAgainAt = _now.PlusMs(2 * _options.HeartbeatMs);
+        _retryAt = _now.PlusMs(2 * _options.HeartbeatMs);
         Send(Leader, new ReadIndexRequest(Term, _question), default);
     }
 
@@ -221,7 +221,7 @@ public sealed partial class Raft
 
     private void OnReadIndexReply(ReadIndexReply reply)
     {
-        if (Role == Role.Leader || _asked == 0 || reply.Id != _question)
+        if (Role == Role.Leader || _requested == 0 || reply.Id != _question)
         {
             return;
         }
@@ -231,7 +231,7 @@ public sealed partial class Raft
             LeaderCommitted(reply.Index); // So the reads need not wait for a heartbeat with this commit index.
         }
 
-        for (var i = 0; i < _asked; i++)
+        for (var i = 0; i < _requested; i++)
         {
             if (reply.Ok)
             {
@@ -243,28 +243,28 @@ public sealed partial class Raft
             }
         }
 
-        _waitingReads.RemoveRange(0, _asked);
-        _asked = 0;
-        _askAgainAt = Instant.Never;
+        _waitingReads.RemoveRange(0, _requested);
+        _requested = 0;
+        _retryAt = Instant.Never;
     }
 
     private void TickReads()
     {
         DropOverdue(_roundReads);
-        if (_roundReads.Count > 0 && _now >= _askAllAt)
+        if (_roundReads.Count > 0 && _now >= _queryAllAt)
         {
-            AskAll();
+            QueryAll();
         }
 
         var overdue = DropOverdue(_waitingReads);
-        _asked = Math.Max(0, _asked - overdue);
-        if (_asked == 0)
+        _requested = Math.Max(0, _requested - overdue);
+        if (_requested == 0)
         {
-            _askAgainAt = Instant.Never;
+            _retryAt = Instant.Never;
         }
-        else if (_now >= _askAgainAt && !Leader.IsNone)
+        else if (_now >= _retryAt && !Leader.IsNone)
         {
-            AskLeader();
+            QueryLeader();
         }
     }
 
@@ -293,8 +293,8 @@ public sealed partial class Raft
         if (Role != Role.Leader)
         {
             FailLeaderReads();
-            _asked = 0;
-            _askAgainAt = Instant.Never;
+            _requested = 0;
+            _retryAt = Instant.Never;
         }
     }
 

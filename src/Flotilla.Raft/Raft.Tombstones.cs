@@ -54,10 +54,10 @@ public sealed partial class Raft
     /// <summary>What must remain of this replica after a leader's <see cref="RemovalVerdict.Delete"/>; null if all must.</summary>
     /// <param name="leaderTerm">The leader's term.</param>
     /// <param name="committed">Its commit index at the verdict.</param>
-    /// <param name="askedAt">When this node asked it.</param>
-    public Tombstone? TombstoneAfter(Term leaderTerm, LogIndex committed, Instant askedAt)
+    /// <param name="requestedAt">When this node asked it.</param>
+    public Tombstone? TombstoneAfter(Term leaderTerm, LogIndex committed, Instant requestedAt)
     {
-        if (MustStay(leaderTerm) || _lastLeaderContact >= askedAt || Role == Role.Leader || CommitIndex > committed)
+        if (MustStay(leaderTerm) || _lastLeaderContact >= requestedAt || Role == Role.Leader || CommitIndex > committed)
         {
             return null;
         }

@@ -116,7 +116,7 @@ public sealed partial class Raft
 
         // There is no known leader, and a PreVote disturbs nobody. So the first election may come sooner than later ones.
         _electionDeadline = _leadsFirst ? now : now.PlusMs(ElectionTimeoutMs / 2.0 + RandomMs(ElectionTimeoutMs));
-        _askEmptyAt = now;
+        _queryEmptyAt = now;
 
         // A random start value: a late answer to a question from before a restart must not match a new question (hazard 31).
         _question = _random.Next();
@@ -164,7 +164,7 @@ public sealed partial class Raft
             }
 
             var next = IsRolledBack ? Instant.Never
-                : !Admitted || IsListening ? _askEmptyAt
+                : !Admitted || IsListening ? _queryEmptyAt
                 : Role == Role.Leader ? LeaderDeadline
                 : IsQuiet ? Instant.Never
                 : _electionDeadline;
@@ -186,11 +186,11 @@ public sealed partial class Raft
         }
         else if (!Admitted)
         {
-            AskWhetherOthersAreEmpty();
+            QueryWhetherOthersAreEmpty();
         }
         else if (IsListening)
         {
-            AskWhatOthersRemember();
+            QueryWhatOthersRemember();
         }
         else if (Role == Role.Leader)
         {

@@ -54,7 +54,7 @@ internal sealed class ClusterEntry
         NodeOptions options, DataDirectory directory, GenesisFlags flags, ILogger log, CancellationToken cancellation)
     {
         if (JoinRequester.Of(options) is { } requester
-            && await requester.AskOnceAsync(options.NodeId, directory.Incarnation, cancellation) is { } cluster)
+            && await requester.RequestOnceAsync(options.NodeId, directory.Incarnation, cancellation) is { } cluster)
         {
             Keep(directory, cluster);
             var names = requester.Names;
@@ -98,7 +98,7 @@ internal sealed class ClusterEntry
     public async Task RunAsync(CancellationToken cancellation)
     {
         using var found = CancellationTokenSource.CreateLinkedTokenSource(cancellation);
-        var search = _bootstrapper?.RunAsync(Invitee, found.Token) ?? AskAsync(found.Token);
+        var search = _bootstrapper?.RunAsync(Invitee, found.Token) ?? RequestAsync(found.Token);
         try
         {
             await Waits.Any(Invitee.Entered, search).Until(cancellation);
@@ -138,7 +138,7 @@ internal sealed class ClusterEntry
         }
     }
 
-    private async Task AskAsync(CancellationToken cancellation)
+    private async Task RequestAsync(CancellationToken cancellation)
     {
         if (_requester is null)
         {
@@ -146,7 +146,7 @@ internal sealed class ClusterEntry
             return;
         }
 
-        var cluster = await _requester.AskAsync(_options.NodeId, _directory.Incarnation, why => _complaint = why, _log, cancellation);
+        var cluster = await _requester.RequestAsync(_options.NodeId, _directory.Incarnation, why => _complaint = why, _log, cancellation);
         Invitee.Enter(cluster, caller: default);
     }
 

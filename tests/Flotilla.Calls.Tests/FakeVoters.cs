@@ -53,9 +53,9 @@ internal sealed class FakeVoters : IFakeReplicas
     /// <summary>Moves the slots to another shard, which is also in a register mode.</summary>
     public void Move() => _route = RouteOf(2);
 
-    public Target Choose(in Ask ask, NodeId hint, int attempt)
+    public Target Choose(in ReplicaRequest request, NodeId hint, int attempt)
     {
-        var asOpen = ask.AsOpen ?? IsThoughtOpen;
+        var asOpen = request.AsOpen ?? IsThoughtOpen;
         _route.EpochVoters = IsThoughtOpen ? _route.Voters : [];
         var voter = asOpen ? attempt % 3 : 0;
         return new Target(voter == 0 && IsMember ? Location.Here : Location.There, _route, _route.Voters[voter])
@@ -65,11 +65,11 @@ internal sealed class FakeVoters : IFakeReplicas
         };
     }
 
-    public void Ask(in Target target, in Ask ask, Action<Outcome> answer) => answer(Answer(in target, in ask));
+    public void Request(in Target target, in ReplicaRequest request, Action<Outcome> answer) => answer(Answer(in target, in request));
 
-    private Outcome Answer(in Target target, in Ask ask)
+    private Outcome Answer(in Target target, in ReplicaRequest request)
     {
-        var command = ask.Command;
+        var command = request.Command;
         if (command.Key.IsEmpty)
         {
             return IsOpen

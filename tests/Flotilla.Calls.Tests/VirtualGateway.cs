@@ -43,8 +43,8 @@ internal sealed class VirtualGateway(IFakeReplicas replicas)
     public Pending Begin(
         Command command, int timeoutMs = EnoughMs, bool isRetry = false, bool forward = true, Action<Outcome>? done = null)
     {
-        var ask = new Ask(command, default, Stale: false, forward, Now.PlusMs(timeoutMs));
-        var pending = new Pending(new WriteCall(_book, in ask, isRetry), Now) { Done = done };
+        var request = new ReplicaRequest(command, default, Stale: false, forward, Now.PlusMs(timeoutMs));
+        var pending = new Pending(new WriteCall(_book, in request, isRetry), Now) { Done = done };
         Advance(pending, pending.Call.Next(Now));
         return pending;
     }
@@ -84,8 +84,8 @@ internal sealed class VirtualGateway(IFakeReplicas replicas)
         Housekeep();
         switch (step)
         {
-            case Step.Ask:
-                replicas.Ask(
+            case Step.Send:
+                replicas.Request(
                     in call.Target, in call.Attempt, outcome => _time.After(0, () => Advance(pending, call.Answered(in outcome, Now))));
                 break;
             case Step.Wait:

@@ -20,7 +20,7 @@ public sealed class WithoutForwardingTests
     {
         foreach (var isWrite in new[] { false, true })
         {
-            var outcome = Ask(new Known(leader, reached, []), isWrite);
+            var outcome = Request(new Known(leader, reached, []), isWrite);
             Assert.Equal(expected, outcome.Code);
             Assert.Equal(expected == ResultCode.NotLeader ? leader : "", outcome.Leader.IsNone ? "" : outcome.Leader.Value);
         }
@@ -29,7 +29,7 @@ public sealed class WithoutForwardingTests
     [Fact]
     public void A_new_shard_that_lacks_a_node_names_it()
     {
-        var outcome = Ask(new Known("", "n1", [new("n3")]), isWrite: true);
+        var outcome = Request(new Known("", "n1", [new("n3")]), isWrite: true);
         Assert.Equal(ResultCode.NoQuorum, outcome.Code);
         Assert.Contains("first contact with node n3", outcome.Detail, StringComparison.Ordinal);
     }
@@ -38,16 +38,17 @@ public sealed class WithoutForwardingTests
     public void In_a_register_mode_a_voter_that_answers_is_named_and_without_one_there_is_no_quorum()
     {
         var known = new Known("", "n1", []) { Self = new("r1"), EpochVoters = Voters };
-        Assert.Equal((ResultCode.NotLeader, Voters[0]), Ask(known, isWrite: false) is var told ? (told.Code, told.Leader) : default);
-        Assert.Equal(ResultCode.NoQuorum, Ask(new Known("", "", []) { Self = new("r1"), EpochVoters = Voters }, isWrite: false).Code);
+        Assert.Equal((ResultCode.NotLeader, Voters[0]), Request(known, isWrite: false) is var told ? (told.Code, told.Leader) : default);
+        Assert.Equal(ResultCode.NoQuorum, Request(new Known("", "", []) { Self = new("r1"), EpochVoters = Voters }, isWrite: false).Code);
     }
 
-    private static Outcome Ask(Known known, bool isWrite)
+    private static Outcome Request(Known known, bool isWrite)
     {
         var (now, targets) = (new Instant(0), new Targets(known));
         var command = isWrite ? Command.Put("k"u8.ToArray(), "v"u8.ToArray()) : Command.Get("k"u8.ToArray());
-        var ask = new Ask(command, default, Stale: false, Forward: false, now.PlusMs(5000));
-        ClientCall call = isWrite ? new WriteCall(new Sessions.SessionBook(targets, 5000, 1), in ask) : new ReadCall(targets, in ask);
+        var request = new ReplicaRequest(command, default, Stale: false, Forward: false, now.PlusMs(5000));
+        ClientCall call =
+            isWrite ? new WriteCall(new Sessions.SessionBook(targets, 5000, 1), in request) : new ReadCall(targets, in request);
         Assert.Equal(Step.Done, call.Next(now)); // At once: such a client can ask another node.
         return call.Outcome;
     }

@@ -105,8 +105,8 @@ public sealed class Dead_connections : ClientTest
         // A write without a key that was sent to the stopped process would be in doubt.
         using var client = Make([HostPort.Parse($"{stopped.LocalEndpoint}"), server.Address], static o => o with { ExactlyOnce = false });
         var first = client.PutAsync(Key, Key, cancel: Token);
-        using var asked = await stopped.AcceptSocketAsync(Token);
-        Assert.NotEqual(0, await asked.ReceiveAsync(new byte[1], Token));
+        using var requested = await stopped.AcceptSocketAsync(Token);
+        Assert.NotEqual(0, await requested.ReceiveAsync(new byte[1], Token));
         Assert.Equal([Seconds(1)], Clock.Timers);
         Clock.Advance(Seconds(1));
         Assert.Equal(CallOutcome.Ok, (await first).Outcome);

@@ -68,10 +68,10 @@ public sealed class Retry_rules : ClientTest
         using var client = Make(server, o => o with { Endpoints = [waiting.Address, server.Address] });
 
         // After this answer the client prefers other nodes for a second.
-        foreach (var (later, asked) in new[] { (0, 1), (0.999, 1), (0.001, 2) })
+        foreach (var (later, requested) in new[] { (0, 1), (0.999, 1), (0.001, 2) })
         {
             Clock.Advance(Seconds(later));
-            Assert.Equal((CallOutcome.Ok, asked), ((await client.PutAsync(Key, Value, cancel: Token)).Outcome, waiting.Requests.Count));
+            Assert.Equal((CallOutcome.Ok, requested), ((await client.PutAsync(Key, Value, cancel: Token)).Outcome, waiting.Requests.Count));
         }
 
         Assert.Equal((3, Seconds(1)), (server.Requests.Count, Clock.Elapsed));

@@ -100,13 +100,13 @@ public sealed class RedisMemoryTests(ITestOutputHelper output)
         var port = cluster.Nodes.Zip(ports)
             .First(one => nodes == 1 || !voters.Contains(one.First.Id, StringComparer.Ordinal)).Second.Plain;
         using var other = await RedisConnection.OpenAsync(port);
-        Assert.Equal("+OK", await other.AskAsync("SET", "long", Long));
-        Assert.Equal("+OK", await other.AskAsync("SET", "medium", Long[..30_000]));
-        Assert.Equal("+OK", await other.AskAsync("SET", "short", Long[..1000]));
-        Assert.Equal("+OK", await other.AskAsync("SET", "counter", "0"));
+        Assert.Equal("+OK", await other.CallAsync("SET", "long", Long));
+        Assert.Equal("+OK", await other.CallAsync("SET", "medium", Long[..30_000]));
+        Assert.Equal("+OK", await other.CallAsync("SET", "short", Long[..1000]));
+        Assert.Equal("+OK", await other.CallAsync("SET", "counter", "0"));
         for (var i = 0; Soak.IsOn && i < BallastMiB; i++)
         {
-            Assert.Equal("+OK", await other.AskAsync("SET", $"ballast-{i}", Long));
+            Assert.Equal("+OK", await other.CallAsync("SET", $"ballast-{i}", Long));
         }
 
         var (bytes, sockets) = (Encoding.ASCII.GetBytes(sent), new List<Socket>());
@@ -124,11 +124,11 @@ public sealed class RedisMemoryTests(ITestOutputHelper output)
             // The node gives every client a turn for each of these, so afterwards it has taken all that it will.
             for (var i = 1; i <= 100; i++)
             {
-                Assert.Equal($":{i}", await other.AskAsync("INCR", "counter"));
+                Assert.Equal($":{i}", await other.CallAsync("INCR", "counter"));
             }
 
             sockets.ForEach(static socket => socket.Dispose());
-            await Eventually.IsTrueAsync(async () => await other.AskAsync("GETEX", "long") == $"${Long}", "long values are served again");
+            await Eventually.IsTrueAsync(async () => await other.CallAsync("GETEX", "long") == $"${Long}", "long values are served again");
             Assert.All(cluster.Nodes, static node => Assert.DoesNotContain("OutOfMemory", node.Said, StringComparison.Ordinal));
             output.WriteLine($"the most memory of each node: {string.Join(", ", cluster.Nodes.Select(PeakMiB))} MiB");
             Assert.All(cluster.Nodes, static node => Assert.InRange(PeakMiB(node), 1, MaxPeakMiB));

@@ -25,14 +25,14 @@ public sealed class SystemdTests : IDisposable
 
         cluster.Start(first);
         Assert.Equal("READY=1", await HeardAsync(first));
-        Assert.Equal(HttpStatusCode.OK, await AskOnceAsync(first));
+        Assert.Equal(HttpStatusCode.OK, await RequestOnceAsync(first));
 
         cluster.StartJoining(joining, contact: absent);
         Assert.Equal("READY=1", await HeardAsync(joining));
     }
 
     // A FlotillaClient would try again, and so hide a port that opens too late.
-    private static async Task<HttpStatusCode> AskOnceAsync(TestNode node)
+    private static async Task<HttpStatusCode> RequestOnceAsync(TestNode node)
     {
         using var http = new HttpClient();
         using var response = await http.GetAsync(new Uri($"http://{node.Http}/raft/status"), TestContext.Current.CancellationToken);

@@ -64,8 +64,8 @@ public sealed partial class DatabaseTests(SharedCluster shared)
     public async Task A_hash_stays_one_with_another_expiry_and_may_outlive_the_calendar()
     {
         using var redis = await RedisConnection.OpenAsync(shared.RedisPort);
-        await redis.AskAsync("HSET", _own, "a", "b");
-        await redis.AskAsync("PEXPIREAT", _own, $"{long.MaxValue / 2}");
+        await redis.CallAsync("HSET", _own, "a", "b");
+        await redis.CallAsync("PEXPIREAT", _own, $"{long.MaxValue / 2}");
         Assert.Equal(9999, (await _database.GetAsync(_own))!.ExpiresAt!.Value.Year);
         await _database.ExpireAsync(_own, timeToLive: null);
         Assert.True(await _database.GetAsync(_own) is { Type: "hash", ExpiresAt: null });

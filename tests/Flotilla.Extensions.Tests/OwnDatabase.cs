@@ -24,18 +24,18 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
         .Count(step => step is AtomicStep.Put put && put.Key.ToString().EndsWith(end, StringComparison.Ordinal));
 
     public async ValueTask<FlotillaRecord?> GetAsync(FlotillaBytes key, CancellationToken cancel) =>
-        await Asked("get", key).GetAsync(key, cancel);
+        await Requested("get", key).GetAsync(key, cancel);
 
     public async ValueTask<RecordVersion> PutAsync(
         FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive, CancellationToken cancel) =>
-        await Asked("put", key).PutAsync(key, value, timeToLive, cancel);
+        await Requested("put", key).PutAsync(key, value, timeToLive, cancel);
 
     public async ValueTask<RecordVersion?> TryPutAsync(
         FlotillaBytes key, FlotillaBytes value, RecordVersion ifVersion, TimeSpan? timeToLive, CancellationToken cancel) =>
-        await Asked("put", key).TryPutAsync(key, value, ifVersion, timeToLive, cancel);
+        await Requested("put", key).TryPutAsync(key, value, ifVersion, timeToLive, cancel);
 
     public async ValueTask<bool> DeleteAsync(FlotillaBytes key, CancellationToken cancel) =>
-        await Asked("delete", key).DeleteAsync(key, cancel);
+        await Requested("delete", key).DeleteAsync(key, cancel);
 
     public ValueTask<bool> TryDeleteAsync(FlotillaBytes key, RecordVersion ifVersion, CancellationToken cancel) =>
         real.TryDeleteAsync(key, ifVersion, cancel);
@@ -56,6 +56,6 @@ internal sealed class OwnDatabase(IFlotillaDatabase real) : IFlotillaDatabase
     public IAsyncEnumerable<FlotillaChange> WatchAsync(FlotillaBytes prefix, FlotillaWatchOptions? options, CancellationToken cancel) =>
         real.WatchAsync(prefix, options, cancel);
 
-    private IFlotillaDatabase Asked(string what, FlotillaBytes key) =>
+    private IFlotillaDatabase Requested(string what, FlotillaBytes key) =>
         Refusal($"{what} {key}") is { } code ? throw new FlotillaException(CallOutcome.Unavailable, code, code) : real;
 }

@@ -66,7 +66,7 @@ public sealed class ProcessTests(ITestOutputHelper output)
         await using var cluster = await FlotillaCluster.StartAsync(nodes: 1);
         using var name = new Balancer(cluster.Nodes[0].Address);
         using var app = new App("calls", $"{name.Address},timeout=5m");
-        async Task<string> AskAsync(string command)
+        async Task<string> RequestAsync(string command)
         {
             var before = app.Lines.Count;
             app.Tell(command);
@@ -75,7 +75,7 @@ public sealed class ProcessTests(ITestOutputHelper output)
         }
 
         async Task<Held> CountAsync() =>
-            (await AskAsync("count")).Split(' ').Select(long.Parse).ToArray() is [var sockets, var tasks, var timers, var bytes, 0]
+            (await RequestAsync("count")).Split(' ').Select(long.Parse).ToArray() is [var sockets, var tasks, var timers, var bytes, 0]
                 ? new Held(sockets, tasks, timers, bytes)
                 : throw new InvalidDataException("a task has failed unobserved");
 
@@ -83,19 +83,19 @@ public sealed class ProcessTests(ITestOutputHelper output)
         var (empty, bytes) = (await CountAsync(), new List<long>());
         for (var round = 0; round <= rounds; round++)
         {
-            await AskAsync("use");
-            await AskAsync($"cancel {calls}");
-            await AskAsync("idle 2"); // Longer than a client trusts an idle connection.
+            await RequestAsync("use");
+            await RequestAsync($"cancel {calls}");
+            await RequestAsync("idle 2"); // Longer than a client trusts an idle connection.
             await cluster.RestartAsync(cluster.Nodes, atNewAddresses: true);
             name.Server = cluster.Nodes[0].Address;
-            await AskAsync("use");
+            await RequestAsync("use");
 
             // Each of the two clients has 64 callers. They need 64 connections at most, to the node and to the name.
             await Eventually.IsTrueAsync(async () => (await CountAsync()).Tasks <= empty.Tasks, "all tasks have ended");
             Assert.InRange((await CountAsync()).Sockets - empty.Sockets, 1, 2 * 2 * 64);
 
             // Without connections, whose number differs from round to round, the bytes can be compared.
-            await AskAsync("idle 70");
+            await RequestAsync("idle 70");
             var idle = await CountAsync();
             Assert.Equal(empty.Sockets, idle.Sockets);
             bytes.Add(idle.Bytes);
@@ -104,8 +104,8 @@ public sealed class ProcessTests(ITestOutputHelper output)
         // A leak of a hundred bytes for each call shows.
         output.WriteLine($"bytes after each round: {string.Join(", ", bytes)}");
         Assert.All(bytes, after => Assert.InRange(after - bytes[0], long.MinValue, 100 * rounds * calls / 2));
-        await AskAsync("use");
-        await AskAsync("close");
+        await RequestAsync("use");
+        await RequestAsync("close");
         await Eventually.IsTrueAsync(async () => await CountAsync() with { Bytes = 0 } == empty with { Bytes = 0 }, "all is closed");
     }
 

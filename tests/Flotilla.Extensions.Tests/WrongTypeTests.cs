@@ -68,12 +68,12 @@ public sealed partial class WrongTypeTests(SharedCluster shared)
         {
             await (type switch
             {
-                "hash" => redis.AskAsync("HSET", _key, name, "Ann"),
-                "hash-large" => redis.AskAsync("HSET", _key, name, new string('x', 600_000)),
-                "list" => redis.AskAsync("RPUSH", _key, name),
-                "set" => redis.AskAsync("SADD", _key, name),
-                "zset" => redis.AskAsync("ZADD", _key, "1", name),
-                _ => redis.AskAsync("XADD", _key, "*", name, "Ann"),
+                "hash" => redis.CallAsync("HSET", _key, name, "Ann"),
+                "hash-large" => redis.CallAsync("HSET", _key, name, new string('x', 600_000)),
+                "list" => redis.CallAsync("RPUSH", _key, name),
+                "set" => redis.CallAsync("SADD", _key, name),
+                "zset" => redis.CallAsync("ZADD", _key, "1", name),
+                _ => redis.CallAsync("XADD", _key, "*", name, "Ann"),
             });
         }
 

@@ -39,8 +39,9 @@ public sealed class AdoptionTests
         var refused = await Assert.ThrowsAsync<RpcException>(() => node.GrpcGetAsync("a"));
         Assert.Equal((RpcCode.Unavailable, "not_joined"), (refused.Code, refused.Status.FlotillaCode));
         using var channel = new RpcChannel(node.Rpc);
-        var ask = JoinCodec.ToProto(new JoinAsk(Wire.Peers.PeerFrame.ProtocolVersion, new NodeId("other"), new Incarnation(5)));
-        refused = await Assert.ThrowsAsync<RpcException>(() => channel.UnaryAsync(JoinCodec.Path, ask, JoinReply.Parser));
+        var request =
+            JoinCodec.ToProto(new JoinRequestMessage(Wire.Peers.PeerFrame.ProtocolVersion, new NodeId("other"), new Incarnation(5)));
+        refused = await Assert.ThrowsAsync<RpcException>(() => channel.UnaryAsync(JoinCodec.Path, request, JoinReply.Parser));
         Assert.Equal("not_joined", refused.Status.FlotillaCode);
         await Claim.ThroughoutAsync(5, () => !start.IsCompleted, "it waits");
     }
@@ -148,15 +149,16 @@ public sealed class AdoptionTests
         var invitee = new Operations.Joining.Invitee(new NodeId("a"), new Incarnation(7), answer => kept.Add(answer.ClusterId));
         var mine = Told("m", 1);
         Assert.Equal(RpcCode.InvalidArgument, invitee.Adopt(new AdoptRequest()).Status.Code);
-        Assert.Contains("protocol version", invitee.Adopt(Ask("a", mine, version: 99)).Status.Message, StringComparison.Ordinal);
-        Assert.Equal("wrong_node", invitee.Adopt(Ask("b", mine)).Status.FlotillaCode);
+        Assert.Contains("protocol version", invitee.Adopt(Request("a", mine, version: 99)).Status.Message, StringComparison.Ordinal);
+        Assert.Equal("wrong_node", invitee.Adopt(Request("b", mine)).Status.FlotillaCode);
         Assert.Contains(
-            "computes another cluster id", invitee.Adopt(Ask("a", mine with { ClusterId = 12 })).Status.Message, StringComparison.Ordinal);
+            "computes another cluster id", invitee.Adopt(Request("a", mine with { ClusterId = 12 })).Status.Message,
+            StringComparison.Ordinal);
         Assert.Empty(kept);
         Assert.False(invitee.Entered.IsCompleted);
-        Assert.Equal(7ul, invitee.Adopt(Ask("a", mine)).Message!.Incarnation);
-        Assert.Equal(7ul, invitee.Adopt(Ask("a", mine)).Message!.Incarnation);
-        Assert.Equal("other_cluster", invitee.Adopt(Ask("a", Told("m", 2))).Status.FlotillaCode);
+        Assert.Equal(7ul, invitee.Adopt(Request("a", mine)).Message!.Incarnation);
+        Assert.Equal(7ul, invitee.Adopt(Request("a", mine)).Message!.Incarnation);
+        Assert.Equal("other_cluster", invitee.Adopt(Request("a", Told("m", 2))).Status.FlotillaCode);
         Assert.Equal([mine.ClusterId], kept);
         Assert.Equal(new NodeId("caller"), await invitee.Entered);
     }
@@ -165,7 +167,7 @@ public sealed class AdoptionTests
     public void An_answer_that_can_not_be_kept_ends_the_node()
     {
         var invitee = new Operations.Joining.Invitee(new NodeId("a"), new Incarnation(7), _ => throw new IOException("the disk is full"));
-        Assert.Contains("the disk is full", invitee.Adopt(Ask("a", Told("m", 1))).Status.Message, StringComparison.Ordinal);
+        Assert.Contains("the disk is full", invitee.Adopt(Request("a", Told("m", 1))).Status.Message, StringComparison.Ordinal);
         Assert.True(invitee.Entered.IsFaulted);
     }
 
@@ -175,6 +177,6 @@ public sealed class AdoptionTests
         return new JoinAnswer(Shards.Genesis.Compute(members, shards, 3).ClusterId, members, shards, 3, 0, members);
     }
 
-    private static AdoptRequest Ask(string node, JoinAnswer cluster, uint version = Wire.Peers.PeerFrame.ProtocolVersion) =>
-        JoinCodec.ToProto(new AdoptAsk(version, new NodeId(node), new NodeId("caller"), cluster));
+    private static AdoptRequest Request(string node, JoinAnswer cluster, uint version = Wire.Peers.PeerFrame.ProtocolVersion) =>
+        JoinCodec.ToProto(new AdoptRequestMessage(version, new NodeId(node), new NodeId("caller"), cluster));
 }

@@ -90,9 +90,9 @@ public sealed class BeginningTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await cluster[0].RemoveAsync(cluster[2]).IsDoneAsync();
-        foreach (var asked in cluster.Running)
+        foreach (var requested in cluster.Running)
         {
-            var born = await cluster[asked].Changes.AddShardAsync(new ShardId(asked + 2), address: null);
+            var born = await cluster[requested].Changes.AddShardAsync(new ShardId(requested + 2), address: null);
             Assert.Equal(ChangeCode.Done, born.Code);
             Assert.NotEqual(SimulatedCluster.Id(2), born.Node);
         }

@@ -38,7 +38,7 @@ public sealed class ContendedTransactionTests
             using var client = await cluster.RedisToAsync(number / requests.Length);
             for (var round = 0; round < 5; round++)
             {
-                var reply = AskAsync(client, requests[number % requests.Length]);
+                var reply = CallAsync(client, requests[number % requests.Length]);
                 await reply.TakesAtMost(0.9);
                 Assert.DoesNotContain("-", await reply, StringComparison.Ordinal);
             }

@@ -74,23 +74,23 @@ public sealed class ExactlyOnceTests
         var options = CallOptions.Default;
         for (var round = 0; round < 6; round++)
         {
-            var asked = round % 3;
-            var other = (asked + 1) % 3;
+            var requested = round % 3;
+            var other = (requested + 1) % 3;
             var name = $"n{round}";
             var increment = Command.Increment(Bytes(name), 5) with { WriteIdentity = new WriteIdentity.ByKey(Bytes($"key-{round}")) };
-            var lost = cluster[asked].Gateway.ExecuteAsync(increment, options).AsTask();
+            var lost = cluster[requested].Gateway.ExecuteAsync(increment, options).AsTask();
             await (round < 3 ? Claim.PassAsync(cluster.World.Random.NextDouble() * 0.002) : lost);
-            await cluster[asked].KillAsync();
+            await cluster[requested].KillAsync();
             var retried = await cluster[other].Gateway.ExecuteAsync(increment, options with { IsRetry = true });
             Assert.Equal((ResultCode.Ok, "5"), (retried.Result.Code, Text(retried.Result.Value)));
             var first = (await lost).Result;
             Assert.True(first.Code != ResultCode.Ok || first.Version == retried.Result.Version);
 
-            await cluster[asked].StartAsync();
-            Assert.Equal("5", await cluster[asked].Gateway.ReadAsync(name));
+            await cluster[requested].StartAsync();
+            Assert.Equal("5", await cluster[requested].Gateway.ReadAsync(name));
 
             // Messages that were under way when the node died have arrived by now, or never will.
-            var again = await cluster[asked].Gateway.ExecuteAsync(increment, options);
+            var again = await cluster[requested].Gateway.ExecuteAsync(increment, options);
             Assert.Equal(retried.Result.Version, again.Result.Version);
             var misused = await cluster[other].Gateway.ExecuteAsync(increment with { Delta = 6 }, options);
             Assert.Equal(ResultCode.KeyReused, misused.Result.Code);

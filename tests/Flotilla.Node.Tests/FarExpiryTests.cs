@@ -10,12 +10,12 @@ public sealed class FarExpiryTests
     {
         var cluster = await SimulatedCluster.StartAsync(nodes: 1, shards: 1, replicas: 1);
         using var redis = await cluster.RedisToAsync(0);
-        Assert.Equal("+OK", await redis.AskAsync(command.Split(' ')));
+        Assert.Equal("+OK", await redis.CallAsync(command.Split(' ')));
 
         // A loop that never rests makes about 40,000 passes in a simulated second.
         var before = cluster.World.Events;
         await Claim.PassAsync(1);
         Assert.InRange(cluster.World.Events - before, 0, 2000);
-        Assert.Equal("$v", await redis.AskAsync("GET", "k"));
+        Assert.Equal("$v", await redis.CallAsync("GET", "k"));
     }
 }

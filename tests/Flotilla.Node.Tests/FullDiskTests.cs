@@ -59,7 +59,7 @@ public sealed class FullDiskTests
             using var redis = await cluster.RedisToAsync(client % 3);
             while (!filling.IsCompleted)
             {
-                Assert.Equal("+OK", await redis.AskAsync(write));
+                Assert.Equal("+OK", await redis.CallAsync(write));
             }
         }));
 
@@ -99,10 +99,10 @@ public sealed class FullDiskTests
         await node.StartAsync();
         var words = $"the disk of node {node.Options.NodeId} is nearly full";
         Assert.True(node.Warns(words));
-        foreach (var asked in cluster.Running)
+        foreach (var requested in cluster.Running)
         {
-            Assert.Equal("before", await cluster[asked].Gateway.ReadAsync("k"));
-            using var answer = await cluster[asked].HttpPutAsync("k");
+            Assert.Equal("before", await cluster[requested].Gateway.ReadAsync("k"));
+            using var answer = await cluster[requested].HttpPutAsync("k");
             Assert.Equal((HttpStatusCode.TooManyRequests, true), (answer.StatusCode, answer.Headers.RetryAfter is not null));
             Assert.Matches($"(?=.*\"code\":\"overloaded\").*\"detail\":\"{words}", await answer.Content.ReadAsStringAsync());
         }

@@ -80,12 +80,12 @@ public sealed class FullMemoryTests
         await UseAsync(node, 50);
         node.Host.Disk.FreeBytes = node.Options.DiskReserveBytes;
         await Claim.PassAsync(2);
-        Assert.StartsWith("-OOM", await client.AskAsync("SET", "new", "v"), StringComparison.Ordinal);
+        Assert.StartsWith("-OOM", await client.CallAsync("SET", "new", "v"), StringComparison.Ordinal);
         Assert.Equal(1, await ShareAsync());
 
         async Task<double> ShareAsync()
         {
-            var lines = (await client.AskAsync("INFO", "memory"))!.Split("\r\n");
+            var lines = (await client.CallAsync("INFO", "memory"))!.Split("\r\n");
             return Field("used_memory:") / Field("maxmemory:");
 
             double Field(string name) =>

@@ -21,7 +21,7 @@ public sealed class InsightTests
     public async Task A_router_tells_of_all_protocols_and_routers_and_names_a_silent_node()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with { SlowRequest = default });
-        using var asked = SimulatedCluster.HttpTo((await cluster.StartRouterAsync()).Router.Http);
+        using var requested = SimulatedCluster.HttpTo((await cluster.StartRouterAsync()).Router.Http);
         var (_, router) = await cluster.StartRouterAsync(static options => options with { SlowRequest = default });
         using var other = SimulatedCluster.HttpTo(router.Http);
         other.DefaultRequestHeaders.Add("User-Agent", "shop");
@@ -30,19 +30,19 @@ public sealed class InsightTests
         _ = await other.GetStringAsync("/Put/hot/secret");
         using var channel = new RpcChannel(cluster[1].Rpc);
         _ = await channel.UnaryAsync("/flotilla.v1.KV/Get", new GetRequest { Key = ByteString.CopyFromUtf8("hot") }, GetResponse.Parser);
-        _ = await AskAsync(await cluster.RedisToAsync(2), "AUTH secret", "MSET cold secret hot secret");
+        _ = await CallAsync(await cluster.RedisToAsync(2), "AUTH secret", "MSET cold secret hot secret");
 
-        var traffic = await TrafficAsync(asked);
+        var traffic = await TrafficAsync(requested);
         Assert.Equal([new HotKey("hot", null, 3, 2, 3), new HotKey("cold", null, 1, 1, 1)], traffic.Keys);
         Assert.Equal(
             ["GET /Put/{key}/{value} hot", "KV/Get hot", "auth ", "mset cold"],
             traffic.Slow.Select(static slow => $"{slow.Command} {slow.Key}").Order(StringComparer.Ordinal), StringComparer.Ordinal);
         Assert.Contains(traffic.Clients, static busy => busy.Client is { Protocol: "http", Name: "shop", ForwardedFor: "192.0.2.7" });
         Assert.Equal((3, 0, false), (traffic.Clients.Count, traffic.Missing.Count, traffic.IsEstimate));
-        Assert.DoesNotContain("secret", await asked.GetStringAsync("/traffic"), StringComparison.Ordinal);
+        Assert.DoesNotContain("secret", await requested.GetStringAsync("/traffic"), StringComparison.Ordinal);
 
         cluster[0].Process.IsFrozen = true;
-        traffic = await TrafficAsync(asked);
+        traffic = await TrafficAsync(requested);
         Assert.Equal(("n1", 3), (Assert.Single(traffic.Missing), traffic.Clients.Count));
     }
 
@@ -52,20 +52,20 @@ public sealed class InsightTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         var leader = cluster.LeaderOf(new ShardId(1));
         var redis = await cluster.RedisToAsync((leader + 1) % 3);
-        var sha = (await redis.AskAsync("SCRIPT", "LOAD", "return 1"))![1..];
-        _ = await AskAsync(redis, "SLOWLOG RESET", "CLIENT SETNAME worker", "BLPOP jobs 1", "GET a", "WAIT 9 1000", "GET a");
-        Assert.Equal(":0", await redis.AskAsync("SLOWLOG", "LEN"));
+        var sha = (await redis.CallAsync("SCRIPT", "LOAD", "return 1"))![1..];
+        _ = await CallAsync(redis, "SLOWLOG RESET", "CLIENT SETNAME worker", "BLPOP jobs 1", "GET a", "WAIT 9 1000", "GET a");
+        Assert.Equal(":0", await redis.CallAsync("SLOWLOG", "LEN"));
 
         cluster[leader].Process.IsFrozen = true;
-        _ = await AskAsync(redis, "MULTI", "SET a secret", $"EVALSHA {sha} 1 a secret", "EXEC", "PING");
+        _ = await CallAsync(redis, "MULTI", "SET a secret", $"EVALSHA {sha} 1 a secret", "EXEC", "PING");
         Assert.Matches(
-            $@"^\*\[\*\[:\d+ :\d+ :\d+ \*\[\$exec \${sha} \$a\] \$[\d.]+:\d+ \$worker\]\]$", await redis.AskAsync("SLOWLOG", "GET"));
+            $@"^\*\[\*\[:\d+ :\d+ :\d+ \*\[\$exec \${sha} \$a\] \$[\d.]+:\d+ \$worker\]\]$", await redis.CallAsync("SLOWLOG", "GET"));
         Assert.Equal(
             "-ERR -ERR -ERR :1 +OK :0 *[$slowlog-log-slower-than $50000 $slowlog-max-len $0]",
-            await AskAsync(
+            await CallAsync(
                 redis, "SLOWLOG GET -2", "CONFIG SET slowlog-max-len 5000", "CONFIG SET slowlog-max-len 0 save 1", "SLOWLOG LEN",
                 "CONFIG SET slowlog-max-len 0", "SLOWLOG LEN", "CONFIG GET slowlog*"));
-        Assert.Equal("+OK +OK -ERR", await AskAsync(redis, "SELECT 1", "MULTI", $"SCRIPT SHOW {sha}"));
+        Assert.Equal("+OK +OK -ERR", await CallAsync(redis, "SELECT 1", "MULTI", $"SCRIPT SHOW {sha}"));
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -74,8 +74,8 @@ public sealed class InsightTests
         var cluster = await SimulatedCluster.StartAsync(
             3, shards: 2, change: static options => options with { Replica = options.Replica with { MaxCacheBytes = 4096 } });
         var (redis, value) = (await cluster.RedisToAsync(0), new string('v', 990));
-        _ = await AskAsync(redis, [.. Enumerable.Range(100, 50).Select(i => $"SET user/{i % 2}:{i} {value}")]);
-        _ = await AskAsync(redis, ["SET flat v", "SELECT 1", .. Enumerable.Repeat($"RPUSH jobs:new {value}", 20)]);
+        _ = await CallAsync(redis, [.. Enumerable.Range(100, 50).Select(i => $"SET user/{i % 2}:{i} {value}")]);
+        _ = await CallAsync(redis, ["SET flat v", "SELECT 1", .. Enumerable.Repeat($"RPUSH jobs:new {value}", 20)]);
         using var http = SimulatedCluster.HttpTo((await cluster.StartRouterAsync()).Router.Http);
         await Machine.Current.Delay(1000);
 
@@ -150,17 +150,17 @@ public sealed class InsightTests
     {
         using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false }) { BaseAddress = new Uri($"http://{node.Http}") };
         using var redis = await RedisConnection.OpenAsync(node.Resp!.Value);
-        Assert.Equal("-NOAUTH", await AskAsync(redis, "SLOWLOG GET"));
+        Assert.Equal("-NOAUTH", await CallAsync(redis, "SLOWLOG GET"));
         await SignInAsync("bob", "write");
-        Assert.Equal("+OK +OK", await AskAsync(redis, "SET app/bob/1 v", "SET app/ann/1 v"));
+        Assert.Equal("+OK +OK", await CallAsync(redis, "SET app/bob/1 v", "SET app/ann/1 v"));
         await SignInAsync("ann", "read app/ann/");
         Assert.Equal(
             "$v -NOPERM -NOPERM -NOPERM",
-            await AskAsync(redis, "GET app/ann/1", "SLOWLOG RESET", "CONFIG SET slowlog-max-len 1", "SCRIPT SHOW x"));
+            await CallAsync(redis, "GET app/ann/1", "SLOWLOG RESET", "CONFIG SET slowlog-max-len 1", "SCRIPT SHOW x"));
 
         Assert.Equal(new HotKey("app/ann/1", null, 2, 1, 2), Assert.Single((await TrafficAsync(http)).Keys));
         Assert.Equal(new PrefixSize("app/", null, 1, 10), Assert.Single((await SizesAsync(http)).Prefixes));
-        var told = await http.GetStringAsync("/traffic") + await http.GetStringAsync("/sizes") + await AskAsync(redis, "SLOWLOG GET -1");
+        var told = await http.GetStringAsync("/traffic") + await http.GetStringAsync("/sizes") + await CallAsync(redis, "SLOWLOG GET -1");
         Assert.DoesNotContain("bob", told, StringComparison.Ordinal);
         using var refused = await http.GetAsync("/sizes?prefix=app/bob/");
         Assert.Equal(HttpStatusCode.Forbidden, refused.StatusCode);
@@ -174,7 +174,7 @@ public sealed class InsightTests
             await users.SetAsync(name, [Right.Parse(right, out _)!], timeout);
             var token = (await users.AddTokenAsync(name, life: null, timeout)).Token!;
             http.DefaultRequestHeaders.Authorization = new("Bearer", token);
-            Assert.Equal("+OK", await redis.AskAsync("AUTH", token));
+            Assert.Equal("+OK", await redis.CallAsync("AUTH", token));
         }
     }
 

@@ -32,7 +32,7 @@ public sealed class ModeTests
             1,
             () =>
             {
-                queried.Reports.Ask();
+                queried.Reports.Request();
                 pause = queried.Reports.All.SelectMany(static process => process.Report.Incidents)
                     .FirstOrDefault(incident => incident.Kind == IncidentKind.Pause && incident.Node == dead.Options.NodeId);
                 return pause is not null;

@@ -17,15 +17,15 @@ public sealed class OkToStopTests
     public async Task One_node_of_three_may_stop_and_then_no_other()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
-        Assert.True((await AskAsync(cluster[0], cluster[2])).OkToStop);
-        Assert.All((await AskAsync(cluster[0], cluster[1], cluster[2])).Shards, static shard => Assert.True(shard.TooFewVoters));
+        Assert.True((await RequestAsync(cluster[0], cluster[2])).OkToStop);
+        Assert.All((await RequestAsync(cluster[0], cluster[1], cluster[2])).Shards, static shard => Assert.True(shard.TooFewVoters));
         await cluster[2].StopAsync();
         Assert.Equal(0, cluster.Log.Count(StopCostsMajority));
 
-        Assert.True((await AskAsync(cluster[0], cluster[2])).OkToStop);
+        Assert.True((await RequestAsync(cluster[0], cluster[2])).OkToStop);
         Assert.Equal(
             [new(1, "n3 does not answer", false), new(2, "n3 does not answer", false), new(3, "n3 does not answer", false)],
-            (await AskAsync(cluster[0], cluster[1])).Shards);
+            (await RequestAsync(cluster[0], cluster[1])).Shards);
         await cluster[1].StopAsync();
         Assert.True(cluster.Log.Has(StopCostsMajority, "Node n2 stops, which leaves 3 of its shards without a majority"));
     }
@@ -41,10 +41,10 @@ public sealed class OkToStopTests
         await Claim.WithinAsync(1, () => nodes.Leader.Replica().RunsTransfer, "a stream begins");
 
         Assert.True(await IsReadyAsync(nodes.Lagging));
-        var risk = Assert.Single((await AskAsync(nodes.Leader, nodes.Healthy)).Shards);
+        var risk = Assert.Single((await RequestAsync(nodes.Leader, nodes.Healthy)).Shards);
         Assert.StartsWith($"{nodes.Lagging.Options.NodeId} is catching up", risk.Reason, StringComparison.Ordinal);
-        Assert.True((await AskAsync(nodes.Leader, nodes.Lagging)).OkToStop);
-        await Claim.WithinAsync(6, async () => (await AskAsync(nodes.Leader, nodes.Healthy)).OkToStop, "the other follower may stop");
+        Assert.True((await RequestAsync(nodes.Leader, nodes.Lagging)).OkToStop);
+        await Claim.WithinAsync(6, async () => (await RequestAsync(nodes.Leader, nodes.Healthy)).OkToStop, "the other follower may stop");
         Assert.Equal(1, nodes.Cluster.Log.Count(StreamInstalled));
     }
 
@@ -64,9 +64,9 @@ public sealed class OkToStopTests
         var nodes = await StartAsync();
         nodes.Cluster.World.Network.Cut(nodes.Healthy.Host, nodes.Lagging.Host);
         await Claim.PassAsync(2);
-        var risk = Assert.Single((await AskAsync(nodes.Leader, nodes.Leader)).Shards);
+        var risk = Assert.Single((await RequestAsync(nodes.Leader, nodes.Leader)).Shards);
         Assert.EndsWith("do not all reach each other", risk.Reason, StringComparison.Ordinal);
-        Assert.True((await AskAsync(nodes.Leader, nodes.Healthy)).OkToStop);
+        Assert.True((await RequestAsync(nodes.Leader, nodes.Healthy)).OkToStop);
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -75,7 +75,7 @@ public sealed class OkToStopTests
         var nodes = await StartAsync();
         nodes.Lagging.Host.Disk.FreeBytes = 0;
         await Claim.PassAsync(3);
-        var risk = Assert.Single((await AskAsync(nodes.Leader, nodes.Healthy)).Shards);
+        var risk = Assert.Single((await RequestAsync(nodes.Leader, nodes.Healthy)).Shards);
         Assert.Equal($"{nodes.Lagging.Options.NodeId} has a full disk", risk.Reason);
     }
 
@@ -83,10 +83,10 @@ public sealed class OkToStopTests
     public async Task Two_of_five_voters_may_stop_and_mode_sync_adds_a_warning()
     {
         var cluster = await SimulatedCluster.StartAsync(5, shards: 1, replicas: 5);
-        Assert.Empty((await AskAsync(cluster[0], cluster[3], cluster[4])).Warnings);
+        Assert.Empty((await RequestAsync(cluster[0], cluster[3], cluster[4])).Warnings);
         await cluster[0].SwitchAsync(ShardMode.Sync);
         await cluster.AllSeeAsync(1, static view => view.Shards[0].Mode == "sync", "all know the mode");
-        var answer = await AskAsync(cluster[0], cluster[3], cluster[4]);
+        var answer = await RequestAsync(cluster[0], cluster[3], cluster[4]);
         Assert.True(answer.OkToStop);
         Assert.Contains("--heal-after", Assert.Single(answer.Warnings), StringComparison.Ordinal);
     }
@@ -101,7 +101,7 @@ public sealed class OkToStopTests
         Assert.Contains(words, text, StringComparison.Ordinal);
     }
 
-    private static async Task<OkToStopDocument> AskAsync(WholeNode queried, params WholeNode[] stopping)
+    private static async Task<OkToStopDocument> RequestAsync(WholeNode queried, params WholeNode[] stopping)
     {
         var names = string.Join(',', stopping.Select(static node => node.Options.NodeId));
         var (status, text) = await queried.HttpGetAsync($"/raft/ok-to-stop?node={names}");

@@ -105,7 +105,7 @@ public sealed class PauseTests
             node.Host.DiskHangs = true;
         }
 
-        _ = await redis.AskAsync("SET", "k", "v");
+        _ = await redis.CallAsync("SET", "k", "v");
         Assert.True(cluster.Log.Has(SteppedDown, "because its disk does not answer"));
     }
 
@@ -114,7 +114,7 @@ public sealed class PauseTests
         var redis = await cluster.RedisToAsync(cluster.LeaderOf(Shard));
         for (var write = 0; write < times; write++)
         {
-            _ = await redis.AskAsync("SET", "k", "v");
+            _ = await redis.CallAsync("SET", "k", "v");
         }
     }
 

@@ -70,11 +70,11 @@ public sealed class ProgressTests
         Assert.NotEqual(ResultCode.Overloaded, first.Result.Code);
         Assert.Contains(cause, first.Detail, StringComparison.Ordinal);
         using var redis = await cluster.RedisToAsync(0);
-        Assert.Matches($"^-(CLUSTERDOWN|UNAVAILABLE) .*nothing was written.*{cause}", await redis.AskAsync("SET", "k", "refused"));
+        Assert.Matches($"^-(CLUSTERDOWN|UNAVAILABLE) .*nothing was written.*{cause}", await redis.CallAsync("SET", "k", "refused"));
 
         Heal(cluster[0]);
         await RecoversAsync(cluster[0]);
-        Assert.Equal(":1", await redis.AskAsync("SETNX", "k", "v"));
+        Assert.Equal(":1", await redis.CallAsync("SETNX", "k", "v"));
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -10,11 +10,11 @@ public sealed class PublishTests
         using var first = await cluster.RedisToAsync(0);
         using var second = await cluster.RedisToAsync(1);
         using var third = await cluster.RedisToAsync(2);
-        await first.AskAsync("SUBSCRIBE", "news");
-        await third.AskAsync("PSUBSCRIBE", "n*");
+        await first.CallAsync("SUBSCRIBE", "news");
+        await third.CallAsync("PSUBSCRIBE", "n*");
         for (var i = 0; i < 50; i++)
         {
-            Assert.Equal(":2", await second.AskAsync("PUBLISH", "news", $"{i}"));
+            Assert.Equal(":2", await second.CallAsync("PUBLISH", "news", $"{i}"));
         }
 
         for (var i = 0; i < 50; i++)
@@ -31,11 +31,11 @@ public sealed class PublishTests
         using var subscriber = await cluster.RedisToAsync(1);
         using var far = await cluster.RedisToAsync(0);
         using var near = await cluster.RedisToAsync(1);
-        await subscriber.AskAsync("SUBSCRIBE", "state");
+        await subscriber.CallAsync("SUBSCRIBE", "state");
         for (var i = 0; i < 30; i++)
         {
-            Assert.Equal(":1", await far.AskAsync("PUBLISH", "state", "begun"));
-            Assert.Equal(":1", await near.AskAsync("PUBLISH", "state", "done"));
+            Assert.Equal(":1", await far.CallAsync("PUBLISH", "state", "begun"));
+            Assert.Equal(":1", await near.CallAsync("PUBLISH", "state", "done"));
             Assert.Equal("*[$message $state $begun]", await subscriber.ReadAsync());
             Assert.Equal("*[$message $state $done]", await subscriber.ReadAsync());
         }
@@ -67,26 +67,26 @@ public sealed class PublishTests
         using var local = await cluster.RedisToAsync(1, isCluster: true);
         foreach (var subscriber in new[] { second, third })
         {
-            await subscriber.AskAsync("SUBSCRIBE", "news");
-            await subscriber.AskAsync("PSUBSCRIBE", "n*");
+            await subscriber.CallAsync("SUBSCRIBE", "news");
+            await subscriber.CallAsync("PSUBSCRIBE", "n*");
         }
 
-        await third.AskAsync("SUBSCRIBE", "sport");
-        await third.AskAsync("PSUBSCRIBE", "s*");
-        Assert.Equal("*[$news :2 $none :0 $sport :1]", await single.AskAsync("PUBSUB", "NUMSUB", "news", "none", "sport"));
-        Assert.Equal("news sport", string.Join(' ', (await single.AskWordsAsync("PUBSUB CHANNELS")).Order(StringComparer.Ordinal)));
-        Assert.Equal("*[$sport]", await single.AskAsync("PUBSUB", "CHANNELS", "?p*"));
-        Assert.Equal(":2", await single.AskAsync("PUBSUB", "NUMPAT"));
-        Assert.Equal(":4", await single.AskAsync("PUBLISH", "news", "1"));
+        await third.CallAsync("SUBSCRIBE", "sport");
+        await third.CallAsync("PSUBSCRIBE", "s*");
+        Assert.Equal("*[$news :2 $none :0 $sport :1]", await single.CallAsync("PUBSUB", "NUMSUB", "news", "none", "sport"));
+        Assert.Equal("news sport", string.Join(' ', (await single.CallWordsAsync("PUBSUB CHANNELS")).Order(StringComparer.Ordinal)));
+        Assert.Equal("*[$sport]", await single.CallAsync("PUBSUB", "CHANNELS", "?p*"));
+        Assert.Equal(":2", await single.CallAsync("PUBSUB", "NUMPAT"));
+        Assert.Equal(":4", await single.CallAsync("PUBLISH", "news", "1"));
 
-        Assert.Equal("*[$news :1 $sport :0]", await local.AskAsync("PUBSUB", "NUMSUB", "news", "sport"));
-        Assert.Equal("*[$news]", await local.AskAsync("PUBSUB", "CHANNELS"));
-        Assert.Equal(":1", await local.AskAsync("PUBSUB", "NUMPAT"));
-        Assert.Equal(":2", await local.AskAsync("PUBLISH", "news", "2"));
+        Assert.Equal("*[$news :1 $sport :0]", await local.CallAsync("PUBSUB", "NUMSUB", "news", "sport"));
+        Assert.Equal("*[$news]", await local.CallAsync("PUBSUB", "CHANNELS"));
+        Assert.Equal(":1", await local.CallAsync("PUBSUB", "NUMPAT"));
+        Assert.Equal(":2", await local.CallAsync("PUBLISH", "news", "2"));
 
         await cluster[2].KillAsync();
-        Assert.Equal("*[$sport :0]", await single.AskAsync("PUBSUB", "NUMSUB", "sport"));
-        Assert.Equal(":0", await single.AskAsync("PUBLISH", "sport", "3"));
+        Assert.Equal("*[$sport :0]", await single.CallAsync("PUBSUB", "NUMSUB", "sport"));
+        Assert.Equal(":0", await single.CallAsync("PUBLISH", "sport", "3"));
     }
 
     [SimulatedFact]
@@ -96,12 +96,12 @@ public sealed class PublishTests
         using var cutOff = await cluster.RedisToAsync(0);
         using var near = await cluster.RedisToAsync(2);
         using var publisher = await cluster.RedisToAsync(1);
-        await cutOff.AskAsync("SUBSCRIBE", "news");
-        await near.AskAsync("SUBSCRIBE", "news");
+        await cutOff.CallAsync("SUBSCRIBE", "news");
+        await near.CallAsync("SUBSCRIBE", "news");
 
         cluster.World.Network.Cut(cluster[0].Host, cluster[1].Host);
         await Claim.WithinAsync(3.1, () => cluster.Log.Has(2101, "n1"), "the stream has ended");
-        await publisher.AskAsync("PUBLISH", "news", "1");
+        await publisher.CallAsync("PUBLISH", "news", "1");
         cluster.World.Network.MendAll();
         await Claim.WithinAsync(1.1, () => cluster.Log.Has(1031, "node n2"), "the loss is logged");
         Assert.Null(await cutOff.ReadAsync().Within(TimeSpan.FromSeconds(0.01)));
@@ -113,7 +113,7 @@ public sealed class PublishTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
         using var subscriber = await cluster.RedisToAsync(0);
-        await subscriber.AskAsync("SUBSCRIBE", "news");
+        await subscriber.CallAsync("SUBSCRIBE", "news");
         foreach (var node in new[] { 1, 2, 1 })
         {
             var publishers = Task.WhenAll(
@@ -126,7 +126,7 @@ public sealed class PublishTests
             await Claim.PassAsync(0.5);
         }
 
-        for (var reply = await subscriber.AskAsync("PING"); reply != "*[$pong $]"; reply = await subscriber.ReadAsync())
+        for (var reply = await subscriber.CallAsync("PING"); reply != "*[$pong $]"; reply = await subscriber.ReadAsync())
         {
             Assert.NotNull(reply);
         }
@@ -136,7 +136,7 @@ public sealed class PublishTests
             using var publisher = await cluster.RedisToAsync(node);
             try
             {
-                while (await publisher.AskAsync(command.Split(' ')) is not null)
+                while (await publisher.CallAsync(command.Split(' ')) is not null)
                 {
                 }
             }
@@ -152,12 +152,12 @@ public sealed class PublishTests
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         using var subscriber = await cluster.RedisToAsync(0);
-        await subscriber.AskAsync("SUBSCRIBE", "news");
+        await subscriber.CallAsync("SUBSCRIBE", "news");
         for (var i = 1; i <= 2; i++)
         {
             using (var publisher = await cluster.RedisToAsync(1))
             {
-                await publisher.AskAsync("PUBLISH", "news", $"{i}");
+                await publisher.CallAsync("PUBLISH", "news", $"{i}");
             }
 
             Assert.Equal($"*[$message $news ${i}]", await subscriber.ReadAsync());

@@ -60,7 +60,7 @@ public sealed class ReadinessTests
         await nodes.StartLaggingAsync();
         using var redis = await RedisConnection.OpenAsync(nodes.Lagging.Options.Resp!.Value);
         Assert.Equal(Value, await nodes.Lagging.Gateway.ReadAsync("k1"));
-        Assert.Equal(":1000", await redis.AskAsync("STRLEN", "k1"));
+        Assert.Equal(":1000", await redis.CallAsync("STRLEN", "k1"));
         Assert.Null(await nodes.Lagging.Gateway.ReadAsync("k1", Steps.OwnReplica));
         Assert.True(nodes.Lagging.Replica().IsCatchingUp);
     }

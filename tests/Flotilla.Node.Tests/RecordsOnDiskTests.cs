@@ -62,9 +62,9 @@ public sealed class RecordsOnDiskTests
         await WriteLongAsync(node, 80);
         using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
         string[] keys = [.. Enumerable.Range(0, 80).Select(static key => $"{{k}}{key}")];
-        Assert.Matches("^-OOM the records that this batch names have more than 4 MiB", await redis.AskAsync(["DEL", .. keys]));
-        Assert.Matches("^-OOM too many long values", await redis.AskAsync(["MGET", "other", .. keys]));
-        Assert.Equal(":20", await redis.AskAsync(["DEL", .. keys[..20]]));
+        Assert.Matches("^-OOM the records that this batch names have more than 4 MiB", await redis.CallAsync(["DEL", .. keys]));
+        Assert.Matches("^-OOM too many long values", await redis.CallAsync(["MGET", "other", .. keys]));
+        Assert.Equal(":20", await redis.CallAsync(["DEL", .. keys[..20]]));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -122,7 +122,7 @@ public sealed class RecordsOnDiskTests
         for (var step = 1; step <= 10; step++)
         {
             using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
-            Assert.Equal($":{step}", await redis.AskAsync("INCR", "counter"));
+            Assert.Equal($":{step}", await redis.CallAsync("INCR", "counter"));
             node.Host.Disk.PowerOffAfter(step - 1);
             _ = node.Changes.SnapshotAsync(ShardChoice.All, Timeout);
             await Claim.PassAsync(0.1);
@@ -184,18 +184,18 @@ public sealed class RecordsOnDiskTests
         var (node, written) = (cluster[0], 0);
         node.Host.Disk.FreeBytes = 12 << 20;
         using var redis = await cluster.RedisToAsync(0);
-        for (; await redis.AskAsync("SET", $"long{written}", Long) == "+OK"; written++)
+        for (; await redis.CallAsync("SET", $"long{written}", Long) == "+OK"; written++)
         {
             await Claim.PassAsync(0.5);
         }
 
         await node.SwitchAsync(mode);
-        Assert.Matches("^-OOM .*the disk of node n1 is nearly full.*delete records", await redis.AskAsync("SET", "k", "v"));
+        Assert.Matches("^-OOM .*the disk of node n1 is nearly full.*delete records", await redis.CallAsync("SET", "k", "v"));
         Assert.True(written > 15 && await node.Gateway.HasKeysAsync(written, Long, "long"));
         Command[] deletes = [.. Enumerable.Range(0, 10).Select(static key => Command.Delete(GatewayText.Bytes($"long{key}")))];
         Assert.All(await node.Gateway.ExecuteManyAsync(deletes, CallOptions.Default), one => Assert.Equal(ResultCode.Ok, one.Result.Code));
         await Claim.WithinAsync(seconds, () => !node.Warns(), "a checkpoint and a compaction free the space");
-        Assert.Equal("+OK", await redis.AskAsync("SET", "k", "v"));
+        Assert.Equal("+OK", await redis.CallAsync("SET", "k", "v"));
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
@@ -261,16 +261,16 @@ public sealed class RecordsOnDiskTests
     {
         var cluster = await FilledAsync(1);
         using var redis = await cluster.RedisToAsync(0);
-        Assert.Equal("+OK", await redis.AskAsync("SET", "soon", "v", "PX", "500"));
+        Assert.Equal("+OK", await redis.CallAsync("SET", "soon", "v", "PX", "500"));
         await cluster[0].StopAsync();
         await cluster[0].StartAsync();
         using var again = await cluster.RedisToAsync(0);
-        Assert.Equal($":{Keys + 1}", await again.AskAsync("DBSIZE"));
+        Assert.Equal($":{Keys + 1}", await again.CallAsync("DBSIZE"));
         await Claim.PassAsync(0.5);
         await cluster[0].Changes.AddShardAsync(new ShardId(2), null);
         for (var i = 0; i < 1000; i++)
         {
-            Assert.Equal($":{Keys}", await again.AskAsync("DBSIZE"));
+            Assert.Equal($":{Keys}", await again.CallAsync("DBSIZE"));
             await Claim.PassAsync(0.005);
         }
 

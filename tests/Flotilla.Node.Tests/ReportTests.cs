@@ -17,8 +17,8 @@ public sealed class ReportTests
         var reports = cluster[other].Reports;
         await Claim.WithinAsync(
             1.5,
-            () => Ask(reports).Count == 3
-                && Ask(reports).Sum(static process =>
+            () => Request(reports).Count == 3
+                && Request(reports).Sum(static process =>
                     process.Report.Past.Sum(static past => past.ServedWrites) + process.Report.Latest.ServedWrites) > 0,
             "all have told, and a write was counted");
         await cluster[leader].KillAsync();
@@ -31,7 +31,7 @@ public sealed class ReportTests
         reports.Forget();
         Assert.Equal([SimulatedCluster.Id(other)], reports.All.Select(static process => process.Name));
 
-        bool Has(Func<Incident, bool> fits) => Ask(reports).SelectMany(static process => process.Report.Incidents).Any(fits);
+        bool Has(Func<Incident, bool> fits) => Request(reports).SelectMany(static process => process.Report.Incidents).Any(fits);
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -40,7 +40,7 @@ public sealed class ReportTests
         var cluster = await SimulatedCluster.StartAsync(2, shards: 1, replicas: 2);
         await Claim.WithinAsync(
             6.5, // The size is measured every five seconds, and told every second.
-            () => Ask(cluster[0].Reports).FirstOrDefault(static one => one.Name == SimulatedCluster.Id(1))?.Report.Latest is { } told
+            () => Request(cluster[0].Reports).FirstOrDefault(static one => one.Name == SimulatedCluster.Id(1))?.Report.Latest is { } told
                 && told.MemoryResident > 0 && Math.Abs(told.DiskUsed - cluster[1].Host.Disk.UsedBytes) < 64 << 10,
             "it counts the preallocated log too");
     }
@@ -71,7 +71,7 @@ public sealed class ReportTests
         Assert.InRange(Elections()[before].PauseMs!.Value, 500, (cluster.World.Now - cutAt).TotalMilliseconds + 100);
         await Task.WhenAll(writes);
 
-        Incident[] Elections() => [.. Ask(cluster[leader].Reports)
+        Incident[] Elections() => [.. Request(cluster[leader].Reports)
             .Single(process => process.Name == SimulatedCluster.Id(leader)).Report.Incidents
             .Where(static incident => incident.Kind == IncidentKind.Leader)];
     }
@@ -94,9 +94,9 @@ public sealed class ReportTests
         Assert.Equal("1", await cluster[0].Gateway.ReadAsync("a"));
     }
 
-    private static IReadOnlyList<Operations.Meters.ProcessReport> Ask(Operations.Meters.IReports reports)
+    private static IReadOnlyList<Operations.Meters.ProcessReport> Request(Operations.Meters.IReports reports)
     {
-        reports.Ask();
+        reports.Request();
         return reports.All;
     }
 }

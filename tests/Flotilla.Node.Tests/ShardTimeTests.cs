@@ -28,7 +28,7 @@ public sealed class ShardTimeTests
         await cluster[0].SwitchAsync(mode);
         var wrong = isLeader ? cluster.Roles().Leader : cluster.Roles().Third;
         var endMs = NowMs + HourMs;
-        await AskAsync(wrong, $"SET old v PXAT {endMs}");
+        await RequestAsync(wrong, $"SET old v PXAT {endMs}");
         wrong.Host.ClockOffset = days * Day;
         foreach (var seconds in new[] { 0, 8 })
         {
@@ -36,12 +36,12 @@ public sealed class ShardTimeTests
             await AssertEndsAsync(cluster, "old", endMs);
             await AssertRightTimeAsync(wrong);
             Assert.Equal("v", await wrong.Gateway.ReadAsync("old", Steps.OwnReplica));
-            var gatewayTime = (await AskAsync(wrong, "TIME")).Split('$', ' ')[1];
+            var gatewayTime = (await RequestAsync(wrong, "TIME")).Split('$', ' ')[1];
             Assert.InRange(long.Parse(gatewayTime) - (NowMs / 1000), -1, 0);
         }
 
         // The wrong node neither shows a record for too long, nor loses one when it starts again.
-        await AskAsync(wrong, "SET brief v PX 100");
+        await RequestAsync(wrong, "SET brief v PX 100");
         await Claim.PassAsync(0.1);
         Assert.Null(await wrong.Gateway.ReadAsync("brief", Steps.OwnReplica));
         await wrong.StopAsync();
@@ -55,10 +55,10 @@ public sealed class ShardTimeTests
     public async Task After_all_clocks_were_wrong_absolute_times_are_right_and_lifetimes_are_kept(int nodes, int days)
     {
         var cluster = await SimulatedCluster.StartAsync(nodes, shards: 1, replicas: nodes);
-        await AskAsync(cluster[0], "SET before v EX 3600");
+        await RequestAsync(cluster[0], "SET before v EX 3600");
         await Claim.PassAsync(2.1);
         await SetClocksAsync(cluster, days * Day);
-        await AskAsync(cluster[0], "SET during v EX 3600");
+        await RequestAsync(cluster[0], "SET during v EX 3600");
         var writtenMs = NowMs;
         await SetClocksAsync(cluster, TimeSpan.Zero);
 
@@ -73,19 +73,19 @@ public sealed class ShardTimeTests
     {
         var cluster = await StartSkewedAsync();
         await Claim.WithinAsync(0.1, () => cluster.Roles().Leader.Warns("The time of shard 1 is 24 hours ahead of"), "status reports it");
-        await AskAsync(cluster[0], "SET k v EX 3600");
-        await AskAsync(cluster[0], "XGROUP CREATE s g $ MKSTREAM");
-        var firstId = await AskAsync(cluster[0], "XADD s * f v");
-        await AskAsync(cluster[0], "XREADGROUP GROUP g c STREAMS s >");
+        await RequestAsync(cluster[0], "SET k v EX 3600");
+        await RequestAsync(cluster[0], "XGROUP CREATE s g $ MKSTREAM");
+        var firstId = await RequestAsync(cluster[0], "XADD s * f v");
+        await RequestAsync(cluster[0], "XREADGROUP GROUP g c STREAMS s >");
 
         await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(10);
         Assert.DoesNotContain(cluster.Nodes(), static node => node.Warns());
         await AssertRightTimeAsync(cluster[1]);
         Assert.InRange(await NumberAsync(cluster[1], "TTL k"), 3589, 3590);
-        Assert.True(string.CompareOrdinal(await AskAsync(cluster[0], "XADD s * f v"), firstId) > 0);
-        Assert.Equal("*[]", await AskAsync(cluster[0], $"XCLAIM s g d 11000 {firstId[1..]} JUSTID"));
-        Assert.Equal($"*[{firstId}]", await AskAsync(cluster[0], $"XCLAIM s g d 9000 {firstId[1..]} JUSTID"));
+        Assert.True(string.CompareOrdinal(await RequestAsync(cluster[0], "XADD s * f v"), firstId) > 0);
+        Assert.Equal("*[]", await RequestAsync(cluster[0], $"XCLAIM s g d 11000 {firstId[1..]} JUSTID"));
+        Assert.Equal($"*[{firstId}]", await RequestAsync(cluster[0], $"XCLAIM s g d 9000 {firstId[1..]} JUSTID"));
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -95,12 +95,12 @@ public sealed class ShardTimeTests
         await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         await Claim.PassAsync(0.1);
         var endMs = NowMs + HourMs;
-        await ForAllKeysAsync(key => AskAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
+        await ForAllKeysAsync(key => RequestAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
 
         await cluster[0].AddShardAsync(2);
         await cluster.HaveSharesAsync(SlotShares.Growing, 1, 2);
         Assert.Equal(2, cluster[0].Replicas.Select(static replica => replica.Ownership.Time.OffsetMs).Distinct().Count());
-        await ForAllKeysAsync(key => AskAsync(cluster[0], $"RENAME k{key} r{key}"));
+        await ForAllKeysAsync(key => RequestAsync(cluster[0], $"RENAME k{key} r{key}"));
         await ForAllKeysAsync(key => AssertEndsAsync(cluster, $"r{key}", endMs));
 
         await Task.WhenAll(cluster.Nodes().Select(static node => node.StopAsync()));
@@ -122,7 +122,7 @@ public sealed class ShardTimeTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: AtEarlierLevel);
         await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
         var endMs = NowMs + HourMs;
-        await ForAllKeysAsync(key => AskAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
+        await ForAllKeysAsync(key => RequestAsync(cluster[0], $"SET k{key} v PXAT {endMs}"));
         cluster[0].Host.ClockOffset = Day;
         await cluster[0].AddShardAsync(2);
         await cluster.HaveSharesAsync(SlotShares.Growing, 1, 2);
@@ -153,8 +153,8 @@ public sealed class ShardTimeTests
     public async Task Records_expire_while_a_cluster_is_down_for_three_days_whatever_one_clock_says(int daysOfFirstNode)
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
-        await AskAsync(cluster[0], "SET short v EX 86400");
-        await AskAsync(cluster[0], "SET long v EX 345600");
+        await RequestAsync(cluster[0], "SET short v EX 86400");
+        await RequestAsync(cluster[0], "SET long v EX 345600");
         foreach (var node in cluster.Nodes())
         {
             await node.KillAsync(losesPower: true);
@@ -219,21 +219,21 @@ public sealed class ShardTimeTests
         var endMs = NowMs + HourMs;
         foreach (var command in new[] { $"SET now v PXAT {endMs}", $"PEXPIREAT now {endMs}", $"GETEX now PXAT {endMs}" })
         {
-            await AskAsync(node, command);
+            await RequestAsync(node, command);
             Assert.InRange(endMs - await NumberAsync(node, "PTTL now") - NowMs, -20, 20);
             Assert.Equal(endMs, await NumberAsync(node, "PEXPIRETIME now"));
         }
 
         Assert.InRange(await NumberAsync(node, "EVAL return(redis.call('TIME')[1]+0) 1 now") - (NowMs / 1000), -1, 0);
-        Assert.InRange(long.Parse((await AskAsync(node, $"XADD stream{endMs} * f v"))[1..^2]) - NowMs, -20, 20);
+        Assert.InRange(long.Parse((await RequestAsync(node, $"XADD stream{endMs} * f v"))[1..^2]) - NowMs, -20, 20);
     }
 
-    private static async Task<long> NumberAsync(WholeNode node, string command) => long.Parse((await AskAsync(node, command))[1..]);
+    private static async Task<long> NumberAsync(WholeNode node, string command) => long.Parse((await RequestAsync(node, command))[1..]);
 
-    private static async Task<string> AskAsync(WholeNode node, string command)
+    private static async Task<string> RequestAsync(WholeNode node, string command)
     {
         using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
-        var reply = await redis.AskAsync(command.Split(' '));
+        var reply = await redis.CallAsync(command.Split(' '));
         Assert.True(reply is [not '-', ..], $"{command} gets {reply}");
         return reply!;
     }

@@ -24,16 +24,16 @@ public sealed class SmallMemberTests
         await Claim.PassAsync(1);
         await cluster[2].StopAsync();
         await Claim.PassAsync(1);
-        Assert.Contains("more than 1 MiB", await AskAsync(cluster, ["DEL", .. keys]), StringComparison.Ordinal);
+        Assert.Contains("more than 1 MiB", await RequestAsync(cluster, ["DEL", .. keys]), StringComparison.Ordinal);
 
         await RestartAsync(cluster[0], cluster[0].Host.HeapBytes);
         await RestartAsync(cluster[1], cluster[1].Host.HeapBytes);
         await Claim.WithinAsync(5, cluster.HasLeaders, "a leader");
-        Assert.Contains("more than 1 MiB", await AskAsync(cluster, ["DEL", .. keys]), StringComparison.Ordinal);
+        Assert.Contains("more than 1 MiB", await RequestAsync(cluster, ["DEL", .. keys]), StringComparison.Ordinal);
 
         await cluster[0].Changes.RemoveNodeAsync(SimulatedCluster.Id(2), ShardChoice.All, Timeout).IsDoneAsync();
         await Claim.PassAsync(0.5);
-        Assert.Equal($":{keys.Length}", await AskAsync(cluster, ["DEL", .. keys]));
+        Assert.Equal($":{keys.Length}", await RequestAsync(cluster, ["DEL", .. keys]));
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -50,7 +50,7 @@ public sealed class SmallMemberTests
         }
 
         await Claim.WithinAsync(5, cluster.HasLeaders, "a leader");
-        Assert.Contains("more than 10 MiB", await AskAsync(cluster, ["DEL", .. keys]), StringComparison.Ordinal);
+        Assert.Contains("more than 10 MiB", await RequestAsync(cluster, ["DEL", .. keys]), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -79,7 +79,7 @@ public sealed class SmallMemberTests
         var keys = await FillAsync(cluster, megabytes: copies ? 1 : 15);
         await small.StopAsync();
         string[] copying = ["EVAL", "for i = 1, 60 do redis.call('COPY', KEYS[1], '{a}copy' .. i) end return 60", "1", keys[0]];
-        Assert.Equal(":60", await AskAsync(cluster, copies ? copying : ["DEL", .. keys]));
+        Assert.Equal(":60", await RequestAsync(cluster, copies ? copying : ["DEL", .. keys]));
 
         await RestartAsync(small, SmallHeapBytes);
         await Claim.WithinAsync(3, () => small.Warns("of shard 1 needs more memory than the node has"), "it says so");
@@ -100,7 +100,7 @@ public sealed class SmallMemberTests
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         var keys = await FillAsync(cluster, megabytes: 68);
-        Assert.Equal($":{keys.Length}", await AskAsync(cluster, ["DEL", .. keys]));
+        Assert.Equal($":{keys.Length}", await RequestAsync(cluster, ["DEL", .. keys]));
         var small = cluster[cluster.Add(contact: 0)];
         await RestartAsync(small, SmallHeapBytes);
         await Claim.WithinAsync(5, () => small.Applied().SequenceEqual(cluster[0].Applied()), "it catches up");
@@ -112,17 +112,17 @@ public sealed class SmallMemberTests
         string[] keys = [.. Enumerable.Range(0, 4 * megabytes).Select(static key => $"{{a}}{key}")];
         foreach (var key in keys)
         {
-            Assert.Equal(":250000", await AskAsync(cluster, ["SETRANGE", key, "249999", "x"]));
+            Assert.Equal(":250000", await RequestAsync(cluster, ["SETRANGE", key, "249999", "x"]));
         }
 
         await Claim.PassAsync(1);
         return keys;
     }
 
-    private static async Task<string?> AskAsync(SimulatedCluster cluster, string[] command)
+    private static async Task<string?> RequestAsync(SimulatedCluster cluster, string[] command)
     {
         using var redis = await cluster.RedisToAsync(0);
-        return await redis.AskAsync(command);
+        return await redis.CallAsync(command);
     }
 
     private static async Task RestartAsync(WholeNode node, long heapBytes)

@@ -91,10 +91,10 @@ public sealed class StartTests
     public async Task A_shard_can_be_added_at_once_at_and_to_a_node_that_has_just_joined()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
-        foreach (var (shard, asked) in new[] { (2, 1), (3, 0) })
+        foreach (var (shard, requested) in new[] { (2, 1), (3, 0) })
         {
             var joined = await cluster.JoinThroughAsync(0);
-            var born = await cluster[asked].Changes.AddShardAsync(new ShardId(shard), joined.Http);
+            var born = await cluster[requested].Changes.AddShardAsync(new ShardId(shard), joined.Http);
             Assert.Equal((ChangeCode.Done, joined.Options.NodeId), (born.Code, born.Node));
         }
     }

@@ -60,7 +60,7 @@ public sealed class StrainTests
     public async Task The_traffic_has_the_hot_key_of_a_slow_node_if_the_caller_allows_the_time()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
-        _ = await AskAsync(await cluster.RedisToAsync(1), "GET hot");
+        _ = await CallAsync(await cluster.RedisToAsync(1), "GET hot");
         cluster[1].Process.IsFrozen = true;
         var hasty = TrafficAsync("1S");
         var withLongTimeout = TrafficAsync("30S");
@@ -88,7 +88,7 @@ public sealed class StrainTests
             var redis = await cluster.RedisToAsync(node);
             while (Machine.Current.NowMs < endMs)
             {
-                _ = await redis.AskAsync("SET", $"k{client}", "v");
+                _ = await redis.CallAsync("SET", $"k{client}", "v");
                 await Machine.Current.Delay(100);
             }
         }));

@@ -29,7 +29,7 @@ public sealed class TransactionProgressTests
         foreach (var command in commands)
         {
             await Claim.PassAsync(0.1);
-            var reply = AskAsync(client, command);
+            var reply = CallAsync(client, command);
             await reply.TakesAtMost(0.5);
             Assert.StartsWith(":", await reply, StringComparison.Ordinal);
         }
@@ -49,7 +49,7 @@ public sealed class TransactionProgressTests
         using var client = await cluster.RedisToAsync(alive);
         var transfer = cluster[alive].Gateway.TransferAsync(lost, keys[0], 1);
         await Claim.PassAsync(0.1);
-        var replies = AskAsync(client, $"MGET {keys[1]} {lost}", $"MGET {keys[0]} {keys[1]}");
+        var replies = CallAsync(client, $"MGET {keys[1]} {lost}", $"MGET {keys[0]} {keys[1]}");
         await replies.TakesAtMost(0.1);
         Assert.Matches(@"^-\w+ \*\[_ _\]$", await replies);
         Assert.Equal(ResultCode.NoQuorum, (await transfer).Result.Code);

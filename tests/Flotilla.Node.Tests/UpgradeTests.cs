@@ -39,9 +39,10 @@ public sealed class UpgradeTests
             $"node old runs release 1.0.0, which reads format levels up to 1; the cluster is at level {FormatLevel.Newest}",
             (await PeerStream.OpenAsync(node, "old", isRouter: false, BeforeLevels)).Refusal, StringComparison.Ordinal);
         using var channel = new RpcChannel(node.Rpc);
-        var ask = new JoinAsk(PeerFrame.ProtocolVersion, new NodeId("n9"), new Incarnation(5)) { Release = Release.BeforeLevels };
+        var request =
+            new JoinRequestMessage(PeerFrame.ProtocolVersion, new NodeId("n9"), new Incarnation(5)) { Release = Release.BeforeLevels };
         var told = await Assert.ThrowsAsync<RpcException>(
-            () => channel.UnaryAsync(JoinCodec.Path, JoinCodec.ToProto(ask), Wire.Protos.JoinReply.Parser));
+            () => channel.UnaryAsync(JoinCodec.Path, JoinCodec.ToProto(request), Wire.Protos.JoinReply.Parser));
         Assert.Contains("node n9 runs release 1.0.0", told.Status.Message, StringComparison.Ordinal);
 
         // The format of the data directory tells the level to releases that know nothing of levels.

@@ -64,17 +64,17 @@ public sealed class JoinPortTests
         using var silent = new TcpListener(IPAddress.Loopback, 0);
         silent.Start();
         using var stop = new CancellationTokenSource();
-        var asking = AskAsync(new("127.0.0.1", ((IPEndPoint)silent.LocalEndpoint).Port), tokenFile: null, stop.Token);
+        var requesting = RequestAsync(new("127.0.0.1", ((IPEndPoint)silent.LocalEndpoint).Port), tokenFile: null, stop.Token);
 
         await stop.CancelAsync();
 
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => asking);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => requesting);
     }
 
     private static async Task<string> RefusalAsync(HostPort contact, string? tokenFile = null) =>
-        (await AskAsync(contact, tokenFile, Stop)).Reason;
+        (await RequestAsync(contact, tokenFile, Stop)).Reason;
 
-    private static Task<JoinAttempt> AskAsync(HostPort contact, string? tokenFile, CancellationToken stop)
+    private static Task<JoinAttempt> RequestAsync(HostPort contact, string? tokenFile, CancellationToken stop)
     {
         var options = new NodeOptions { NodeId = new NodeId("n2"), Http = default, Rpc = default, DataDir = "", InitialCluster = [] };
         var requester = JoinRequester.Of(options with { Join = contact, JoinTokenFile = tokenFile })!;

@@ -93,14 +93,14 @@ public sealed class DivergenceTests
     {
         var fleet = Diverged(ShortLog);
         var odd = fleet.Nodes[2];
-        odd.Replica!.Saves.AskForSnapshot();
+        odd.Replica!.Saves.RequestSnapshot();
         fleet.Run(500);
         Fleet.Kill(odd);
         odd.HasDefect = false;
         for (var i = 0; i < 10; i++)
         {
             fleet.Leader.Replica!.ProposeTime(fleet.Clock(fleet.Leader));
-            fleet.Leader.Replica.Saves.AskForSnapshot();
+            fleet.Leader.Replica.Saves.RequestSnapshot();
             fleet.Run(200);
         }
 
@@ -247,7 +247,7 @@ public sealed class DivergenceTests
             Assert.Equal(ResultCode.Ok, Put(fleet, "b"));
             if (i == 3)
             {
-                fleet.Leader.Replica!.Saves.AskForSnapshot();
+                fleet.Leader.Replica!.Saves.RequestSnapshot();
                 fleet.Run(500);
             }
         }

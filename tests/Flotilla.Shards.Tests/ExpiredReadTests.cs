@@ -64,10 +64,10 @@ public sealed class ExpiredReadTests
         fleet.Execute(fleet.Leader, Command.Put(B("first"), B("v"), ttlMs: 50));
         fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("second"), B("v"), ttlMs: 100)));
         fleet.Run(100);
-        var asked = fleet.Now;
+        var requested = fleet.Now;
         var (second, other) = (fleet.Get(fleet.Leader, "second"), fleet.Get(fleet.Leader, "other"));
         Assert.Equal(ResultCode.NotFound, fleet.Result(second).Code);
-        Assert.InRange(fleet.Now.MsSince(asked), 0, 10);
+        Assert.InRange(fleet.Now.MsSince(requested), 0, 10);
         Assert.Equal([other, second], fleet.Answered[^2..]);
     }
 

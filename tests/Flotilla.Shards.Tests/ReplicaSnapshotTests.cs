@@ -109,18 +109,18 @@ public sealed class ReplicaSnapshotTests
         Put(fleet, 1);
         for (var i = 0; i < 5; i++)
         {
-            leader.Replica!.Saves.AskForSnapshot();
+            leader.Replica!.Saves.RequestSnapshot();
             fleet.Step(leader);
         }
 
         fleet.Run(1000);
         Assert.InRange(leader.SnapshotsTaken, 1, 2);
         var taken = leader.SnapshotsTaken;
-        leader.Replica!.Saves.AskForSnapshot();
+        leader.Replica!.Saves.RequestSnapshot();
         fleet.Run(1000);
         Assert.Equal(taken, leader.SnapshotsTaken);
         Put(fleet, 1);
-        leader.Replica.Saves.AskForSnapshot();
+        leader.Replica.Saves.RequestSnapshot();
         fleet.Run(1000);
         Assert.Equal(taken + 1, leader.SnapshotsTaken);
         Assert.Equal(leader.Replica.LastApplied, leader.Snapshot!.Index);

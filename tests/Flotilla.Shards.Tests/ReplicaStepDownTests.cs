@@ -88,14 +88,14 @@ public sealed class ReplicaStepDownTests
         // dead, so a majority needs both others.
         var fleet = Fleet.Led(3);
         Fleet.Kill(fleet.Nodes.First(n => n != fleet.Leader));
-        var asked = new List<RequestId>();
+        var requested = new List<RequestId>();
         var terms = fleet.Leader.Replica!.Raft.Term.Value;
         for (var round = 0; round < 150; round++)
         {
             foreach (var node in fleet.Nodes.Where(n => n.Replica is not null))
             {
-                asked.Add(fleet.Execute(node, Command.Increment(B("n"), 1), 700));
-                asked.Add(fleet.Get(node, "n", deadlineMs: 700));
+                requested.Add(fleet.Execute(node, Command.Increment(B("n"), 1), 700));
+                requested.Add(fleet.Get(node, "n", deadlineMs: 700));
                 node.Cut = round % 3 == 0;
             }
 
@@ -104,9 +104,9 @@ public sealed class ReplicaStepDownTests
 
         fleet.Run(1000);
         Assert.All(fleet.Nodes.Where(n => n.Replica is not null), n => Assert.Equal(0, n.Replica!.Admission.Count));
-        Assert.All(asked, id => Assert.NotNull(fleet.Code(id)));
+        Assert.All(requested, id => Assert.NotNull(fleet.Code(id)));
         Assert.True(fleet.Leader.Replica!.Raft.Term.Value > terms + 20, "the test means to see many terms");
-        CountsAgree(fleet, asked);
+        CountsAgree(fleet, requested);
     }
 
     [Fact]
@@ -173,9 +173,9 @@ public sealed class ReplicaStepDownTests
     }
 
     // An increment that was answered Ok took effect once, a refused one never, any other at most once.
-    private static void CountsAgree(Fleet fleet, List<RequestId> asked)
+    private static void CountsAgree(Fleet fleet, List<RequestId> requested)
     {
-        var writes = asked.Where((_, i) => i % 2 == 0).Select(id => fleet.Answers[id].Code).ToArray();
+        var writes = requested.Where((_, i) => i % 2 == 0).Select(id => fleet.Answers[id].Code).ToArray();
         var count = int.Parse(Text(fleet.Result(fleet.Get(fleet.Leader, "n")).Value));
         var done = writes.Count(c => c == ResultCode.Ok);
         Assert.InRange(count, done, done + writes.Count(c => c == ResultCode.Indeterminate));

@@ -154,7 +154,7 @@ internal sealed partial class Healing(World world, Workload.Workload workload, O
     {
         CommandResult? answer = null;
         var ended = false;
-        Ask();
+        Request();
         world.Scheduler.RunUntil(world.Scheduler.NowUs + ServeUs, () => ended);
         if (answer?.Code != ResultCode.Ok || (expected is not null && Keys.Text(answer.Value.Value) != expected))
         {
@@ -163,12 +163,12 @@ internal sealed partial class Healing(World world, Workload.Workload workload, O
         }
 
         // For a moment, nodes still believe that a disk or a memory is full.
-        void Ask() => workload.Clients[0].Try(request, result =>
+        void Request() => workload.Clients[0].Try(request, result =>
         {
             (answer, ended) = (result, result?.Code != ResultCode.Overloaded);
             if (!ended)
             {
-                world.Scheduler.After(50_000, Ask);
+                world.Scheduler.After(50_000, Request);
             }
         });
     }

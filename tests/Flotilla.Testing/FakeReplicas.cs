@@ -9,7 +9,7 @@ namespace Flotilla.Testing;
 public interface IFakeReplicas : ITargets
 {
     /// <summary>Makes one attempt, and passes its outcome to <paramref name="answer"/>, perhaps at once.</summary>
-    void Ask(in Target target, in Ask ask, Action<Outcome> answer);
+    void Request(in Target target, in ReplicaRequest request, Action<Outcome> answer);
 }
 
 /// <summary>The outcome of one attempt.</summary>

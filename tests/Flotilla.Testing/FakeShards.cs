@@ -131,20 +131,20 @@ public sealed class FakeShards : IFakeReplicas
     }
 
     /// <inheritdoc/>
-    public Target Choose(in Ask ask, NodeId hint, int attempt)
+    public Target Choose(in ReplicaRequest request, NodeId hint, int attempt)
     {
-        var route = _routes[ask.Shard == default ? Owner : ask.Shard.Value - 1];
-        return new Target(LedElsewhere && !ask.Forward ? Location.Elsewhere : Location.Here, route, new NodeId("n1"));
+        var route = _routes[request.Shard == default ? Owner : request.Shard.Value - 1];
+        return new Target(LedElsewhere && !request.Forward ? Location.Elsewhere : Location.Here, route, new NodeId("n1"));
     }
 
     /// <inheritdoc/>
-    public void Ask(in Target target, in Ask ask, Action<Outcome> answer)
+    public void Request(in Target target, in ReplicaRequest request, Action<Outcome> answer)
     {
         Outcome outcome;
         lock (_gate)
         {
-            var fate = FateOf(ask.Command);
-            outcome = Meet(fate, target.Route!.Shard.Value - 1, ask.Command);
+            var fate = FateOf(request.Command);
+            outcome = Meet(fate, target.Route!.Shard.Value - 1, request.Command);
             if (fate is Fate.Held)
             {
                 _held.Enqueue((answer, outcome));

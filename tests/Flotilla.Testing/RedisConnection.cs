@@ -31,7 +31,7 @@ public sealed class RedisConnection : IDisposable
         var connection = new RedisConnection(Machine.Current.SharedLoops.Next().Add(socket), limit);
         if (protocol != 2)
         {
-            _ = await connection.AskAsync("HELLO", $"{protocol}");
+            _ = await connection.CallAsync("HELLO", $"{protocol}");
         }
 
         return connection;
@@ -113,17 +113,17 @@ public sealed class RedisConnection : IDisposable
     }
 
     /// <summary>Sends a command, and reads the next reply.</summary>
-    public async Task<string?> AskAsync(params string[] command)
+    public async Task<string?> CallAsync(params string[] command)
     {
         await SendAsync(command);
         return await ReadAsync();
     }
 
     /// <summary>The strings in a reply without spaces, such as the cursor and the keys of <c>*[$5 *[$a $b]]</c>.</summary>
-    public async Task<string[]> AskWordsAsync(string command)
+    public async Task<string[]> CallWordsAsync(string command)
     {
         ArgumentNullException.ThrowIfNull(command);
-        var reply = await AskAsync(command.Split(' '));
+        var reply = await CallAsync(command.Split(' '));
         return reply is ['*', ..] ? reply.Split(['*', '[', ']', '$', ' '], StringSplitOptions.RemoveEmptyEntries)
             : throw new InvalidOperationException($"{command} was answered {reply}");
     }

@@ -20,10 +20,10 @@ internal static class RecordsBench
             keys.Add(key.ToArray());
             return true;
         });
-        var asked = random.GetItems(keys.ToArray(), Gets);
+        var requested = random.GetItems(keys.ToArray(), Gets);
         var time = Measure.Cpu(() =>
         {
-            if (Array.Exists(asked, key => disk.Find(key) is null))
+            if (Array.Exists(requested, key => disk.Find(key) is null))
             {
                 throw new InvalidDataException("A record is missing.");
             }

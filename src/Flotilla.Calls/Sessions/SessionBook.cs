@@ -71,5 +71,5 @@ public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, 
         Add(Command.OpenSession(), sessions.Shard, now.PlusMs(openingMs), (outcome, end) => sessions.Opened(in outcome, ref _chance, end));
 
     private void Add(Command command, ShardId shard, Instant deadline, Action<Outcome, Instant> ended) =>
-        _due.Enqueue(new WriteCall(this, new Ask(command, shard, Stale: false, Forward: true, deadline)) { Ended = ended });
+        _due.Enqueue(new WriteCall(this, new ReplicaRequest(command, shard, Stale: false, Forward: true, deadline)) { Ended = ended });
 }

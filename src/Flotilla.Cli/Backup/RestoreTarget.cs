@@ -25,7 +25,7 @@ internal sealed class RestoreTarget
     public RestoreRoom Room { get; private init; } = new([]);
 
     /// <summary>Asks the living nodes of a cluster for their limits. Warns of each that does not tell them.</summary>
-    public static async Task<RestoreTarget> AskAsync(
+    public static async Task<RestoreTarget> QueryAsync(
         FlotillaClient client, ConfigDocument config, Action<string> warn, CancellationToken stop)
     {
         var target = new RestoreTarget

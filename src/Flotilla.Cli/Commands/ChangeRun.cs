@@ -25,26 +25,26 @@ internal static class ChangeRun
 
     /// <summary>Repeats the request until the change is done. Returns the exit code.</summary>
     /// <param name="invocation">The command's invocation.</param>
-    /// <param name="ask">Sends the request. The server may wait before it answers.</param>
+    /// <param name="send">Sends the request. The server may wait before it answers.</param>
     /// <param name="done">The text to print at the end.</param>
     /// <param name="undone">What the user must know if the command ends earlier.</param>
     public static Task<int> FollowAsync(
         Invocation invocation,
-        Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
+        Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> send,
         string done,
         string undone = GoesOn) =>
-        FollowAsync(invocation, ask, _ => done, undone);
+        FollowAsync(invocation, send, _ => done, undone);
 
     /// <summary>Repeats the request until the change is done, and prints a text about the last answer. Returns the exit code.</summary>
     public static async Task<int> FollowAsync(
         Invocation invocation,
-        Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
+        Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> send,
         Func<ChangeDocument, string> done,
         string undone = GoesOn)
     {
         try
         {
-            return await AskAgainAsync(invocation, ask, done, undone);
+            return await RetryAsync(invocation, send, done, undone);
         }
         catch (OperationCanceledException) when (invocation.Shell.Stop.IsCancellationRequested)
         {
@@ -53,9 +53,9 @@ internal static class ChangeRun
         }
     }
 
-    private static async Task<int> AskAgainAsync(
+    private static async Task<int> RetryAsync(
         Invocation invocation,
-        Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> ask,
+        Func<FlotillaClient, TimeSpan, CancellationToken, ValueTask<DocumentResult<ChangeDocument>>> send,
         Func<ChangeDocument, string> done,
         string undone)
     {
@@ -70,7 +70,7 @@ internal static class ChangeRun
         var isBegun = false;
         while (true)
         {
-            var result = await ask(client, AtOnce, shell.Stop);
+            var result = await send(client, AtOnce, shell.Stop);
             if (result.Document is not { Shards: not null } change)
             {
                 shell.Stop.ThrowIfCancellationRequested();

@@ -181,7 +181,7 @@ internal sealed class DevCommand : CliCommand
                 await shell.Err.WriteLineAsync($"flotilla dev: {missing}");
             }
 
-            await redis.AskAsync(plan.SkipLast(1), options, shell.Stop);
+            await redis.RequestAsync(plan.SkipLast(1), options, shell.Stop);
             Greet(shell, plan, cluster, security, redis, dataDir, shell.Time.GetElapsedTime(started));
             if (string.Join(", ", plan.SkipLast(1).SelectMany(redis.MissingOf).Order()) is { Length: > 0 } taken)
             {
@@ -233,12 +233,12 @@ internal sealed class DevCommand : CliCommand
         Invocation invocation, GenesisFlags earlier, GenesisFlags given, FlotillaClientOptions options, TimeSpan timeout)
     {
         var shell = invocation.Shell;
-        var asked = earlier with
+        var requested = earlier with
         {
             Shards = invocation.Has(NodeFlags.Shards) ? given.Shards : earlier.Shards,
             Replicas = invocation.Has(NodeFlags.Replicas) ? given.Replicas : earlier.Replicas,
         };
-        foreach (var difference in earlier.Differences(asked))
+        foreach (var difference in earlier.Differences(requested))
         {
             await shell.Err.WriteLineAsync($"flotilla dev: {difference}");
         }

@@ -99,7 +99,7 @@ internal sealed class RestoreCommand : CliCommand
             return CommonFlags.Explain(invocation, config.Outcome, config.Error);
         }
 
-        var target = await RestoreTarget.AskAsync(client, config.Document, invocation.Warn, shell.Stop);
+        var target = await RestoreTarget.QueryAsync(client, config.Document, invocation.Warn, shell.Stop);
         if (users is not null && await RefuseUsersAsync(invocation, client, target, found, users) is { } refused)
         {
             return refused;

@@ -35,7 +35,7 @@ internal sealed class TransferLeaderCommand : CliCommand
         var node = invocation.Argument(_node) is { } name ? NodeArgument.Read(name) : null;
         if (node is null)
         {
-            return ChangeRun.FollowAsync(invocation, new TransferToAny(shard).AskAsync, $"shard {shard} has another leader");
+            return ChangeRun.FollowAsync(invocation, new TransferToAny(shard).RequestAsync, $"shard {shard} has another leader");
         }
 
         return ChangeRun.FollowAsync(
@@ -49,7 +49,7 @@ internal sealed class TransferLeaderCommand : CliCommand
     {
         private string? _firstLeader;
 
-        public async ValueTask<DocumentResult<ChangeDocument>> AskAsync(FlotillaClient client, TimeSpan wait, CancellationToken cancel)
+        public async ValueTask<DocumentResult<ChangeDocument>> RequestAsync(FlotillaClient client, TimeSpan wait, CancellationToken cancel)
         {
             var config = await client.ConfigAsync(cancel);
             if (config.Document is null)

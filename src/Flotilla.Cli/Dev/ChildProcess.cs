@@ -119,7 +119,7 @@ internal sealed class ChildProcess : IDisposable
     }
 
     /// <summary>Asks the process to end cleanly; it may have ended.</summary>
-    public void AskToEnd()
+    public void RequestExit()
     {
         if (IsPaused && !Ended.IsCompleted)
         {

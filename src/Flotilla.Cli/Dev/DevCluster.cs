@@ -95,7 +95,7 @@ internal sealed class DevCluster(
             _ = _endedForGood.Add(child);
         }
 
-        child.AskToEnd();
+        child.RequestExit();
         if (!await EndsInTimeAsync(child.Ended))
         {
             child.Kill();
@@ -206,7 +206,7 @@ internal sealed class DevCluster(
         var others = Nodes.Where(node => Find(node.Name) is null).ToList();
         foreach (var child in children)
         {
-            child.AskToEnd();
+            child.RequestExit();
         }
 
         await Task.WhenAll(others.Select(EndByHandAsync));
@@ -262,9 +262,9 @@ internal sealed class DevCluster(
         }
 
         Processes.Terminate(pid);
-        for (var asked = Time.GetTimestamp(); node.Pid is not null; await Task.Delay(GonePause, Time))
+        for (var requested = Time.GetTimestamp(); node.Pid is not null; await Task.Delay(GonePause, Time))
         {
-            if (Time.GetElapsedTime(asked) > EndTimeout)
+            if (Time.GetElapsedTime(requested) > EndTimeout)
             {
                 Processes.Kill(pid);
             }
@@ -344,14 +344,14 @@ internal sealed class DevCluster(
         {
             while (true)
             {
-                var asked = Time.GetTimestamp();
+                var requested = Time.GetTimestamp();
                 if (await client.IsReadyAsync(cancel) || await IsSpareAsync(client, process.Name, cancel))
                 {
                     return true;
                 }
 
                 // A refused connection fails at once, so wait before the next attempt.
-                var pause = TimeSpan.FromMilliseconds(50) - Time.GetElapsedTime(asked);
+                var pause = TimeSpan.FromMilliseconds(50) - Time.GetElapsedTime(requested);
                 await Task.Delay(pause > TimeSpan.Zero ? pause : TimeSpan.Zero, Time, cancel);
             }
         }

@@ -50,7 +50,7 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string?
     }
 
     /// <summary>Asks running nodes for their ports.</summary>
-    public async Task AskAsync(IEnumerable<DevProcess> nodes, FlotillaClientOptions options, CancellationToken cancel)
+    public async Task RequestAsync(IEnumerable<DevProcess> nodes, FlotillaClientOptions options, CancellationToken cancel)
     {
         foreach (var node in firstPort is null ? [] : nodes)
         {

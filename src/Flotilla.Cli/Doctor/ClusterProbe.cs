@@ -33,10 +33,10 @@ internal static class ClusterProbe
         }
 
         using var http = DirectHttp.Client(options.Timeout, Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
-        var nodes = await Task.WhenAll(status.Nodes.Zip(overview.Nodes, AskAsync));
+        var nodes = await Task.WhenAll(status.Nodes.Zip(overview.Nodes, QueryAsync));
         return new(CallOutcome.Ok, new ClusterFacts(status with { Problems = overview.Problems }, nodes), null);
 
-        async Task<NodeFacts> AskAsync(NodeDocument node, NodeOverview seen)
+        async Task<NodeFacts> QueryAsync(NodeDocument node, NodeOverview seen)
         {
             using var limit = new TimeLimit(options.Timeout, options.TimeProvider, stop);
             try

@@ -42,7 +42,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>When keys expire, as <see cref="SourceKey.ExpiresAtMs"/>, or <see cref="Absent"/>.</summary>
     public static async Task<long[]> ExpiriesAsync(RedisLink link, IEnumerable<byte[]> keys)
     {
-        var left = await link.AskAsync([.. keys.Select(static key => RedisLink.Command("PTTL", key))]);
+        var left = await link.CallAsync([.. keys.Select(static key => RedisLink.Command("PTTL", key))]);
         var now = link.Time.UtcMs();
         return Array.ConvertAll(left, ms => ms.Integer switch
         {
@@ -101,7 +101,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     // Null for a server without this command, which has no such fields.
     private static async Task<List<byte[]>?> WithExpiringFieldAsync(RedisLink link, List<(byte[] Key, ReadOnlyMemory<byte>[] Names)> hashes)
     {
-        var left = await link.AskOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
+        var left = await link.CallOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
             [one.Key, .. RedisLink.Command($"FIELDS {one.Names.Length}"), .. one.Names.Select(static name => name.ToArray())]));
         return left?.Zip(hashes).Where(static one => one.First.Items.Any(static ms => ms.Integer >= 0))
             .Select(static one => one.Second.Key).ToList();
@@ -110,7 +110,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     private static async Task<bool> HasExpiringFieldAsync(RedisLink link, byte[] key)
     {
         var hash = new CollectionSource(
-            RecordType.Hash, key, async command => (await link.AskAsync([[.. command.Select(static word => word.ToArray())]]))[0]);
+            RecordType.Hash, key, async command => (await link.CallAsync([[.. command.Select(static word => word.ToArray())]]))[0]);
         await foreach (var names in hash.ElementsAsync().Select(static field => field[0]).Chunk(ElementPage.MaxCount))
         {
             if (await WithExpiringFieldAsync(link, [(key, names)]) is not [] and var found)
@@ -142,37 +142,37 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     }
 
     // Nothing comes back if the server lacks the command.
-    private static async Task<List<(Measured Key, RespReply Reply)>> AskOptionalAsync(
+    private static async Task<List<(Measured Key, RespReply Reply)>> CallOptionalAsync(
         RedisLink link, List<Measured> keys, string words, params byte[][] behindKey) =>
-        [.. keys.Zip(await link.AskOptionalAsync(words, keys.Select(byte[][] (key) => [key.Key, .. behindKey])) ?? [])];
+        [.. keys.Zip(await link.CallOptionalAsync(words, keys.Select(byte[][] (key) => [key.Key, .. behindKey])) ?? [])];
 
-    private static async Task<List<(Measured Key, RespReply Reply)>> AskAsync(RedisLink link, List<Measured> keys, string words) =>
-        [.. keys.Zip(await link.AskAsync(keys.ConvertAll(key => RedisLink.Command(words, key.Key))))];
+    private static async Task<List<(Measured Key, RespReply Reply)>> RequestAsync(RedisLink link, List<Measured> keys, string words) =>
+        [.. keys.Zip(await link.CallAsync(keys.ConvertAll(key => RedisLink.Command(words, key.Key))))];
 
     private async Task<List<Measured>> MeasureAsync(RedisLink link, byte[][] names)
     {
         var keys = names.Select(key => new Measured(key) { Refusal = KeyRefusal(link, key) }).ToList();
-        foreach (var (key, type) in await AskAsync(link, keys.FindAll(static key => key.IsWanted), "TYPE"))
+        foreach (var (key, type) in await RequestAsync(link, keys.FindAll(static key => key.IsWanted), "TYPE"))
         {
             key.Type = TypeOf(type.Text);
             key.IsPaged = key.Type > RecordType.Hash;
             key.Refusal = key.Type != RecordType.String || type.Text is "string" or "none" ? null : $"type {type.Text}";
         }
 
-        foreach (var (key, length) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && !key.IsHash), "STRLEN"))
+        foreach (var (key, length) in await CallOptionalAsync(link, keys.FindAll(static key => key.IsWanted && !key.IsHash), "STRLEN"))
         {
             (key.Bytes, key.Refusal) = (length.Integer, ValueRefusal(length.Integer));
         }
 
         // A field takes two lengths and a name. Counting the bytes of millions of fields would block Redis.
-        foreach (var (key, count) in await AskOptionalAsync(link, keys.FindAll(static key => key.IsWanted && key.IsHash), "HLEN"))
+        foreach (var (key, count) in await CallOptionalAsync(link, keys.FindAll(static key => key.IsWanted && key.IsHash), "HLEN"))
         {
             (key.Fields, key.IsPaged) = (count.Integer, count.Integer * 3 > maxValueBytes);
         }
 
         // The memory of a hash is not its size, so it excludes no key. It only saves asking for each field of a small hash.
         var hashes = keys.FindAll(static key => key.IsWanted && key.Fields > 0);
-        foreach (var (key, memory) in await AskOptionalAsync(link, hashes, "MEMORY USAGE", AllFields))
+        foreach (var (key, memory) in await CallOptionalAsync(link, hashes, "MEMORY USAGE", AllFields))
         {
             key.Bytes = memory.Integer > 0 && memory.Integer <= maxValueBytes ? memory.Integer : null;
         }
@@ -187,9 +187,9 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
     private async Task MeasureFieldsAsync(RedisLink link, List<Measured> hashes)
     {
-        var fields = (await AskOptionalAsync(link, hashes, "HKEYS"))
+        var fields = (await CallOptionalAsync(link, hashes, "HKEYS"))
             .SelectMany(static hash => hash.Reply.Items.Select(name => (Hash: hash.Key, Name: name.Bytes.ToArray()))).ToList();
-        var lengths = await link.AskOptionalAsync("HSTRLEN", fields.Select(static byte[][] (field) => [field.Hash.Key, field.Name]));
+        var lengths = await link.CallOptionalAsync("HSTRLEN", fields.Select(static byte[][] (field) => [field.Hash.Key, field.Name]));
         foreach (var ((hash, name), length) in fields.Zip(lengths ?? []))
         {
             CountField(hash, name.Length, length.Integer);
@@ -205,13 +205,13 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
     private async Task<List<SourceKey>> FetchAsync(RedisLink link, List<Measured> group)
     {
-        foreach (var (key, reply) in await AskAsync(link, group.FindAll(static key => key.IsWanted && !key.IsHash), "GET"))
+        foreach (var (key, reply) in await RequestAsync(link, group.FindAll(static key => key.IsWanted && !key.IsHash), "GET"))
         {
             key.Value = reply.Kind == RespReplyKind.BulkString ? reply.Bytes.ToArray() : null;
         }
 
         var hashes = group.FindAll(static key => key.IsWanted && key.IsHash);
-        foreach (var (key, reply) in await AskOptionalAsync(link, hashes.FindAll(static key => key.Bytes is not null), "HGETALL"))
+        foreach (var (key, reply) in await CallOptionalAsync(link, hashes.FindAll(static key => key.Bytes is not null), "HGETALL"))
         {
             key.Value = reply.Items.Count > 0 ? HashValue.Encode(FieldsOf(reply)) : null;
         }
@@ -249,7 +249,8 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         key.Bytes = 0;
         do
         {
-            if ((await link.AskOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")])).Items is not [var next, var page])
+            if ((await link.CallOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")])).Items is not [var next,
+                var page])
             {
                 return;
             }

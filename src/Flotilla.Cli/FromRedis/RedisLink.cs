@@ -49,18 +49,18 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         info?.Text.Split("\r\n").FirstOrDefault(line => line.StartsWith($"{name}:", StringComparison.Ordinal))?[(name.Length + 1)..];
 
     /// <summary>Sends a command, and returns its reply.</summary>
-    public async Task<RespReply> AskOneAsync(string words, params byte[][] arguments) => (await AskAsync([Command(words, arguments)]))[0];
+    public async Task<RespReply> CallOneAsync(string words, params byte[][] arguments) => (await CallAsync([Command(words, arguments)]))[0];
 
     /// <summary>Sends commands together, and returns their replies. The only errors among them say that a key has changed.</summary>
     /// <exception cref="CopyException">The server refuses, has restarted, or has not answered for too long.</exception>
-    public Task<RespReply[]> AskAsync(IReadOnlyList<byte[][]> commands) =>
-        retries.RepeatAsync(() => TryAskAsync(commands, isOptional: false));
+    public Task<RespReply[]> CallAsync(IReadOnlyList<byte[][]> commands) =>
+        retries.RepeatAsync(() => TryCallAsync(commands, isOptional: false));
 
     /// <summary>Sends a command that the server may lack or forbid. Null if it does.</summary>
-    public async Task<RespReply?> AskOneOptionalAsync(string words) => (await AskOptionalAsync(words, [[]]))?[0];
+    public async Task<RespReply?> CallOneOptionalAsync(string words) => (await CallOptionalAsync(words, [[]]))?[0];
 
     /// <summary>Sends such a command once for each list of arguments. Null if the server refuses it, or has done so before.</summary>
-    public async Task<RespReply[]?> AskOptionalAsync(string words, IEnumerable<byte[][]> arguments)
+    public async Task<RespReply[]?> CallOptionalAsync(string words, IEnumerable<byte[][]> arguments)
     {
         if (_refused.Contains(words))
         {
@@ -68,7 +68,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         }
 
         var commands = arguments.Select(some => Command(words, some)).ToList();
-        var replies = await retries.RepeatAsync(() => TryAskAsync(commands, isOptional: true));
+        var replies = await retries.RepeatAsync(() => TryCallAsync(commands, isOptional: true));
         if (!Array.Exists(replies, IsRefusal))
         {
             return replies;
@@ -93,7 +93,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     private static bool IsFor(X509Certificate? certificate, string name) =>
         Uri.CheckHostName(name) != UriHostNameType.Unknown && certificate is X509Certificate2 known && known.MatchesHostname(name);
 
-    private async Task<(RespReply[] Replies, CallOutcome Outcome, CallError? Error)> TryAskAsync(
+    private async Task<(RespReply[] Replies, CallOutcome Outcome, CallError? Error)> TryCallAsync(
         IReadOnlyList<byte[][]> commands, bool isOptional)
     {
         try

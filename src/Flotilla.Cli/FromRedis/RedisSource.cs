@@ -45,7 +45,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         _isCluster = await IsClusterAsync(_masters[0]);
         if (_isCluster)
         {
-            await OpenMastersAsync((await _masters[0].AskOneAsync("CLUSTER SLOTS")).Items);
+            await OpenMastersAsync((await _masters[0].CallOneAsync("CLUSTER SLOTS")).Items);
         }
         else if (url.IsWhole && await KeyspaceAsync(_masters[0]) is { Count: > 0 } keyspace)
         {
@@ -53,7 +53,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
             foreach (var number in Databases.Skip(1).Where(number => keyspace.GetValueOrDefault(number) > 0))
             {
                 _masters.Add(linkTo(url with { Database = number }));
-                await _masters[^1].AskAsync([]); // It connects now, so that it notices a restart.
+                await _masters[^1].CallAsync([]); // It connects now, so that it notices a restart.
             }
         }
 
@@ -76,7 +76,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         var keys = 0L;
         foreach (var master in _masters.DistinctBy(static master => master.Address))
         {
-            if (RedisLink.Field(await master.AskOneOptionalAsync("INFO replication"), "master_link_status") is "down")
+            if (RedisLink.Field(await master.CallOneOptionalAsync("INFO replication"), "master_link_status") is "down")
             {
                 throw new CopyException($"Redis at {master.Address} is a replica that has lost its master, so its keys may be stale");
             }
@@ -108,7 +108,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     {
         foreach (var master in _masters)
         {
-            if (await master.AskOneOptionalAsync("INFO keyspace") is null)
+            if (await master.CallOneOptionalAsync("INFO keyspace") is null)
             {
                 master.Say("refuses INFO. Make sure that it has no keys in other databases, and is no stale replica");
                 return;
@@ -128,15 +128,15 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
 
     // Each of these commands may be turned off. A cluster that was taken for one server would be copied in part.
     private static async Task<bool> IsClusterAsync(RedisLink server) =>
-        RedisLink.Field(await server.AskOneOptionalAsync("INFO cluster"), "cluster_enabled") is { } enabled ? enabled is "1"
-        : ValueOf("mode", await server.AskOneOptionalAsync("HELLO")) is { } mode ? mode is "cluster"
-        : await server.AskOneOptionalAsync("CLUSTER SLOTS") is not null;
+        RedisLink.Field(await server.CallOneOptionalAsync("INFO cluster"), "cluster_enabled") is { } enabled ? enabled is "1"
+        : ValueOf("mode", await server.CallOneOptionalAsync("HELLO")) is { } mode ? mode is "cluster"
+        : await server.CallOneOptionalAsync("CLUSTER SLOTS") is not null;
 
     // The lines are like "db0:keys=3,expires=1". Garnet has this section only for those who name it.
     private static async Task<Dictionary<int, long>> KeyspaceAsync(RedisLink server)
     {
         var keys = new Dictionary<int, long>();
-        foreach (var line in (await server.AskOneOptionalAsync("INFO keyspace"))?.Text.Split("\r\n") ?? [])
+        foreach (var line in (await server.CallOneOptionalAsync("INFO keyspace"))?.Text.Split("\r\n") ?? [])
         {
             if (line.Split(':', '=', ',') is [['d', 'b', .. var name], "keys", var digits, ..]
                 && int.TryParse(name, CultureInfo.InvariantCulture, out var database)
@@ -156,9 +156,9 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     private static async Task<IEnumerable<string>> SlotsOfAsync(RedisLink master)
     {
         // The slots follow eight other words. Only a server's own line shows those that move, in brackets.
-        var nodes = (await master.AskOneOptionalAsync("CLUSTER NODES"))?.Text.Split('\n') ?? [];
+        var nodes = (await master.CallOneOptionalAsync("CLUSTER NODES"))?.Text.Split('\n') ?? [];
         return Array.Find(nodes, static line => line.Contains("myself,", StringComparison.Ordinal))?.Split(' ').Skip(8)
-            ?? (await master.AskOneAsync("CLUSTER SLOTS")).Items.Select(static range => range.Items)
+            ?? (await master.CallOneAsync("CLUSTER SLOTS")).Items.Select(static range => range.Items)
                 .Select(static range => $"{range[0].Integer}-{range[1].Integer}@{range[2].Items[0].Text}:{range[2].Items[1].Integer}")
                 .Order(StringComparer.Ordinal);
     }
@@ -168,7 +168,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         while (at.Master < _masters.Count)
         {
             var master = _masters[at.Master];
-            var page = (await master.AskOneAsync($"SCAN {at.Cursor} MATCH", [pattern, .. PageSize])).Items;
+            var page = (await master.CallOneAsync($"SCAN {at.Cursor} MATCH", [pattern, .. PageSize])).Items;
             var (cursor, keys) = (page[0].Text, page[1].Items);
             at = new ScanPosition(cursor is "0" ? at.Master + 1 : at.Master, cursor, at.Keys + keys.Count);
             yield return (master, [.. keys.Select(static key => key.Bytes.ToArray())], at);

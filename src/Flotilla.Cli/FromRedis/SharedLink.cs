@@ -17,7 +17,7 @@ internal static class SharedLink
         try
         {
             var options = new ParallelOptions { MaxDegreeOfParallelism = ClusterCollections.AtOnce, CancellationToken = stop };
-            await Parallel.ForEachAsync(keys, options, (key, cancel) => work(key, new(key.Type, key.Key, AskAsync), cancel));
+            await Parallel.ForEachAsync(keys, options, (key, cancel) => work(key, new(key.Type, key.Key, CallAsync), cancel));
         }
         finally
         {
@@ -25,7 +25,7 @@ internal static class SharedLink
             await sending;
         }
 
-        Task<RespReply> AskAsync(ReadOnlyMemory<byte>[] command)
+        Task<RespReply> CallAsync(ReadOnlyMemory<byte>[] command)
         {
             var reply = new TaskCompletionSource<RespReply>(TaskCreationOptions.RunContinuationsAsynchronously);
             _ = waiting.Writer.TryWrite(new Question(Array.ConvertAll(command, static word => word.ToArray()), reply));
@@ -38,19 +38,19 @@ internal static class SharedLink
         var replies = Task.FromResult<RespReply[]>([]);
         while (await waiting.WaitToReadAsync())
         {
-            var asked = await waiting.ReadAllAsync().Take(waiting.Count).ToListAsync();
+            var requested = await waiting.ReadAllAsync().Take(waiting.Count).ToListAsync();
             try
             {
                 // After a failure the link may hold old replies, so all later commands fail too.
-                replies = replies.IsCompletedSuccessfully ? link.AskAsync(asked.ConvertAll(static one => one.Command)) : replies;
-                foreach (var (question, reply) in asked.Zip(await replies))
+                replies = replies.IsCompletedSuccessfully ? link.CallAsync(requested.ConvertAll(static one => one.Command)) : replies;
+                foreach (var (question, reply) in requested.Zip(await replies))
                 {
                     question.Reply.SetResult(reply);
                 }
             }
             catch (Exception problem)
             {
-                asked.ForEach(question => question.Reply.SetException(problem));
+                requested.ForEach(question => question.Reply.SetException(problem));
             }
         }
     }

@@ -12,8 +12,8 @@ namespace Flotilla.Cli.Rebuild;
 /// <summary>A collection in a Redis or a cluster, which commands read.</summary>
 /// <param name="Type">Its type.</param>
 /// <param name="Key">Its key there.</param>
-/// <param name="Ask">Runs a command there.</param>
-internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis Ask) : ICollectionSource
+/// <param name="Call">Runs a command there.</param>
+internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall Call) : ICollectionSource
 {
     private const int FirstCount = 16;
     private const int PendingCount = 200;
@@ -32,7 +32,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
         var count = FirstCount;
         for (var cursor = ElementPage.First; cursor is not null;)
         {
-            (var elements, cursor, var error) = await ElementPage.ReadAsync(Ask, Type, Key, cursor, count);
+            (var elements, cursor, var error) = await ElementPage.ReadAsync(Call, Type, Key, cursor, count);
             ThrowIfFailed(error);
             var bytes = 1L;
             foreach (var element in elements)
@@ -48,7 +48,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
     /// <inheritdoc/>
     public async Task<StreamState?> StreamAsync()
     {
-        var fields = await AskAsync("XINFO STREAM");
+        var fields = await RequestAsync("XINFO STREAM");
         if (Field(fields, "last-generated-id") is not { } last)
         {
             return null;
@@ -61,7 +61,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
     /// <inheritdoc/>
     public async IAsyncEnumerable<GroupState> GroupsAsync()
     {
-        foreach (var group in ByName(await AskAsync("XINFO GROUPS")))
+        foreach (var group in ByName(await RequestAsync("XINFO GROUPS")))
         {
             var read = Field(group.Items, "entries-read") is { Kind: RespReplyKind.Integer } count ? count.Integer : -1;
             yield return new(NameOf(group), Field(group.Items, "last-delivered-id")!.Text, read);
@@ -73,12 +73,12 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
     {
         if (CountsConsumers)
         {
-            var found = (await AskAsync("XINFO GROUPS")).FirstOrDefault(other => NameOf(other).Span.SequenceEqual(group.Name.Span));
+            var found = (await RequestAsync("XINFO GROUPS")).FirstOrDefault(other => NameOf(other).Span.SequenceEqual(group.Name.Span));
             yield return BitConverter.GetBytes(Field(found?.Items ?? [], "consumers")?.Integer ?? 0);
             yield break;
         }
 
-        foreach (var consumer in ByName(await AskAsync("XINFO CONSUMERS", group.Name)))
+        foreach (var consumer in ByName(await RequestAsync("XINFO CONSUMERS", group.Name)))
         {
             yield return NameOf(consumer);
         }
@@ -95,7 +95,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
 
         for (var from = ElementPage.First; from is not null;)
         {
-            var page = await AskAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last} {PendingCount}")]);
+            var page = await RequestAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last} {PendingCount}")]);
             foreach (var entry in page.Select(static entry => entry.Items))
             {
                 yield return new(Id: entry[0].Text, Consumer: entry[1].Bytes, Deliveries: entry[3].Integer, $"IDLE {entry[2].Integer}");
@@ -136,12 +136,12 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, AskRedis As
         maps.OrderBy(static map => Encoding.Latin1.GetString(NameOf(map).Span), StringComparer.Ordinal);
 
     private async Task<string?> LastPendingAsync(GroupState group) =>
-        await AskAsync("XPENDING", group.Name) is [{ Integer: > 0 }, _, var last, _] ? last.Text : null;
+        await RequestAsync("XPENDING", group.Name) is [{ Integer: > 0 }, _, var last, _] ? last.Text : null;
 
     /// <summary>The items of the reply to a command about it. None if it is gone.</summary>
-    private async Task<IReadOnlyList<RespReply>> AskAsync(string name, params ReadOnlyMemory<byte>[] arguments)
+    private async Task<IReadOnlyList<RespReply>> RequestAsync(string name, params ReadOnlyMemory<byte>[] arguments)
     {
-        var reply = await Ask([.. ElementPage.Command(name, Key), .. arguments]);
+        var reply = await Call([.. ElementPage.Command(name, Key), .. arguments]);
         ThrowIfFailed(reply);
         return reply.Items;
     }

@@ -28,7 +28,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     /// <summary>Reads the state of the cluster, or returns why no node answers.</summary>
     public async Task<(ClusterInfo? Info, string? Problem)> DescribeAsync(CancellationToken stop)
     {
-        var (answer, problem) = await AskAsync((at, cancel) => _http.GetAsync(new Uri($"http://{at}/console/report"), cancel), stop);
+        var (answer, problem) = await RequestAsync((at, cancel) => _http.GetAsync(new Uri($"http://{at}/console/report"), cancel), stop);
         if (answer is null)
         {
             return (null, problem);
@@ -45,8 +45,8 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
             }
             catch (Exception e) when (e is JsonException or NullReferenceException or KeyNotFoundException)
             {
-                var asked = answer.RequestMessage?.RequestUri;
-                return (null, $"The answer of {asked} is not valid: is this a Flotilla node of this release?");
+                var requested = answer.RequestMessage?.RequestUri;
+                return (null, $"The answer of {requested} is not valid: is this a Flotilla node of this release?");
             }
         }
     }
@@ -56,7 +56,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     {
         try
         {
-            var (answer, _) = await AskAsync(
+            var (answer, _) = await RequestAsync(
                 async (at, cancel) =>
                 {
                     using var form = new FormUrlEncodedContent([new("text", text)]);
@@ -101,8 +101,8 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
     private static string? ErrorIn<T>(DocumentResult<T> result)
         where T : class => RefusedException.Check(result).Document is not null ? null : result.Error?.Message ?? result.Outcome.ToString();
 
-    private async Task<(HttpResponseMessage? Answer, string? Problem)> AskAsync(
-        Func<HostPort, CancellationToken, Task<HttpResponseMessage>> ask, CancellationToken stop)
+    private async Task<(HttpResponseMessage? Answer, string? Problem)> RequestAsync(
+        Func<HostPort, CancellationToken, Task<HttpResponseMessage>> send, CancellationToken stop)
     {
         var problem = "";
         var addresses = options.Endpoints.Concat(_known).Distinct().ToList();
@@ -113,7 +113,7 @@ internal sealed class ScaledCluster(FlotillaClientOptions options) : IDisposable
             try
             {
                 using var limit = new TimeLimit(WaitTimeout, Time, stop);
-                var answer = await ask(at, limit.Token);
+                var answer = await send(at, limit.Token);
                 if (answer.StatusCode == HttpStatusCode.OK)
                 {
                     return (answer, null);

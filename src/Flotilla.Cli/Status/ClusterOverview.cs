@@ -52,7 +52,7 @@ internal sealed record ClusterOverview(
         var quotas = cluster.Quotas is null ? null : client.QuotasAsync(cancel).AsTask();
         var left = waitsForSlowNodes ? client.Options.Timeout - time.GetElapsedTime(began) : TimeSpan.Zero;
         var answers = await Task.WhenAll(cluster.Nodes.Select(
-            node => NodeAnswer.AskAsync(client, cluster.ClusterId, node, node.Alive ? left : left / 10, cancel)));
+            node => NodeAnswer.QueryAsync(client, cluster.ClusterId, node, node.Alive ? left : left / 10, cancel)));
         var replicas = answers.Where(a => a.Raft is not null)
             .SelectMany(a => a.Raft!.Shards.Select(replica => (a.Node.Id, Replica: replica))).ToLookup(r => r.Replica.Shard);
         var shards = cluster.Shards.Select(shard => ShardOverview.Of(shard, [.. replicas[shard.Id]])).ToList();

@@ -39,23 +39,24 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
     };
 
     /// <summary>Asks through the client's endpoint, and soon also directly. It waits for a second, even if less is allowed.</summary>
-    public static async Task<NodeAnswer> AskAsync(
+    public static async Task<NodeAnswer> QueryAsync(
         FlotillaClient client, string clusterId, NodeDocument node, TimeSpan allowed, CancellationToken cancel)
     {
         var time = client.Options.TimeProvider;
         var timeout = allowed > MinTimeout ? allowed : MinTimeout;
         using var enough = new TimeLimit(timeout, time, cancel);
-        List<Task<NodeAnswer>> asked = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token), isDirect: false)];
-        await ((Task)asked[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (!(asked[0].IsCompleted && await asked[0] is { Raft: not null }) && HostPort.TryParse(node.Http, out var address, out _))
+        List<Task<NodeAnswer>> requested = [AnswerAsync(node, () => client.RaftStatusOfAsync(node.Id, enough.Token), isDirect: false)];
+        await ((Task)requested[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!(requested[0].IsCompleted && await requested[0] is { Raft: not null }) && HostPort.TryParse(node.Http, out var address, out _))
         {
             // A node that the cluster does not hear may have been bootstrapped again, with the same name and address.
             var toVerify = node.Alive ? null : clusterId;
-            asked.Add(AnswerAsync(node, () => AskDirectlyAsync(address, toVerify, client.Options, timeout, enough.Token), isDirect: true));
+            requested.Add(
+                AnswerAsync(node, () => QueryDirectlyAsync(address, toVerify, client.Options, timeout, enough.Token), isDirect: true));
         }
 
         var best = new NodeAnswer(node, Raft: null, Refusal: null);
-        await foreach (var one in Task.WhenEach(asked))
+        await foreach (var one in Task.WhenEach(requested))
         {
             var answer = await one;
             if (answer.Raft is not null)
@@ -76,7 +77,7 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         return best;
     }
 
-    private static async ValueTask<DocumentResult<RaftStatusDocument>> AskDirectlyAsync(
+    private static async ValueTask<DocumentResult<RaftStatusDocument>> QueryDirectlyAsync(
         HostPort address, string? clusterId, FlotillaClientOptions options, TimeSpan timeout, CancellationToken cancel)
     {
         using var client = new FlotillaClient(options with
@@ -99,11 +100,11 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
 
     // Another node may answer at the address.
     private static async Task<NodeAnswer> AnswerAsync(
-        NodeDocument node, Func<ValueTask<DocumentResult<RaftStatusDocument>>> ask, bool isDirect)
+        NodeDocument node, Func<ValueTask<DocumentResult<RaftStatusDocument>>> send, bool isDirect)
     {
         try
         {
-            var (outcome, document, error) = await ask();
+            var (outcome, document, error) = await send();
             var refusal = isDirect && outcome == CallOutcome.Failed && error is { Status: 0 } ? error.Message : null;
             return new(node, document is { Shards: not null } && document.Node == node.Id ? document : null, refusal)
             {

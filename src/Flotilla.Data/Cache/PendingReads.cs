@@ -19,7 +19,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     private bool HasRoom => _underWay.Count < RecordCache.MaxReads;
 
     /// <summary>Requests one key, unless that read is under way. That case must be cheap: callers ask again after each answer.</summary>
-    public void Ask(ReadOnlySpan<byte> key)
+    public void Request(ReadOnlySpan<byte> key)
     {
         if (HasRoom && !_keys.GetAlternateLookup<ReadOnlySpan<byte>>().Contains(key))
         {
@@ -30,7 +30,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     }
 
     /// <summary>Requests the first records of a range, unless a read from its start is under way.</summary>
-    public void Ask(KeyRange range, long maxBytes)
+    public void Request(KeyRange range, long maxBytes)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxBytes);
         if (HasRoom && _rangeStarts.Add(range.From))
@@ -40,7 +40,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     }
 
     /// <summary>Requests a window. False if too many reads are under way.</summary>
-    public bool TryAsk(RecordWindow window)
+    public bool TryRequest(RecordWindow window)
     {
         if (!HasRoom)
         {

@@ -128,7 +128,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return true;
         }
 
-        Reads.Ask(key);
+        Reads.Request(key);
         return false;
     }
 
@@ -185,7 +185,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     /// <summary>Requests up to so many bytes of the records with a prefix, from a key on.</summary>
     public void ReadAhead(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, int maxBytes) =>
-        Reads.Ask(KeyRange.Of(prefix, from), Math.Clamp(MaxBytes / ReadsPerCache, 1, maxBytes));
+        Reads.Request(KeyRange.Of(prefix, from), Math.Clamp(MaxBytes / ReadsPerCache, 1, maxBytes));
 
     /// <summary>Makes a key known that certainly has no record, without a read.</summary>
     public void KnowMissing(ReadOnlySpan<byte> key)
@@ -214,7 +214,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         // The estimate may be too low. So after an eviction it takes more room than then, or the cache would read and evict without end.
         if (!IsWhole && Room > Math.Max(1, _roomAtEviction) * 17 / 16)
         {
-            Reads.Ask(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
+            Reads.Request(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
         }
     }
 

@@ -79,7 +79,7 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
 
         _windows.RemoveRange(index, _windows.Count - index);
         var requested = new RecordWindow(from, selection, cache.MaxBytes);
-        if (cache.Reads.TryAsk(requested))
+        if (cache.Reads.TryRequest(requested))
         {
             _windows.Add(requested);
         }

@@ -18,7 +18,7 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
     private long _alive;
     private long _recordsThen;
     private long _aliveThen = long.MaxValue;
-    private long _askedAtMs;
+    private long _requestedAtMs;
     private long _trimmedAtMs;
     private double _pauseMs = FirstPauseMs;
 
@@ -46,14 +46,14 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
     public void Collect()
     {
         var nowMs = RealMachine.Instance.NowMs;
-        if (nowMs - _askedAtMs < _pauseMs)
+        if (nowMs - _requestedAtMs < _pauseMs)
         {
             return;
         }
 
         var alive = Read();
         _pauseMs = alive < _aliveThen - (alive / 64) ? FirstPauseMs : Math.Min(_pauseMs * 2, LongestPauseMs);
-        (_askedAtMs, _aliveThen) = (nowMs, alive);
+        (_requestedAtMs, _aliveThen) = (nowMs, alive);
 
         // The first collection blocks, because until then garbage counts as memory in use.
         GC.Collect(GC.MaxGeneration, GCCollectionMode.Forced, blocking: _collection <= 0);

@@ -38,8 +38,8 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     /// <summary>
     /// Answers a digest until then. A difference without shards would mean that there are none, so the answer is of the kind news.
     /// </summary>
-    public GossipMessage Answer(Hello asker, ulong clusterId, GossipTable table) => new GossipMessage.News(
-        clusterId, [.. asker.IsRouter && NodeClock.Now.MsSince(_began) >= TimeoutMs ? With(table).Items() : table.Nodes]);
+    public GossipMessage Answer(Hello requester, ulong clusterId, GossipTable table) => new GossipMessage.News(
+        clusterId, [.. requester.IsRouter && NodeClock.Now.MsSince(_began) >= TimeoutMs ? With(table).Items() : table.Nodes]);
 
     /// <summary>Removes shards and users from a router's message. A router knows them only from nodes.</summary>
     public static GossipMessage OfRouter(GossipMessage message) => message switch

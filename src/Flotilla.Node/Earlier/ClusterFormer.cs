@@ -124,7 +124,7 @@ public static class ClusterFormer
             var reasons = new List<string>();
             foreach (var rpc in members)
             {
-                var attempt = await JoinRequester.AskRpcAsync(rpc, Caller, new Incarnation(1), credentials: null, stop);
+                var attempt = await JoinRequester.RequestRpcAsync(rpc, Caller, new Incarnation(1), credentials: null, stop);
                 if (attempt.Cluster is { } cluster)
                 {
                     return cluster;

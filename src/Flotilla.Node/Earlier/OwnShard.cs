@@ -33,7 +33,7 @@ namespace Flotilla.Node.Earlier;
 /// </remarks>
 /// <param name="single">The shard and number of the process.</param>
 /// <param name="rpc">This node's RPC address.</param>
-/// <param name="asked">The process was started with <c>--join</c>.</param>
+/// <param name="requested">The process was started with <c>--join</c>.</param>
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="gossip">Knows whether this process has heard of all shards.</param>
 /// <param name="host">The replicas here.</param>
@@ -43,7 +43,7 @@ namespace Flotilla.Node.Earlier;
 internal sealed class OwnShard(
     SingleShard single,
     HostPort rpc,
-    bool asked,
+    bool requested,
     ClusterState cluster,
     Gossip gossip,
     ReplicaHost host,
@@ -80,7 +80,7 @@ internal sealed class OwnShard(
         {
             Say("the shard was removed, and a number is not used twice: start the process as one of a shard with another number");
         }
-        else if (isKnown && asked)
+        else if (isKnown && requested)
         {
             var answer = await changes.AddNodeAsync(single.Name, rpc, ShardChoice.One(single.Shard), JoinTimeout).Until(stop);
             if (answer.Code is not (ChangeCode.Done or ChangeCode.UnderWay))
@@ -97,7 +97,7 @@ internal sealed class OwnShard(
                 : $"it waits for a seat: curl -d 'nodeid={single.Number}&addr={rpc}' http://HOST:PORT/raft/join "
                     + "at another node of the shard");
         }
-        else if (single.IsFirst && (asked || single.Peers.Count > 0))
+        else if (single.IsFirst && (requested || single.Peers.Count > 0))
         {
             var (reply, detail) = here.Create(single.Shard);
             if (reply.Code != ChangeCode.Done)

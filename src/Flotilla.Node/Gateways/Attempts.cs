@@ -9,16 +9,16 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>One attempt at an <see cref="Ask"/>, at the local replica or at another node. It does not retry.</summary>
+/// <summary>One attempt at an <see cref="ReplicaRequest"/>, at the local replica or at another node. It does not retry.</summary>
 internal static class Attempts
 {
     /// <summary>How often a request may be forwarded from node to node.</summary>
     public const int HopLimit = 3;
 
     /// <summary>Asks the local replica. With <paramref name="more"/> it does not wake the replica's loop.</summary>
-    public static ValueTask<Outcome> LocalAsync(HostedReplica local, in Ask ask, NodeId leader, bool more = false)
+    public static ValueTask<Outcome> LocalAsync(HostedReplica local, in ReplicaRequest request, NodeId leader, bool more = false)
     {
-        var call = new LocalAttempt(in ask, leader);
+        var call = new LocalAttempt(in request, leader);
         var posted = local.Loop.TrySubmit(local, call, more);
         return posted == Posted.Taken ? call.Outcome : new(NotTaken(posted, leader));
     }
@@ -43,7 +43,7 @@ internal static class Attempts
         for (var i = 0; i < attempts.Length; i++)
         {
 #pragma warning disable CA2012 // Each is awaited once.
-            attempts[i] = replicas.AskAsync(in batch.Target, batch.AskOf(i), more: true);
+            attempts[i] = replicas.RequestAsync(in batch.Target, batch.RequestOf(i), more: true);
 #pragma warning restore CA2012
         }
 
@@ -60,22 +60,22 @@ internal static class Attempts
     /// <summary>Asks another node. With <paramref name="more"/> it does not wake the stream.</summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     public static async ValueTask<Outcome> RemoteAsync(
-        PeerSession session, ShardRoute route, Ask ask, int hops, bool anyReplica, bool more = false)
+        PeerSession session, ShardRoute route, ReplicaRequest replicaRequest, int hops, bool anyReplica, bool more = false)
     {
-        if (session.Remote.Release.Newest < Release.Own.Newest && ask.Command.Level > session.Remote.Release.Newest)
+        if (session.Remote.Release.Newest < Release.Own.Newest && replicaRequest.Command.Level > session.Remote.Release.Newest)
         {
             return Outcome.Of(ResultCode.NeedsUpgrade, null, route.Leader.Leader);
         }
 
-        var timeoutMs = (int)Math.Clamp(ask.Deadline.MsSince(NodeClock.Now), 1, 600_000);
-        var request = ask.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, ask.Stale)
-            : ask.Command.Kind != CommandKind.Get ? CallRequest.Write(0, route.Shard, hops, timeoutMs, ask.Command)
-            : CallRequest.Get(0, route.Shard, hops, timeoutMs, ask.Command.Key, ask.Stale);
-        var (outcome, reply) = await session.ForwardAsync(new AwaitedReply(route, anyReplica, ask.Deadline), request, more);
+        var timeoutMs = (int)Math.Clamp(replicaRequest.Deadline.MsSince(NodeClock.Now), 1, 600_000);
+        var request = replicaRequest.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, replicaRequest.Stale)
+            : replicaRequest.Command.Kind != CommandKind.Get ? CallRequest.Write(0, route.Shard, hops, timeoutMs, replicaRequest.Command)
+            : CallRequest.Get(0, route.Shard, hops, timeoutMs, replicaRequest.Command.Key, replicaRequest.Stale);
+        var (outcome, reply) = await session.ForwardAsync(new AwaitedReply(route, anyReplica, replicaRequest.Deadline), request, more);
         var leader = route.Leader.Leader;
         return outcome switch
         {
-            ForwardOutcome.Answered when !ask.IsWrite && ask.TryHold?.Invoke(reply.Result.Value.Length) == false =>
+            ForwardOutcome.Answered when !replicaRequest.IsWrite && replicaRequest.TryHold?.Invoke(reply.Result.Value.Length) == false =>
                 Outcome.Of(ResultCode.Overloaded, LocalAttempt.TooManyValues, leader),
             ForwardOutcome.Answered => new Outcome(reply.Result, reply.Page, reply.Leader.IsNone ? leader : reply.Leader, reply.Detail)
             {

@@ -42,17 +42,17 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         }
     }
 
-    /// <summary>Makes the attempt for which <see cref="Advance"/> has returned <see cref="Step.Ask"/>.</summary>
-    public ValueTask<Outcome> AskAsync(ClientCall call) => replicas.AskAsync(in call.Target, in call.Attempt);
+    /// <summary>Makes the attempt for which <see cref="Advance"/> has returned <see cref="Step.Send"/>.</summary>
+    public ValueTask<Outcome> RequestAsync(ClientCall call) => replicas.RequestAsync(in call.Target, in call.Attempt);
 
     /// <summary>Executes the rest of a call, after <see cref="Advance"/> has returned this step and task.</summary>
     public async Task FinishAsync(ClientCall call, Step step, Task housekept)
     {
         while (step != Step.Done)
         {
-            if (step == Step.Ask)
+            if (step == Step.Send)
             {
-                step = Advance(call, await AskAsync(call), out housekept);
+                step = Advance(call, await RequestAsync(call), out housekept);
             }
             else
             {
@@ -75,7 +75,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             _ = Housekeep();
         }
 
-        var attempts = AskTogether(batch.Shards);
+        var attempts = RequestTogether(batch.Shards);
         var others = calls.Count > 0 ? RunAsync(calls) : Task.CompletedTask;
         for (var i = attempts.Length - 1; i >= 0; i--)
         {
@@ -90,7 +90,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
         if (unended is not null)
         {
-            var steps = Enumerable.Repeat(Step.Ask, unended.Count).ToArray();
+            var steps = Enumerable.Repeat(Step.Send, unended.Count).ToArray();
             await FinishAsync(unended.ConvertAll(static one => one.Call), steps, [.. unended.Select(static one => one.Outcome)]);
         }
 
@@ -148,16 +148,16 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             await WaitAsync(calls[Array.IndexOf(steps, Step.Wait)], housekept);
         }
 
-        await FinishAsync(calls, steps, await AskTogetherAsync(calls, steps));
+        await FinishAsync(calls, steps, await RequestTogetherAsync(calls, steps));
     }
 
     /// <summary>Executes the rest of several calls, after their first attempts have had these outcomes.</summary>
     private async Task FinishAsync(IReadOnlyList<ClientCall> calls, Step[] steps, Outcome?[] outcomes)
     {
         Answered(calls, steps, outcomes);
-        while (steps.Contains(Step.Ask) && !steps.Contains(Step.Wait))
+        while (steps.Contains(Step.Send) && !steps.Contains(Step.Wait))
         {
-            Answered(calls, steps, await AskTogetherAsync(calls, steps));
+            Answered(calls, steps, await RequestTogetherAsync(calls, steps));
         }
 
         if (steps.ContainsAnyExcept(Step.Done))
@@ -179,17 +179,17 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
             _ = Housekeep();
             housekept = _housekept.Task;
-            return steps.Contains(Step.Ask) || !steps.Contains(Step.Wait);
+            return steps.Contains(Step.Send) || !steps.Contains(Step.Wait);
         }
     }
 
-    private ValueTask<bool>[] AskTogether(IReadOnlyList<ShardBatch> shards)
+    private ValueTask<bool>[] RequestTogether(IReadOnlyList<ShardBatch> shards)
     {
         var attempts = new ValueTask<bool>[shards.Count];
         for (var i = 0; i < attempts.Length; i++)
         {
 #pragma warning disable CA2012 // The caller awaits each once.
-            attempts[i] = replicas.AskAsync(shards[i]);
+            attempts[i] = replicas.RequestAsync(shards[i]);
 #pragma warning restore CA2012
         }
 
@@ -202,19 +202,19 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
     }
 
     /// <summary>Makes one attempt at each call that is ready for one.</summary>
-    private async Task<Outcome?[]> AskTogetherAsync(IReadOnlyList<ClientCall> calls, Step[] steps)
+    private async Task<Outcome?[]> RequestTogetherAsync(IReadOnlyList<ClientCall> calls, Step[] steps)
     {
         var attempts = new ValueTask<Outcome>[steps.Length];
         for (var i = 0; i < steps.Length; i++)
         {
 #pragma warning disable CA2012 // Each is awaited once.
-            attempts[i] = steps[i] == Step.Ask ? replicas.AskAsync(in calls[i].Target, in calls[i].Attempt, more: true) : default;
+            attempts[i] = steps[i] == Step.Send ? replicas.RequestAsync(in calls[i].Target, in calls[i].Attempt, more: true) : default;
 #pragma warning restore CA2012
         }
 
         for (var i = 0; i < steps.Length; i++)
         {
-            if (steps[i] == Step.Ask)
+            if (steps[i] == Step.Send)
             {
                 replicas.Flush(in calls[i].Target);
             }
@@ -224,7 +224,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
         var outcomes = new Outcome?[steps.Length];
         for (var i = steps.Length - 1; i >= 0; i--)
         {
-            outcomes[i] = steps[i] == Step.Ask ? await attempts[i] : null;
+            outcomes[i] = steps[i] == Step.Send ? await attempts[i] : null;
         }
 
         return outcomes;
@@ -237,7 +237,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
             var now = Now;
             for (var i = 0; i < steps.Length; i++)
             {
-                steps[i] = steps[i] == Step.Ask ? Take(calls[i], in outcomes[i], now) : steps[i];
+                steps[i] = steps[i] == Step.Send ? Take(calls[i], in outcomes[i], now) : steps[i];
             }
 
             _ = Housekeep();

@@ -8,8 +8,8 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>An attempt of another node's gateway at a replica here. The answer returns on the same stream.</summary>
-internal sealed class ForwardedAttempt(in Ask ask, ulong id, PeerSession session, ShardRoute route, ClusterState cluster)
-    : Attempt(in ask)
+internal sealed class ForwardedAttempt(in ReplicaRequest request, ulong id, PeerSession session, ShardRoute route, ClusterState cluster)
+    : Attempt(in request)
 {
     /// <inheritdoc/>
     public override void Complete(in Outcome outcome)

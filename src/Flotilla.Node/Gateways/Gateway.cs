@@ -93,7 +93,7 @@ internal sealed class Gateway : IGateway, IDisposable
             // Most calls end with their first attempt, and need no task of their own.
             var call = CallOf(in command, options, began);
             var step = _runner.Advance(call, null, out var housekept);
-            step = step == Step.Ask ? _runner.Advance(call, await _runner.AskAsync(call), out housekept) : step;
+            step = step == Step.Send ? _runner.Advance(call, await _runner.RequestAsync(call), out housekept) : step;
             if (step != Step.Done)
             {
                 await _runner.FinishAsync(call, step, housekept);
@@ -123,7 +123,7 @@ internal sealed class Gateway : IGateway, IDisposable
         using var fetched = run.Gets > 1 ? new FetchedValues(_fetched) : null;
 
         // The timeout is for the whole batch, so later commands get no extra time.
-        var terms = new Ask(default, default, options.Stale, options.Forward, DeadlineOf(run.Began, options));
+        var terms = new ReplicaRequest(default, default, options.Stale, options.Forward, DeadlineOf(run.Began, options));
         Interlocked.Add(ref _inFlight, run.Answers.Length);
         try
         {
@@ -167,7 +167,7 @@ internal sealed class Gateway : IGateway, IDisposable
             Limit = Math.Clamp(request.Limit, 1, MaxPageRecords),
             MaxBytes = Math.Clamp(request.MaxBytes, 1, MaxPageBytes),
         };
-        var answer = await new MergedScan(_cluster, ask => ReadAsync(ask, options), _runner)
+        var answer = await new MergedScan(_cluster, replicaRequest => ReadAsync(replicaRequest, options), _runner)
             .RunAsync(request, options, DeadlineOf(began, options));
         answer = options.MustBeLinearizable && answer is { Code: ResultCode.Ok, IsStale: true }
             ? answer with { Code = ResultCode.UnsupportedInMode, Records = [], Next = null, Detail = OnlyStale, IsStale = false }
@@ -189,7 +189,7 @@ internal sealed class Gateway : IGateway, IDisposable
                 default,
                 null,
                 $"1 to {ScanRequest.MaxKeys} keys can be read together, none of them empty")
-            : await new TogetherRead(_cluster, ask => ReadAsync(ask, options), _runner, Coordinator)
+            : await new TogetherRead(_cluster, request => ReadAsync(request, options), _runner, Coordinator)
                 .RunAsync(keys, MaxPageBytes, options, DeadlineOf(began, options));
         Meter.Count(CallKind.Scan, answer.Code, began);
         return WithMissing(answer);
@@ -201,7 +201,7 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <summary>The process stops: ends the waiting calls, because no attempt gets an answer any more.</summary>
     public void Dispose() => _runner.Dispose();
 
-    private ValueTask GetHereAsync(BatchRun run, Ask terms) =>
+    private ValueTask GetHereAsync(BatchRun run, ReplicaRequest terms) =>
         LocalGets.RunAsync(run.Commands, _cluster.Table, _targets, terms, (index, route, outcome) =>
         {
             Meter.Count(CallKind.Get, outcome.Code, run.Began);
@@ -209,7 +209,7 @@ internal sealed class Gateway : IGateway, IDisposable
         });
 
     /// <summary>Takes the next commands that may be under way together. They end before a transaction, which is returned too.</summary>
-    private CallBatch NextBatch(BatchRun run, in Ask terms, out Command? transaction)
+    private CallBatch NextBatch(BatchRun run, in ReplicaRequest terms, out Command? transaction)
     {
         var table = _cluster.Table;
         var batch = new CallBatch(_book, terms, run.Options.IsRetry, run.BeginPart(MaxTogether));
@@ -346,8 +346,8 @@ internal sealed class Gateway : IGateway, IDisposable
     private ClientCall CallOf(in Command command, CallOptions options, Instant began)
     {
         var isRead = command.IsRead;
-        var ask = new Ask(command, default, isRead && options.Stale, options.Forward, DeadlineOf(began, options));
-        return isRead ? new ReadCall(_targets, in ask) : new WriteCall(_book, in ask, options.IsRetry);
+        var request = new ReplicaRequest(command, default, isRead && options.Stale, options.Forward, DeadlineOf(began, options));
+        return isRead ? new ReadCall(_targets, in request) : new WriteCall(_book, in request, options.IsRetry);
     }
 
     private Instant DeadlineOf(Instant began, CallOptions options) =>
@@ -411,14 +411,14 @@ internal sealed class Gateway : IGateway, IDisposable
         };
     }
 
-    private async ValueTask<Outcome> ReadAsync(Ask ask, CallOptions options)
+    private async ValueTask<Outcome> ReadAsync(ReplicaRequest request, CallOptions options)
     {
-        if (options.FailsFast && OutageOf(_cluster.Table.Of(ask.Shard)) is { } refusal)
+        if (options.FailsFast && OutageOf(_cluster.Table.Of(request.Shard)) is { } refusal)
         {
             return refusal;
         }
 
-        var call = new ReadCall(_targets, in ask);
+        var call = new ReadCall(_targets, in request);
         Interlocked.Increment(ref _inFlight);
         try
         {

@@ -20,7 +20,7 @@ internal sealed class Inquiries(ClusterState cluster, PeerTransport transport, I
     public void Serve(Func<ReadOnlyMemory<byte>, Task<byte[]>> answer) => _answer = answer;
 
     /// <inheritdoc/>
-    public async Task<ReadOnlyMemory<byte>> AskAsync(NodeId process, ReadOnlyMemory<byte> question, int timeoutMs)
+    public async Task<ReadOnlyMemory<byte>> QueryAsync(NodeId process, ReadOnlyMemory<byte> question, int timeoutMs)
     {
         if (transport.LinkOf(process)?.Session is not { } session || !session.Remote.Release.Reads(FormatLevel.Transactions)
             || cluster.Table.Shards is not [var route, ..])

@@ -30,7 +30,7 @@ internal sealed class LocalGets
     /// <param name="how">All of the request but its keys.</param>
     /// <param name="answer">Gets the place in the batch, the shard and the outcome.</param>
     public static async ValueTask RunAsync(
-        IReadOnlyList<Command> gets, RoutingTable table, Targets targets, Ask how, Action<int, ShardRoute, Outcome> answer)
+        IReadOnlyList<Command> gets, RoutingTable table, Targets targets, ReplicaRequest how, Action<int, ShardRoute, Outcome> answer)
     {
         var groups = Group(gets, table);
         groups.RemoveAll(group => !group.TryBegin(targets, in how));
@@ -70,16 +70,17 @@ internal sealed class LocalGets
         return groups;
     }
 
-    private bool TryBegin(Targets targets, in Ask how)
+    private bool TryBegin(Targets targets, in ReplicaRequest how)
     {
-        var ask = how with { Shard = _route.Shard, Page = new ScanRequest(default, default, _keys.Count, PageBytes) { Keys = _keys } };
-        if (targets.Choose(in ask, default, 0) is not { Location: Location.Here, IsOpen: false } target || _route.Hosted is not { } local)
+        var request = how with { Shard = _route.Shard, Page = new ScanRequest(default, default, _keys.Count, PageBytes) { Keys = _keys } };
+        if (targets.Choose(in request, default, 0) is not { Location: Location.Here, IsOpen: false } target
+            || _route.Hosted is not { } local)
         {
             return false;
         }
 
 #pragma warning disable CA2012 // RunAsync awaits it once.
-        _page = Attempts.LocalAsync(local, in ask, target.Leader, more: true);
+        _page = Attempts.LocalAsync(local, in request, target.Leader, more: true);
 #pragma warning restore CA2012
         return true;
     }

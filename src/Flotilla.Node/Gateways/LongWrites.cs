@@ -28,7 +28,7 @@ internal sealed class LongWrites(long maxBytes)
     }
 
     /// <summary>Whether a request must wait for its turn.</summary>
-    public static bool Concerns(in Ask ask) => ask.IsWrite && ask.Command.Value.Length > Short;
+    public static bool Concerns(in ReplicaRequest request) => request.IsWrite && request.Command.Value.Length > Short;
 
     /// <summary>
     /// Waits for a turn, which the caller must give back with <see cref="Return"/>. Returns false if the deadline passed first;

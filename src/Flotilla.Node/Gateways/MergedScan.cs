@@ -23,7 +23,7 @@ namespace Flotilla.Node.Gateways;
 /// <param name="cluster">The routing table.</param>
 /// <param name="read">Reads a page of one shard, with retries.</param>
 /// <param name="runner">Waits, and ends calls when the process stops.</param>
-internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outcome>> read, CallRunner runner)
+internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, ValueTask<Outcome>> read, CallRunner runner)
 {
     private const string NothingKnown =
         "this process has not learned yet which shards own all slots: the nodes that know have not answered it";
@@ -58,8 +58,8 @@ internal sealed class MergedScan(ClusterState cluster, Func<Ask, ValueTask<Outco
             }
 
             // All shards at once. Each returns a whole page, because all keys of a prefix may be in one shard.
-            var ask = new Ask(default, default, options.Stale, options.Forward, deadline) { Page = request };
-            var outcomes = await Task.WhenAll(shards.Select(route => read(ask with { Shard = route.Shard }).AsTask()));
+            var replicaRequest = new ReplicaRequest(default, default, options.Stale, options.Forward, deadline) { Page = request };
+            var outcomes = await Task.WhenAll(shards.Select(route => read(replicaRequest with { Shard = route.Shard }).AsTask()));
             for (var i = 0; i < outcomes.Length; i++)
             {
                 if (outcomes[i] is not { Code: ResultCode.Ok, Page: { } page })

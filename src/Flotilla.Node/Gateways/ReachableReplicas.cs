@@ -14,12 +14,12 @@ internal interface IReplicas
 {
     /// <summary>Makes one attempt at a reachable target.</summary>
     /// <param name="target">The target.</param>
-    /// <param name="ask">The request.</param>
+    /// <param name="request">The request.</param>
     /// <param name="more">More requests for the same target follow at once. Only <see cref="Flush"/> then wakes it.</param>
-    ValueTask<Outcome> AskAsync(in Target target, in Ask ask, bool more = false);
+    ValueTask<Outcome> RequestAsync(in Target target, in ReplicaRequest request, bool more = false);
 
     /// <summary>Makes the attempt of a batch, and fills in its outcomes. <see cref="Flush"/> must follow. The result is true.</summary>
-    ValueTask<bool> AskAsync(ShardBatch batch);
+    ValueTask<bool> RequestAsync(ShardBatch batch);
 
     /// <summary>Wakes a target after the last of several attempts. Does nothing if no attempt waits for that.</summary>
     void Flush(in Target target);
@@ -34,24 +34,24 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     private readonly ConcurrentDictionary<(NodeId, GroupId), LongWrites> _longWrites = [];
 
     /// <inheritdoc/>
-    public ValueTask<Outcome> AskAsync(in Target target, in Ask ask, bool more = false) =>
-        more || !LongWrites.Concerns(in ask) ? AskNowAsync(in target, in ask, more) : AskInTurnAsync(target, ask);
+    public ValueTask<Outcome> RequestAsync(in Target target, in ReplicaRequest request, bool more = false) =>
+        more || !LongWrites.Concerns(in request) ? RequestNowAsync(in target, in request, more) : RequestInTurnAsync(target, request);
 
     /// <inheritdoc/>
-    public ValueTask<bool> AskAsync(ShardBatch batch) =>
+    public ValueTask<bool> RequestAsync(ShardBatch batch) =>
         batch.Target is { Location: Location.Here, Route: ShardRoute { Hosted: { } local } }
             ? Attempts.LocalAsync(local, batch)
             : Attempts.EachAsync(this, batch);
 
     /// <summary>For single writes. Those of a batch keep their order, and the batch's limits keep them few.</summary>
-    private async ValueTask<Outcome> AskInTurnAsync(Target target, Ask ask)
+    private async ValueTask<Outcome> RequestInTurnAsync(Target target, ReplicaRequest request)
     {
-        var bytes = ask.Command.Value.Length;
+        var bytes = request.Command.Value.Length;
         var route = (ShardRoute)target.Route!;
 
         // One queue for each shard, so that a shard without a majority delays no other.
         var turns = _longWrites.GetOrAdd((target.Node, route.Group), static _ => new LongWrites());
-        if (!await turns.TakeAsync(bytes, ask.Deadline))
+        if (!await turns.TakeAsync(bytes, request.Deadline))
         {
             const string tooMany = "too many long values wait for this shard; nothing was written, try again a little later";
             return Outcome.OfFullQueue(tooMany, target.Leader);
@@ -61,7 +61,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         {
             var leader = route.Leader.Leader;
             return target.IsOpen || leader == target.Leader
-                ? await AskNowAsync(in target, in ask, more: false)
+                ? await RequestNowAsync(in target, in request, more: false)
                 : Outcome.Of(ResultCode.NotLeader, "another node leads the shard by now", leader);
         }
         finally
@@ -70,13 +70,13 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         }
     }
 
-    private ValueTask<Outcome> AskNowAsync(in Target target, in Ask ask, bool more)
+    private ValueTask<Outcome> RequestNowAsync(in Target target, in ReplicaRequest request, bool more)
     {
         var route = (ShardRoute)target.Route!;
         if (target.Location == Location.Here)
         {
             return route.Hosted is { } local
-                ? Attempts.LocalAsync(local, ask, target.Leader, more)
+                ? Attempts.LocalAsync(local, request, target.Leader, more)
                 : new(Outcome.Of(ResultCode.NotLeader, "the replica on this node was taken away", target.Leader));
         }
 
@@ -87,10 +87,11 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 
         if (target.IsOpen)
         {
-            return OfVoterAsync(stream, route, ask, target.TimeoutMs!.Value, more);
+            return OfVoterAsync(stream, route, request, target.TimeoutMs!.Value, more);
         }
 
-        var limited = target.TimeoutMs is { } ms ? ask with { Deadline = Instant.Min(ask.Deadline, NodeClock.Now.PlusMs(ms)) } : ask;
+        var limited =
+            target.TimeoutMs is { } ms ? request with { Deadline = Instant.Min(request.Deadline, NodeClock.Now.PlusMs(ms)) } : request;
         return Attempts.RemoteAsync(stream, route, limited, hops: 0, target.AnyReplica, more);
     }
 
@@ -112,10 +113,11 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     /// or slow for a multiple of that. The caller then asks another voter.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
-    private static async ValueTask<Outcome> OfVoterAsync(PeerSession stream, ShardRoute route, Ask ask, double timeoutMs, bool more)
+    private static async ValueTask<Outcome> OfVoterAsync(
+        PeerSession stream, ShardRoute route, ReplicaRequest request, double timeoutMs, bool more)
     {
         var began = NodeClock.Now;
-        var answer = Attempts.RemoteAsync(stream, route, ask, hops: 0, anyReplica: true, more);
+        var answer = Attempts.RemoteAsync(stream, route, request, hops: 0, anyReplica: true, more);
         if (answer.IsCompleted)
         {
             return await answer;

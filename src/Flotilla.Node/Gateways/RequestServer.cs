@@ -35,7 +35,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             : request.IsWrite || request.Command.Kind == CommandKind.RedisWait ? null
             : request.Stale ? route.Serving : route.CaughtUp) is { } local)
         {
-            var call = new ForwardedAttempt(AskOf(in request), request.Id, session, route, cluster);
+            var call = new ForwardedAttempt(RequestOf(in request), request.Id, session, route, cluster);
             var posted = local.Loop.TrySubmit(local, call, more: true);
             if (posted == Posted.Full)
             {
@@ -60,7 +60,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
         }
     }
 
-    private static Ask AskOf(in CallRequest request) =>
+    private static ReplicaRequest RequestOf(in CallRequest request) =>
         new(request.Kind == CallKind.Get ? Command.Get(request.Key) : request.Command,
             request.Shard, request.Stale, Forward: true, NodeClock.Now.PlusMs(request.TimeoutMs))
         {
@@ -75,7 +75,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
     /// <summary>Forwards a request and returns the answer to its sender. Never throws, so it needs no awaiter.</summary>
     private async Task RelayAsync(PeerSession session, PeerSession next, ShardRoute route, CallRequest request)
     {
-        var outcome = await Attempts.RemoteAsync(next, route, AskOf(in request), request.Hops + 1, anyReplica: false);
+        var outcome = await Attempts.RemoteAsync(next, route, RequestOf(in request), request.Hops + 1, anyReplica: false);
         session.Reply(
             new CallReply(
                 request.Id, outcome.Result, outcome.Page, outcome.Leader, cluster.HttpOf(outcome.Leader), outcome.Detail)

@@ -31,7 +31,7 @@ internal sealed class ShardProbes : IShardProbes
 
         async Task<bool> AnswersAsync(ShardRoute route)
         {
-            var call = new ReadCall(targets, AskOf(route, ProbeMs));
+            var call = new ReadCall(targets, RequestOf(route, ProbeMs));
             await runner.RunAsync(call);
             return call.Outcome.Code == ResultCode.Ok;
         }
@@ -71,7 +71,7 @@ internal sealed class ShardProbes : IShardProbes
         return (await Task.WhenAll(shards.Select(route => CountCopiesAsync(route, wanted, timeoutMs)))).DefaultIfEmpty(1).Min();
     }
 
-    private static Ask AskOf(ShardRoute route, int timeoutMs) =>
+    private static ReplicaRequest RequestOf(ShardRoute route, int timeoutMs) =>
         new(default, route.Shard, Stale: false, Forward: true, NodeClock.Now.PlusMs(timeoutMs)) { Page = Nothing };
 
     private async Task<int> CountCopiesAsync(ShardRoute route, long wanted, int timeoutMs)
@@ -82,8 +82,8 @@ internal sealed class ShardProbes : IShardProbes
             return promised;
         }
 
-        var (ask, copies) = (AskOf(route, timeoutMs), 0);
-        await foreach (var answer in Waits.Each(route.Voters.Select(voter => HasAllAsync(route, voter, ask))))
+        var (request, copies) = (RequestOf(route, timeoutMs), 0);
+        await foreach (var answer in Waits.Each(route.Voters.Select(voter => HasAllAsync(route, voter, request))))
         {
             if (answer && ++copies >= wanted)
             {
@@ -95,11 +95,12 @@ internal sealed class ShardProbes : IShardProbes
     }
 
     // A replica answers a linearizable read only after it has applied all that was committed before. It may not pass this one on.
-    private async Task<bool> HasAllAsync(ShardRoute route, NodeId voter, Ask ask)
+    private async Task<bool> HasAllAsync(ShardRoute route, NodeId voter, ReplicaRequest request)
     {
-        var outcome = voter == _cluster.Self && route.Serving is { } local ? await Attempts.LocalAsync(local, in ask, route.Leader.Leader)
+        var outcome =
+            voter == _cluster.Self && route.Serving is { } local ? await Attempts.LocalAsync(local, in request, route.Leader.Leader)
             : _transport.LinkOf(voter)?.Session is { } stream
-                ? await Attempts.RemoteAsync(stream, route, ask, Attempts.HopLimit - 1, anyReplica: true)
+                ? await Attempts.RemoteAsync(stream, route, request, Attempts.HopLimit - 1, anyReplica: true)
             : Attempts.NotSentTo(voter, default);
         return outcome is { Code: ResultCode.Ok, Mode: not (ShardMode.Quorum or ShardMode.Async) };
     }

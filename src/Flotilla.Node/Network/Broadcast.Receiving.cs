@@ -129,7 +129,7 @@ internal sealed partial class Broadcast
             }
 
             // It stays awake for a while, so that not each question has to wake it.
-            _rests = now.MsSince(_askedAt) > RestMs && !_questions.Any && !holds;
+            _rests = now.MsSince(_requestedAt) > RestMs && !_questions.Any && !holds;
             pauseMs = count == AtOnce ? 0 : _rests ? RestMs : OpenQuestions.CheckMs - now.MsSince(_checkedAt);
         }
 

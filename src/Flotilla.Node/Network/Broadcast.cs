@@ -32,7 +32,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
     private volatile Action<ReadOnlyMemory<byte>>? _hear;
     private ulong _published;
     private Instant _quietSince = ProcessStart();
-    private Instant _askedAt;
+    private Instant _requestedAt;
     private bool _rests = true; // Questions are not checked.
     private bool _hasEnded;
 
@@ -111,26 +111,26 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
     }
 
     /// <inheritdoc/>
-    public async ValueTask<List<ReadOnlyMemory<byte>>> AskAsync(ReadOnlyMemory<byte> question)
+    public async ValueTask<List<ReadOnlyMemory<byte>>> RequestAsync(ReadOnlyMemory<byte> question)
     {
         await _start;
-        Question? asked = null;
+        Question? requested = null;
         lock (_sending)
         {
             foreach (var stream in Receivers.Where(stream => !_hasEnded && Answers(stream) && !_questions.IsBehind(stream)))
             {
-                _questions.Ask(stream, asked ??= Begin(holdsMessages: false), question);
+                _questions.Request(stream, requested ??= Begin(holdsMessages: false), question);
             }
         }
 
-        if (asked is null)
+        if (requested is null)
         {
             return [];
         }
 
         Flush();
-        await asked.Result;
-        return asked.Answers.ConvertAll(static answer => answer.Bytes);
+        await requested.Result;
+        return requested.Answers.ConvertAll(static answer => answer.Bytes);
     }
 
     /// <summary>Nothing is published here any more. Tells the other nodes, so that they do not miss this one.</summary>
@@ -224,7 +224,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
 
                 if (kind == PublicationKind.Held)
                 {
-                    _questions.Ask(stream, question ??= Begin(holdsMessages: true), default);
+                    _questions.Request(stream, question ??= Begin(holdsMessages: true), default);
                 }
             }
 
@@ -240,7 +240,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
 
     private Question Begin(bool holdsMessages)
     {
-        _askedAt = NodeClock.Now;
+        _requestedAt = NodeClock.Now;
         if (_rests)
         {
             _rests = false;

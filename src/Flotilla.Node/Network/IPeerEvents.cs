@@ -50,7 +50,7 @@ internal interface IPeerEvents
     void OnPublication(PeerSession from, in Publication publication);
 
     /// <summary>The other side asks for this node's report, with the past since <paramref name="from"/>, in seconds since 1970.</summary>
-    void OnReportAsked(PeerSession session, long from);
+    void OnReportRequested(PeerSession session, long from);
 
     /// <summary>A requested report has arrived.</summary>
     void OnReport(Hello from, NodeReport report);

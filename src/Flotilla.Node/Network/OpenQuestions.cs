@@ -47,7 +47,7 @@ internal sealed class OpenQuestions
     public Question Begin(bool holdsMessages) => new(++_lastNumber, holdsMessages);
 
     /// <summary>Asks a node that is not behind.</summary>
-    public void Ask(IPublicationStream stream, Question question, ReadOnlyMemory<byte> bytes)
+    public void Request(IPublicationStream stream, Question question, ReadOnlyMemory<byte> bytes)
     {
         if (!_respondents.TryGetValue(stream, out var respondent))
         {
@@ -55,7 +55,7 @@ internal sealed class OpenQuestions
         }
 
         respondent.Open.Add(question.Number, question);
-        respondent.LastAsked = question.Number;
+        respondent.LastRequested = question.Number;
         question.Unanswered++;
         Enqueue(stream, PublicationKind.Question, question.Number, bytes);
     }
@@ -69,7 +69,7 @@ internal sealed class OpenQuestions
         }
 
         respondent.Checks = 0;
-        respondent.IsBehind &= number != respondent.LastAsked;
+        respondent.IsBehind &= number != respondent.LastRequested;
         if (respondent.Open.Remove(number, out var question))
         {
             if (!bytes.IsEmpty)
@@ -136,7 +136,7 @@ internal sealed class OpenQuestions
     {
         public Dictionary<ulong, Question> Open { get; } = [];
 
-        public ulong LastAsked { get; set; }
+        public ulong LastRequested { get; set; }
 
         /// <summary>The checks since its last answer, while questions were open.</summary>
         public int Checks { get; set; }

@@ -155,7 +155,7 @@ internal sealed class OutboundQueue(int maxBytes)
     public void AddPong(ulong number) => _filling.Pong = number;
 
     /// <summary>Asks for the other side's report.</summary>
-    public void AskReport(ulong from) => _filling.ReportFrom = from;
+    public void RequestReport(ulong from) => _filling.ReportFrom = from;
 
     /// <summary>Adds this node's report. Only the newest is sent.</summary>
     public void SetReport(NodeReport report) => _filling.Report = report;

@@ -123,7 +123,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
                 throw new HandshakeException(reason);
             }
 
-            if (!isRouter && seen is { Ended.IsCompleted: false } && seen.Remote.Name.Judge(session.Remote.Name) == Newcomer.AskTheOther)
+            if (!isRouter && seen is { Ended.IsCompleted: false } && seen.Remote.Name.Judge(session.Remote.Name) == Newcomer.CheckTheOther)
             {
                 throw new NotYetException($"another process of node {peer} has just connected");
             }

@@ -118,7 +118,7 @@ internal sealed partial class PeerSession
 
         if (frame.ReportFrom > 0)
         {
-            _events.OnReportAsked(this, (long)Math.Min(frame.ReportFrom, long.MaxValue));
+            _events.OnReportRequested(this, (long)Math.Min(frame.ReportFrom, long.MaxValue));
         }
 
         if (frame.Report is { } report)

@@ -192,7 +192,7 @@ internal sealed partial class PeerSession : IPublicationStream
 
     /// <summary>Asks for the other side's report. Older releases do not answer.</summary>
     /// <param name="from">The beginning of the report's past, in seconds since 1970; above 0.</param>
-    public void AskReport(long from) => Say((ulong)from, static (queue, from) => queue.AskReport(from));
+    public void RequestReport(long from) => Say((ulong)from, static (queue, from) => queue.RequestReport(from));
 
     /// <summary>Answers with this node's report.</summary>
     public void SendReport(NodeReport report) => Say(report, static (queue, report) => queue.SetReport(report));

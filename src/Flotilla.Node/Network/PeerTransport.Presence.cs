@@ -31,13 +31,13 @@ internal sealed partial class PeerTransport
             return false;
         }
 
-        var asking = AskAsync();
-        Own(asking);
-        await ((Task)asking).Within(_options.ResponseTimeout).Quietly();
-        return !asking.IsCompleted || await asking;
+        var requesting = RequestAsync();
+        Own(requesting);
+        await ((Task)requesting).Within(_options.ResponseTimeout).Quietly();
+        return !requesting.IsCompleted || await requesting;
 
         // A proxy without a process behind it closes every connection. A process that wakes up may close one.
-        async Task<bool> AskAsync()
+        async Task<bool> RequestAsync()
         {
             for (var left = DoubtfulAttempts; ;)
             {
@@ -117,7 +117,8 @@ internal sealed partial class PeerTransport
     /// <exception cref="NotYetException">The earlier process is neither gone, nor does it answer.</exception>
     private async Task<Hello?> FindTwinAsync(Hello remote)
     {
-        if (remote.IsRouter || LinkOf(remote.Node) is not { Last: { } first } link || first.Name.Judge(remote.Name) != Newcomer.AskTheOther)
+        if (remote.IsRouter || LinkOf(remote.Node) is not { Last: { } first } link
+            || first.Name.Judge(remote.Name) != Newcomer.CheckTheOther)
         {
             return null;
         }

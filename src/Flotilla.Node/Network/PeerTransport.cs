@@ -259,7 +259,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
 
         if (remote.Node == self.Node)
         {
-            throw self.Name.Judge(remote.Name) == Newcomer.AskTheOther
+            throw self.Name.Judge(remote.Name) == Newcomer.CheckTheOther
                 ? IsSecond(self)
                 : new HandshakeException($"it calls itself {remote.Node}, which is this node's own id: two processes may not share one");
         }

@@ -41,7 +41,7 @@ internal sealed class RollbackWatch(
     private const int ChecksUntilForeign = 10; // Enough for the node that is the member to return from a restart.
 
     private readonly ConcurrentDictionary<GroupId, IReadOnlyList<KnownPromise>> _promises = [];
-    private readonly Dictionary<GroupId, (Term Term, LogIndex Commit)> _asked = [];
+    private readonly Dictionary<GroupId, (Term Term, LogIndex Commit)> _requested = [];
     private readonly Complaints _warned = new();
     private volatile bool _isDue;
     private volatile string? _reason = files.Reason;
@@ -72,7 +72,7 @@ internal sealed class RollbackWatch(
         Keep();
         foreach (var hosted in host.Replicas)
         {
-            Ask(hosted);
+            Request(hosted);
         }
 
         foreach (var warning in OtherDirectories.Warnings(host.Replicas, transport.Links).Select(static problem => problem.ToString()))
@@ -108,16 +108,16 @@ internal sealed class RollbackWatch(
     /// <summary>
     /// Asks a replica for its promises if its log has changed lately. Registers do not change the log, so during an epoch it always asks.
     /// </summary>
-    private void Ask(HostedReplica hosted)
+    private void Request(HostedReplica hosted)
     {
         var group = hosted.Genesis.Group;
         var now = (hosted.View.Term, hosted.View.CommitIndex);
-        if (!_asked.TryGetValue(group, out var before)
+        if (!_requested.TryGetValue(group, out var before)
             || before != now
             || hosted.View.Epoch is not null
             || _promises.GetValueOrDefault(group) is null)
         {
-            _asked[group] = now;
+            _requested[group] = now;
             hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) =>
             {
                 var promises = replica.Raft.Promises;

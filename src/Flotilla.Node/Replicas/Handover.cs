@@ -12,7 +12,7 @@ namespace Flotilla.Node.Replicas;
 internal sealed class Handover(ClusterState cluster, PeerTransport transport, IReadOnlyList<ShardLoop> loops)
 {
     private const int PollMs = 10;
-    private const double AskAgainMs = 100;
+    private const double RetryMs = 100;
 
     /// <summary>Asks other voters to lead this node's shards. Never waits.</summary>
     public void Begin()
@@ -21,7 +21,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         {
             if (CanHandOver(route))
             {
-                Ask(route);
+                Request(route);
             }
         }
     }
@@ -31,7 +31,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
     {
         foreach (var route in cluster.Table.Shards.Where(route => CanHandOver(route) && HasWillingVoter(route)))
         {
-            Ask(route);
+            Request(route);
         }
     }
 
@@ -47,7 +47,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
     {
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         var pending = new List<ShardRoute>();
-        Instant askAgain = default;
+        Instant retry = default;
         while (true)
         {
             foreach (var route in cluster.Table.Shards)
@@ -65,10 +65,10 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
             }
 
             // The transfer may have failed, or not have begun. Asking again is harmless while one is under way.
-            if (NodeClock.Now >= askAgain)
+            if (NodeClock.Now >= retry)
             {
-                askAgain = NodeClock.Now.PlusMs(AskAgainMs);
-                pending.ForEach(Ask);
+                retry = NodeClock.Now.PlusMs(RetryMs);
+                pending.ForEach(Request);
             }
 
             Task news = Waits.Any(pending.Select(route => route.Leader.Superseded));
@@ -104,7 +104,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         }
     }
 
-    private static void Ask(ShardRoute route) => route.Hosted!.Loop.Inbox.Post(
+    private static void Request(ShardRoute route) => route.Hosted!.Loop.Inbox.Post(
         LoopInput.ForAct(route.Hosted!, static (replica, clock) => replica.TransferLeadership(default, clock)));
 
     private bool CanHandOver(ShardRoute route) =>

@@ -185,7 +185,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public void Start()
     {
         _disk.Start(RelieveLowDisk, _wal.PrepareSpare, () => _state.Wal.IsHalfWritten, _state.Obstacles, _fail);
-        _wal.Start(_network.Send, new WalRelief(LetGo, Host.AskForCheckpoint, () => _snapshots.IsWriting, _snapshots.Write));
+        _wal.Start(_network.Send, new WalRelief(LetGo, Host.RequestCheckpoint, () => _snapshots.IsWriting, _snapshots.Write));
         foreach (var node in _cluster.Nodes.Keys)
         {
             NotePresence(node, Presence.Unknown); // No time counts against a node before the network has called it.

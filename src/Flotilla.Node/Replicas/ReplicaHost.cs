@@ -164,7 +164,7 @@ internal sealed class ReplicaHost
     public IEnumerable<Member> KnownMembers() => _replicas.Values.SelectMany(static hosted => hosted.Replica.Raft.Configuration.Members);
 
     /// <summary>Asks a group for a checkpoint, because the log needs the space of its oldest register records.</summary>
-    public void AskForCheckpoint(GroupId group)
+    public void RequestCheckpoint(GroupId group)
     {
         if (Of(group) is { } hosted)
         {

@@ -123,9 +123,9 @@ internal sealed class Admission
     }
 
     /// <summary>The answer to "are you empty too?" from an incarnation that <see cref="Meet"/> has seen.</summary>
-    public (bool Empty, Incarnation Stored) Answer(NodeId asker, Incarnation incarnation)
+    public (bool Empty, Incarnation Stored) Answer(NodeId requester, Incarnation incarnation)
     {
-        return _known.TryGetValue(asker, out var known)
+        return _known.TryGetValue(requester, out var known)
             ? (known.Incarnation == incarnation && known.ToldEmpty, known.Incarnation)
             : default;
     }

@@ -10,7 +10,7 @@ public enum Newcomer
     /// The host now asks the old process a question. The new process is refused if the old one answers, and replaces it
     /// once the old one is gone.
     /// </summary>
-    AskTheOther = 1,
+    CheckTheOther = 1,
 
     /// <summary>The new process is refused as long as the old one's stream is open.</summary>
     Refuse = 2,
@@ -40,5 +40,5 @@ public readonly record struct ProcessName(Incarnation Incarnation, ulong Process
     public Newcomer Judge(ProcessName newcomer) =>
         newcomer.Incarnation != Incarnation ? Newcomer.Refuse
         : newcomer.Process == Process || newcomer.Process == 0 || Process == 0 ? Newcomer.LetIn
-        : Newcomer.AskTheOther;
+        : Newcomer.CheckTheOther;
 }

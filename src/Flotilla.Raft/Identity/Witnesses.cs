@@ -23,10 +23,10 @@ public enum Presence
 internal sealed class Witnesses(RaftOptions options)
 {
     /// <summary>The time between two questions. Milliseconds.</summary>
-    public const int AskMs = 50;
+    public const int QueryIntervalMs = 50;
 
     private readonly SortedDictionary<NodeId, double> _leftMs = [];
-    private int _asked;
+    private int _requested;
     private Instant _countedUntil;
 
     /// <summary>The voters that have not answered, ordered.</summary>
@@ -46,7 +46,7 @@ internal sealed class Witnesses(RaftOptions options)
             _leftMs[voter] = options.ListenMs;
         }
 
-        (_asked, _countedUntil) = (_leftMs.Count, now);
+        (_requested, _countedUntil) = (_leftMs.Count, now);
         Update();
     }
 
@@ -83,7 +83,7 @@ internal sealed class Witnesses(RaftOptions options)
     /// </summary>
     public void Count(Instant now)
     {
-        var ms = Math.Min(now.MsSince(_countedUntil), 2 * AskMs);
+        var ms = Math.Min(now.MsSince(_countedUntil), 2 * QueryIntervalMs);
         _countedUntil = now;
         foreach (var voter in _leftMs.Keys.ToArray())
         {
@@ -107,7 +107,7 @@ internal sealed class Witnesses(RaftOptions options)
         AreAwaited = Awaited.Any();
 
         // The replica and those that have answered are a majority.
-        if (2 * _leftMs.Count <= _asked)
+        if (2 * _leftMs.Count <= _requested)
         {
             End();
         }

@@ -101,7 +101,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         _inflight.TryPeek(out var oldest) && oldest.IsRelayed ? (oldest.Last, oldest.SentAt) : null;
 
     /// <summary>The last entry of the newest relayed message whose arrival the leader has checked with a heartbeat.</summary>
-    public LogIndex AskedFor { get; set; }
+    public LogIndex Requested { get; set; }
 
     /// <summary>Begins to send a snapshot.</summary>
     public void BeginSnapshot(SnapshotTransfer transfer)

@@ -90,9 +90,9 @@ public sealed class StreamSender
         }
 
         stream.Answered(reply.NextOffset, now);
-        if (reply.LacksChunks && stream.HasAsked)
+        if (reply.LacksChunks && stream.HasRequested)
         {
-            stream.HasAsked = false;
+            stream.HasRequested = false;
             foreach (var chunk in stream.Window)
             {
                 _raft.Send(follower.Id, chunk, default);
@@ -176,7 +176,7 @@ public sealed class StreamSender
         {
             // The chunks may only be slow, so an empty one asks whether they have arrived. The first one is short enough to ask itself.
             stream.WaitsSince = now;
-            stream.HasAsked = true;
+            stream.HasRequested = true;
             _raft.Send(follower.Id, stream.Offset == 0 ? stream.Window.First() : NextChunk(follower, stream, default, 0), default);
         }
     }

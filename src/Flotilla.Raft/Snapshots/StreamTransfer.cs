@@ -27,7 +27,7 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     public Instant WaitsSince { get; set; } = now;
 
     /// <summary>The leader has asked for the follower's progress since it last repeated chunks.</summary>
-    public bool HasAsked { get; set; }
+    public bool HasRequested { get; set; }
 
     /// <inheritdoc cref="InstallSnapshot.IsUrgent"/>
     public bool IsUrgent { get; set; }

@@ -52,7 +52,7 @@ internal sealed class MergeReader
     /// <summary>Voters that have not been read beyond the returned keys.</summary>
     public IReadOnlyList<Voter> Lagging => [.. _sources.Where(s => !s.IsDone && s.Through <= _handedOut).Select(static s => s.Voter)];
 
-    public long NextDueUs => _sources.Min(static s => s.AskAgainAtUs);
+    public long NextDueUs => _sources.Min(static s => s.RetryAtUs);
 
     /// <summary>
     /// Sets how many voters must be read for each key, and which ones count; null for all. Has no effect once keys were returned.
@@ -76,15 +76,15 @@ internal sealed class MergeReader
     {
         var source = _sources[from.Number];
         if (!_isOff
-            && source.Asked is { } asked
-            && asked.Question == reply.Question
-            && (reply.Items.Count == 0 || asked.Known?.EndsBefore(reply.Items[^1].Key.Span) != true))
+            && source.Requested is { } requested
+            && requested.Question == reply.Question
+            && (reply.Items.Count == 0 || requested.Known?.EndsBefore(reply.Items[^1].Key.Span) != true))
         {
             source.Add(reply.Items, Later(source.Through, _handedOut));
             source.Through = !reply.IsLast ? new Position(reply.Items[^1].Key)
-                : asked.Known is { Through: { IsEmpty: false } end } ? new Position(end)
+                : requested.Known is { Through: { IsEmpty: false } end } ? new Position(end)
                 : Position.End;
-            (source.Asked, source.Tries, source.AskAgainAtUs) = (null, 0, Clocks.Never);
+            (source.Requested, source.Tries, source.RetryAtUs) = (null, 0, Clocks.Never);
         }
     }
 
@@ -94,38 +94,38 @@ internal sealed class MergeReader
         HandOut();
         foreach (var source in _sources)
         {
-            if (source.Asked is not null ? source.AskAgainAtUs <= _context.Now.NowUs : MayAsk(source))
+            if (source.Requested is not null ? source.RetryAtUs <= _context.Now.NowUs : MayQuery(source))
             {
-                Ask(source);
+                Request(source);
             }
         }
     }
 
     // A voter is read further if less than one part of it is left, and this replica's own overlay was read beyond it.
-    private bool MayAsk(Source source) =>
+    private bool MayQuery(Source source) =>
         !_isOff
         && !source.IsDone
         && source.Count < _context.Options.MaxMergeItems
         && source.Cost < _context.Options.MaxBytes
         && (source == _own || _own.Through > Later(source.Through, _handedOut));
 
-    private void Ask(Source source)
+    private void Request(Source source)
     {
-        if (source.Asked is null)
+        if (source.Requested is null)
         {
             var after = Later(source.Through, _handedOut);
-            source.Asked = new MergeQuery(Epoch, _context.NextQuestion(), after.Key, source == _own ? null : _own.Digests(after));
+            source.Requested = new MergeQuery(Epoch, _context.NextQuestion(), after.Key, source == _own ? null : _own.Digests(after));
         }
 
         var waitMs = Math.Min(_context.Options.SlowRetryMs, _context.Options.RetryMs * Math.Pow(2, source.Tries++));
-        source.AskAgainAtUs = _context.Now.NowUs + (long)(waitMs * 1000);
+        source.RetryAtUs = _context.Now.NowUs + (long)(waitMs * 1000);
         if (source != _own)
         {
-            _context.Send(source.Voter, source.Asked);
+            _context.Send(source.Voter, source.Requested);
         }
         else
         {
-            _acceptor.Receive(source.Asked, (reply, after) => _context.When(after, () =>
+            _acceptor.Receive(source.Requested, (reply, after) => _context.When(after, () =>
             {
                 Receive(source.Voter, (MergeReply)reply);
                 Tick(); // There is no other input that would start the requests to the others.
@@ -242,11 +242,11 @@ internal sealed class MergeReader
         public bool IsDone => Through.IsEnd;
 
         /// <summary>The request that has no reply yet; null if there is none.</summary>
-        public MergeQuery? Asked { get; set; }
+        public MergeQuery? Requested { get; set; }
 
         public int Tries { get; set; }
 
-        public long AskAgainAtUs { get; set; } = Clocks.Never;
+        public long RetryAtUs { get; set; } = Clocks.Never;
 
         public void RemoveFirst() => Cost -= _items[_next++].Cost;
 

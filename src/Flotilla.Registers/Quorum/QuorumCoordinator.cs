@@ -65,7 +65,7 @@ internal sealed class QuorumCoordinator : Coordinator
         var operation = Begin(get.Call, get.Key, get.DeadlineUs);
         operation.Best = Acceptor.ItemOf(get.Key);
         operation.Above = operation.Best.Stamp;
-        Ask(operation);
+        Request(operation);
     }
 
     public override void Scan(RegisterInput.Scan scan) => _scans.Begin(scan);
@@ -77,7 +77,7 @@ internal sealed class QuorumCoordinator : Coordinator
             var operation = Begin(write.Call, write.Key, write.DeadlineUs);
             operation.Write = write;
             operation.Best = Item.Gone(write.Key, Stamp.None);
-            Ask(operation);
+            Request(operation);
         }
         else if (NameOf(write, wallMs: 0) is { } name)
         {
@@ -130,7 +130,7 @@ internal sealed class QuorumCoordinator : Coordinator
             return;
         }
 
-        foreach (var operation in _operations.Values.Where(o => Math.Min(o.DeadlineUs, o.AskAtUs) <= Context.Now.NowUs).ToArray())
+        foreach (var operation in _operations.Values.Where(o => Math.Min(o.DeadlineUs, o.RequestAtUs) <= Context.Now.NowUs).ToArray())
         {
             if (operation.DeadlineUs <= Context.Now.NowUs)
             {
@@ -142,18 +142,18 @@ internal sealed class QuorumCoordinator : Coordinator
             }
             else if (Acceptor.Standing is EpochStanding.Open or EpochStanding.Opening)
             {
-                Ask(operation);
+                Request(operation);
             }
             else
             {
-                operation.AskAtUs = Clocks.Never; // Until the epoch is open again, or has ended.
+                operation.RequestAtUs = Clocks.Never; // Until the epoch is open again, or has ended.
             }
         }
 
         _dueUs = Clocks.Never;
         foreach (var operation in _operations.Values)
         {
-            IsDueAt(Math.Min(operation.DeadlineUs, operation.AskAtUs));
+            IsDueAt(Math.Min(operation.DeadlineUs, operation.RequestAtUs));
         }
     }
 
@@ -173,8 +173,8 @@ internal sealed class QuorumCoordinator : Coordinator
         foreach (var operation in _operations.Values)
         {
             operation.Tries = 0;
-            operation.AskAtUs = Context.Now.NowUs;
-            IsDueAt(operation.AskAtUs);
+            operation.RequestAtUs = Context.Now.NowUs;
+            IsDueAt(operation.RequestAtUs);
         }
     }
 
@@ -204,25 +204,25 @@ internal sealed class QuorumCoordinator : Coordinator
     }
 
     /// <summary>Sends the request to all voters that have not answered, including this replica.</summary>
-    private void Ask(Operation operation)
+    private void Request(Operation operation)
     {
-        var asked = operation.IsStoring ? operation.Holders : operation.Heard;
+        var requested = operation.IsStoring ? operation.Holders : operation.Heard;
         if (operation is { IsStoring: true, Write: null, Tries: 0 } && Terms.Voters - BitOperations.PopCount(_full) >= Majority)
         {
-            asked |= _full; // The last space of full disks is used only if the other voters do not answer.
+            requested |= _full; // The last space of full disks is used only if the other voters do not answer.
         }
 
         for (ushort i = 0; i < Terms.Voters; i++)
         {
-            if ((asked & (1UL << i)) == 0)
+            if ((requested & (1UL << i)) == 0)
             {
                 Send(new Voter(i), operation);
             }
         }
 
         var waitMs = Math.Min(Context.Options.SlowRetryMs, Context.Options.RetryMs * Math.Pow(2, operation.Tries++));
-        operation.AskAtUs = Context.Now.NowUs + (long)(waitMs * 1000);
-        IsDueAt(operation.AskAtUs);
+        operation.RequestAtUs = Context.Now.NowUs + (long)(waitMs * 1000);
+        IsDueAt(operation.RequestAtUs);
     }
 
     private void IsDueAt(long us) => _dueUs = Math.Min(_dueUs, us);
@@ -351,7 +351,7 @@ internal sealed class QuorumCoordinator : Coordinator
         operation.Tries = 0;
         if (!FinishIfHeld(operation))
         {
-            Ask(operation);
+            Request(operation);
         }
     }
 
@@ -427,6 +427,6 @@ internal sealed class QuorumCoordinator : Coordinator
 
         public int Tries { get; set; }
 
-        public long AskAtUs { get; set; }
+        public long RequestAtUs { get; set; }
     }
 }

@@ -11,7 +11,7 @@ internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor accep
 {
     protected override void Continue(Scan scan)
     {
-        scan.AskAtUs = Clocks.Never;
+        scan.RequestAtUs = Clocks.Never;
         var page = scan.Page;
         for (var end = page.Passed + Context.Options.MaxKeysPassed; !page.IsDone && page.Passed < end;)
         {
@@ -47,7 +47,7 @@ internal sealed class AsyncScans(RegisterContext context, RegisterAcceptor accep
         }
         else
         {
-            AskAt(scan, Context.Now.NowUs);
+            RequestAt(scan, Context.Now.NowUs);
         }
     }
 }

@@ -50,7 +50,7 @@ internal sealed class QuorumScans(
         }
         else if (--scan.Unsettled == 0 && !scan.IsOver)
         {
-            FinishOrAsk(scan);
+            FinishOrRequest(scan);
         }
     }
 
@@ -62,7 +62,7 @@ internal sealed class QuorumScans(
         foreach (var scan in Running.Where(static s => s.Unsettled == 0))
         {
             scan.Question = default;
-            AskAt(scan, Context.Now.NowUs);
+            RequestAt(scan, Context.Now.NowUs);
         }
     }
 
@@ -104,10 +104,10 @@ internal sealed class QuorumScans(
         }
 
         var waitMs = Math.Min(Context.Options.SlowRetryMs, Context.Options.RetryMs * Math.Pow(2, scan.Tries++));
-        AskAt(scan, Context.Now.NowUs + (long)(waitMs * 1000));
+        RequestAt(scan, Context.Now.NowUs + (long)(waitMs * 1000));
     }
 
-    private void FinishOrAsk(Scan scan)
+    private void FinishOrRequest(Scan scan)
     {
         if (scan.Page.IsDone)
         {
@@ -130,11 +130,11 @@ internal sealed class QuorumScans(
 
         var newest = Merge(scan, out var through);
         var toSettle = scan.Page.Extend(Terms, newest, through, Majority, Context.Now.WallMs);
-        (scan.Question, scan.Replies, scan.AskAtUs) = (default, [], Clocks.Never);
+        (scan.Question, scan.Replies, scan.RequestAtUs) = (default, [], Clocks.Never);
         scan.Unsettled = toSettle.Count;
         if (toSettle.Count == 0)
         {
-            FinishOrAsk(scan);
+            FinishOrRequest(scan);
         }
 
         foreach (var item in toSettle)

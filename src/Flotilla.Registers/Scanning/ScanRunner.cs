@@ -16,7 +16,7 @@ internal sealed class Scan(RegisterInput.Scan call, RangePage page)
     public bool IsFetching { get; set; }
 
     /// <summary>When the scan must continue.</summary>
-    public long AskAtUs { get; set; } = Clocks.Never;
+    public long RequestAtUs { get; set; } = Clocks.Never;
 
     /// <summary>In mode quorum: the current request to the voters; none while items are being stored.</summary>
     public QuestionId Question { get; set; }
@@ -76,7 +76,7 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
             Finish(scan, new RegisterAnswer.NoQuorum());
         }
 
-        foreach (var scan in _running.Where(s => s.AskAtUs <= context.Now.NowUs).ToArray())
+        foreach (var scan in _running.Where(s => s.RequestAtUs <= context.Now.NowUs).ToArray())
         {
             if (acceptor.Standing == EpochStanding.Open)
             {
@@ -84,14 +84,14 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
             }
             else
             {
-                scan.AskAtUs = context.Now.NowUs + (long)(context.Options.RetryMs * 1000);
+                scan.RequestAtUs = context.Now.NowUs + (long)(context.Options.RetryMs * 1000);
             }
         }
 
         _dueUs = Clocks.Never;
         foreach (var scan in Open())
         {
-            IsDueAt(Math.Min(scan.DeadlineUs, scan.AskAtUs));
+            IsDueAt(Math.Min(scan.DeadlineUs, scan.RequestAtUs));
         }
     }
 
@@ -116,20 +116,20 @@ internal abstract class ScanRunner(RegisterContext context, RegisterAcceptor acc
             return false;
         }
 
-        AskAt(scan, context.Now.NowUs + (long)(context.Options.SlowRetryMs * 1000));
+        RequestAt(scan, context.Now.NowUs + (long)(context.Options.SlowRetryMs * 1000));
         context.WhenFetched(() =>
         {
             if (scan.IsFetching)
             {
-                AskAt(scan, context.Now.NowUs);
+                RequestAt(scan, context.Now.NowUs);
             }
         });
         return true;
     }
 
-    protected void AskAt(Scan scan, long us)
+    protected void RequestAt(Scan scan, long us)
     {
-        scan.AskAtUs = us;
+        scan.RequestAtUs = us;
         IsDueAt(us);
     }
 

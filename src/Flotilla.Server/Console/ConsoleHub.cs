@@ -116,7 +116,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
         {
             try
             {
-                reports.Ask();
+                reports.Request();
                 Make();
             }
             catch (Exception e)

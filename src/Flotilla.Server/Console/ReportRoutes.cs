@@ -23,9 +23,9 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
             return;
         }
 
-        var asked = Machine.Current.GetTimestamp();
-        told.Ask();
-        while (Machine.Current.GetElapsedTime(asked).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(told.All, ms))
+        var requested = Machine.Current.GetTimestamp();
+        told.Request();
+        while (Machine.Current.GetElapsedTime(requested).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(told.All, ms))
         {
             await Machine.Current.Delay(PollIntervalMs);
         }

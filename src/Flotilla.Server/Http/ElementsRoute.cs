@@ -96,11 +96,11 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
         }
 
         var fitting = limits.MaxPageBytes / Math.Max(1, (root?.Bytes ?? 0) / Math.Max(1, length));
-        var page = await ElementPage.ReadAsync(AskAsync, type, key, cursor, (int)Math.Clamp(fitting, 1, limit));
+        var page = await ElementPage.ReadAsync(RequestAsync, type, key, cursor, (int)Math.Clamp(fitting, 1, limit));
         return page.Error is { } error ? Failed(error.Text)
             : (new(RecordTypes.NameOf(type), length, page.Elements.ConvertAll(parts => DocumentOf(type, parts)), page.Cursor), default);
 
-        async Task<RespReply> AskAsync(ReadOnlyMemory<byte>[] command) =>
+        async Task<RespReply> RequestAsync(ReadOnlyMemory<byte>[] command) =>
             answer.Result.Code == ResultCode.Ok
             && (answer = await RedisRoute.ReadAsync(gateway, command, call)).Result.Code == ResultCode.Ok
                 ? RespReplyReader.ReadAll(answer.Result.Value.Span)[0]

@@ -41,7 +41,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     public bool Passes(HttpExchange exchange, ReadOnlySpan<char> node, string target, out Task answered, byte[]? content = null)
     {
         answered = Task.CompletedTask;
-        if (exchange.Headers[ClusterHeader] is [{ } asker] && ClusterOf(gateway.View) is var own && asker != own)
+        if (exchange.Headers[ClusterHeader] is [{ } requester] && ClusterOf(gateway.View) is var own && requester != own)
         {
             answered = exchange.Fail(Problems.OtherCluster, $"The process at this address belongs to another cluster, {own}.");
             return true;

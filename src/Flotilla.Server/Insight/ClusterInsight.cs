@@ -39,7 +39,7 @@ internal sealed class ClusterInsight
         foreach (var helper in view.Nodes.Where(node => view.IsRouter && node.Alive))
         {
             var ofAll = question with { IsOfAll = true, WaitMs = waitMs * 3 / 4 };
-            if (await AskAsync(helper.Node, new(ofAll), waitMs) is { Traffic: { } all })
+            if (await QueryAsync(helper.Node, new(ofAll), waitMs) is { Traffic: { } all })
             {
                 return all;
             }
@@ -47,9 +47,9 @@ internal sealed class ClusterInsight
 
         var processes = view.Nodes.Select(static node => node.Node).Union([view.Node, .. _served.Inquiries?.Connected ?? []]).Order();
         var parts = new List<TrafficDocument>();
-        foreach (var (process, asked) in processes.Select(process => (process, InsistAsync(process, new(question), waitMs))).ToList())
+        foreach (var (process, requested) in processes.Select(process => (process, InsistAsync(process, new(question), waitMs))).ToList())
         {
-            parts.Add((await asked).Traffic ?? new(0, false, [], [], [], [process.Value]));
+            parts.Add((await requested).Traffic ?? new(0, false, [], [], [], [process.Value]));
         }
 
         return Traffic.Merge(parts, limit);
@@ -114,7 +114,7 @@ internal sealed class ClusterInsight
         var quotas = view.Quotas.All.Where(isWanted).ToList();
         var shards = view.Shards.Where(shard => quotas.Exists(quota => QuotaSums.HasShare(shard, quota))).ToList();
         var leaders = shards.Select(static shard => shard.Leader).Where(static leader => !leader.IsNone).Distinct();
-        var findings = await Task.WhenAll(leaders.Select(leader => AskAsync(leader, new(Quotas: true), waitMs)));
+        var findings = await Task.WhenAll(leaders.Select(leader => QueryAsync(leader, new(Quotas: true), waitMs)));
         return QuotaSums.Of(quotas, shards, [.. findings.SelectMany(static finding => finding.Quotas ?? [])]);
     }
 
@@ -138,7 +138,7 @@ internal sealed class ClusterInsight
     {
         for (; voters.TryPeek(out var voter); voters.Dequeue())
         {
-            if (await AskAsync(voter, new(Sizes: question), PageMs) is { Sizes: { } page })
+            if (await QueryAsync(voter, new(Sizes: question), PageMs) is { Sizes: { } page })
             {
                 return page;
             }
@@ -147,25 +147,25 @@ internal sealed class ClusterInsight
         return null;
     }
 
-    /// <summary>As <see cref="AskAsync"/>, but if the stream breaks because the process is so slow, asks again on the next one.</summary>
+    /// <summary>As <see cref="QueryAsync"/>, but if the stream breaks because the process is so slow, asks again on the next one.</summary>
     private async Task<Finding> InsistAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
         var beganMs = Machine.Current.NowMs;
         var endMs = beganMs + timeoutMs;
-        var finding = await AskAsync(process, inquiry, timeoutMs);
+        var finding = await QueryAsync(process, inquiry, timeoutMs);
 
         // A process that is down, or of a release that can't tell, fails at once.
         var isSlow = Machine.Current.NowMs - beganMs > RetryMs;
         while (isSlow && finding == new Finding() && endMs - Machine.Current.NowMs > RetryMs)
         {
             await Machine.Current.Delay(RetryMs);
-            finding = await AskAsync(process, inquiry, (int)Math.Max(1, endMs - Machine.Current.NowMs));
+            finding = await QueryAsync(process, inquiry, (int)Math.Max(1, endMs - Machine.Current.NowMs));
         }
 
         return finding;
     }
 
-    private async Task<Finding> AskAsync(NodeId process, Inquiry inquiry, int timeoutMs)
+    private async Task<Finding> QueryAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
         if (process == View.Node)
         {
@@ -173,7 +173,7 @@ internal sealed class ClusterInsight
         }
 
         var question = JsonSerializer.SerializeToUtf8Bytes(inquiry, InsightJson.Default.Inquiry);
-        return _served.Inquiries is { } others && await others.AskAsync(process, question, timeoutMs) is { IsEmpty: false } answer
+        return _served.Inquiries is { } others && await others.QueryAsync(process, question, timeoutMs) is { IsEmpty: false } answer
             ? JsonSerializer.Deserialize(answer.Span, InsightJson.Default.Finding)!
             : new();
     }

@@ -77,12 +77,12 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     {
         if (!HasEnded() && !_hasFoundNothing)
         {
-            return await AskAsync(WaitStep.Enter, requestMs: 0);
+            return await RequestAsync(WaitStep.Enter, requestMs: 0);
         }
 
         for (_request = null; !HasEnded();)
         {
-            if ((_request ??= AskAsync(WaitStep.Stay, RequestMs).AsTask()).IsCompleted)
+            if ((_request ??= RequestAsync(WaitStep.Stay, RequestMs).AsTask()).IsCompleted)
             {
                 return await _request;
             }
@@ -111,7 +111,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private bool HasEnded() => _end.Task.IsCompleted || (client.HasEnded && TryEnd(Unblocking.HangUp))
         || (_hasFoundNothing && LeftMs <= 0 && TryEnd(Unblocking.Timeout));
 
-    private ValueTask<Answer> AskAsync(WaitStep step, int requestMs) => client.Served.Gateway.ExecuteAsync(
+    private ValueTask<Answer> RequestAsync(WaitStep step, int requestMs) => client.Served.Gateway.ExecuteAsync(
         new WaitMessage(step, _place, _batch.Value).ToRequest(_batch.Key, _ticket),
         client.Options with { TimeoutMs = requestMs, FailsFast = !_hasFoundNothing });
 

@@ -13,7 +13,7 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 internal static class ConfigSet
 {
-    private const int AskEveryMs = 20;
+    private const int RequestIntervalMs = 20;
 
     private static readonly TimeSpan LongestSpread = TimeSpan.FromSeconds(2);
 
@@ -100,7 +100,7 @@ internal static class ConfigSet
         var began = Machine.Current.GetTimestamp();
         while (!await PubSubCommand.AllNotifyAsync(client, kinds) && Machine.Current.GetElapsedTime(began) < LongestSpread)
         {
-            await Machine.Current.Delay(AskEveryMs);
+            await Machine.Current.Delay(RequestIntervalMs);
         }
 
         return null;

@@ -141,7 +141,7 @@ internal static class InfoCommand
 
             if (polls == 1)
             {
-                reports.Ask();
+                reports.Request();
                 await client.FlushAsync();
             }
 

@@ -42,7 +42,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
             return (known, null);
         }
 
-        var (fields, error) = await AskAsync(client, StoredScripts.Read(sha), isOptional: false);
+        var (fields, error) = await RequestAsync(client, StoredScripts.Read(sha), isOptional: false);
         var found = fields.FindLastIndex(text => !text.IsEmpty && Script.ShaOf(text.Span) == sha);
         return found > 0 ? Remember(await CompileAsync(fields[found])) : (null, error ?? NoScript);
     }
@@ -59,7 +59,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
         if (compiled.Script is { } script && (isLoaded || NowMs >= _retryAtMs))
         {
             var write = StoredScripts.Write(script, isLoaded, $"{Machine.Current.Random.NextInt64():x}");
-            var (_, error) = await AskAsync(client, write, isOptional: !isLoaded);
+            var (_, error) = await RequestAsync(client, write, isOptional: !isLoaded);
             compiled = isLoaded && error is not null ? (null, error) : compiled;
         }
 
@@ -69,7 +69,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
     /// <summary>Removes all scripts of the cluster, or returns the error.</summary>
     public async ValueTask<string?> FlushAsync(RedisClient client)
     {
-        var (_, error) = await AskAsync(client, StoredScripts.Flush(), isOptional: false);
+        var (_, error) = await RequestAsync(client, StoredScripts.Flush(), isOptional: false);
         await Machine.Current.Delay(LeaseMs);
         return error;
     }
@@ -98,7 +98,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
     {
         if (NowMs >= Math.Max(_leaseEndMs, _retryAtMs) && Knows(sha))
         {
-            _ = await AskAsync(client, StoredScripts.Read(null), isOptional: true);
+            _ = await RequestAsync(client, StoredScripts.Read(null), isOptional: true);
         }
 
         return Knows(sha) ? engine.Find(sha) : null;
@@ -112,10 +112,10 @@ internal sealed class KnownScripts(ScriptEngine engine)
         }
     }
 
-    private async ValueTask<(List<ReadOnlyMemory<byte>> Fields, string? Error)> AskAsync(
+    private async ValueTask<(List<ReadOnlyMemory<byte>> Fields, string? Error)> RequestAsync(
         RedisClient client, Command request, bool isOptional)
     {
-        var (askedMs, options) = (NowMs, isOptional ? client.Options with { TimeoutMs = OptionalTimeoutMs } : client.Options);
+        var (requestedMs, options) = (NowMs, isOptional ? client.Options with { TimeoutMs = OptionalTimeoutMs } : client.Options);
         var answer = await client.Served.Gateway.ExecuteAsync(request, options);
         if (answer.Result.Code != ResultCode.Ok)
         {
@@ -133,7 +133,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
                 _known.Clear();
             }
 
-            (_generation, _leaseEndMs, _retryAtMs) = (generation, askedMs + LeaseMs, 0);
+            (_generation, _leaseEndMs, _retryAtMs) = (generation, requestedMs + LeaseMs, 0);
         }
 
         return (fields, null);

@@ -83,11 +83,11 @@ internal static class PubSubCommand
 
     /// <summary>How many times a message on a channel would be delivered at all nodes that answer.</summary>
     public static async Task<int> CountReachedAsync(Subscribers? own, IBroadcast? others, ReadOnlyMemory<byte> channel) =>
-        NumbersIn(await AskAsync(own, others, Topic.Reached, [channel])).Sum();
+        NumbersIn(await RequestAsync(own, others, Topic.Reached, [channel])).Sum();
 
     /// <summary>Whether all nodes with Redis clients that answer have this setting for keyspace notifications.</summary>
     public static async Task<bool> AllNotifyAsync(RedisClient client, KeyEventKinds kinds) =>
-        NumbersIn(await AskAsync(own: null, client.Served.Broadcast, Topic.Notified, [])).All(setting => setting == (int)kinds);
+        NumbersIn(await RequestAsync(own: null, client.Served.Broadcast, Topic.Notified, [])).All(setting => setting == (int)kinds);
 
     private static IEnumerable<int> NumbersIn(List<ReadOnlyMemory<byte>> answers) => answers
         .Where(static answer => answer.Length == sizeof(int)).Select(static answer => BinaryPrimitives.ReadInt32LittleEndian(answer.Span));
@@ -97,7 +97,7 @@ internal static class PubSubCommand
 
     private static async ValueTask CountAsync(RedisClient client, ReadOnlyMemory<byte>[] channels, bool isSharded)
     {
-        var answers = await AskAsync(client, Topic.Counts, Array.ConvertAll(channels, channel => NameOf(channel, isSharded)));
+        var answers = await RequestAsync(client, Topic.Counts, Array.ConvertAll(channels, channel => NameOf(channel, isSharded)));
         _ = answers.RemoveAll(answer => answer.Length != channels.Length * sizeof(int));
         client.Reply.WriteArrayHeader(2 * channels.Length);
         for (var i = 0; i < channels.Length; i++)
@@ -119,7 +119,7 @@ internal static class PubSubCommand
             return;
         }
 
-        var names = (await AskAsync(client, topic, [NameOf(Glob.PrefixOf(pattern), isSharded)])).SelectMany(NamesIn)
+        var names = (await RequestAsync(client, topic, [NameOf(Glob.PrefixOf(pattern), isSharded)])).SelectMany(NamesIn)
             .Where(name => ChannelNames.IsSharded(name.Span) == isSharded).Select(ChannelNames.Shown)
             .Where(name => UserLimits.Allow(client, name, isPattern: topic == Topic.Patterns))
             .Where(name => Glob.Matches(pattern.Span, name.Span)).DistinctBy(Subscribers.NameOf, StringComparer.Ordinal).ToList();
@@ -135,11 +135,11 @@ internal static class PubSubCommand
     }
 
     /// <summary>The answers of the nodes that count for this client.</summary>
-    private static Task<List<ReadOnlyMemory<byte>>> AskAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte>[] names) =>
-        AskAsync(client.Server.Subscribers, client.Ends.IsCluster ? null : client.Served.Broadcast, topic, names);
+    private static Task<List<ReadOnlyMemory<byte>>> RequestAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte>[] names) =>
+        RequestAsync(client.Server.Subscribers, client.Ends.IsCluster ? null : client.Served.Broadcast, topic, names);
 
     /// <summary>The answers of this node and the others. Returns on the thread pool: they may be much work.</summary>
-    private static async Task<List<ReadOnlyMemory<byte>>> AskAsync(
+    private static async Task<List<ReadOnlyMemory<byte>>> RequestAsync(
         Subscribers? own, IBroadcast? others, Topic topic, ReadOnlyMemory<byte>[] names)
     {
         await Task.Yield();
@@ -147,7 +147,7 @@ internal static class PubSubCommand
         question.Write([(byte)topic]);
         Write(question, names);
         var answer = own is null ? default : Answer(own, question.WrittenMemory);
-        return others is null ? [answer] : [answer, .. await others.AskAsync(question.WrittenMemory)];
+        return others is null ? [answer] : [answer, .. await others.RequestAsync(question.WrittenMemory)];
     }
 
     private static void Write(ArrayBufferWriter<byte> to, int number)

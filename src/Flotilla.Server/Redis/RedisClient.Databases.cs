@@ -43,7 +43,7 @@ internal sealed partial class RedisClient
     /// <summary>Returns to the database of a new connection.</summary>
     public void ResetDatabase() => (DatabaseNumber, _signedIn) = (0, default);
 
-    private string? ClusterPortRefusal(RedisCommand entry) => entry.AsksShards && UserDatabase is { } database
+    private string? ClusterPortRefusal(RedisCommand entry) => entry.QueriesShards && UserDatabase is { } database
         ? $"ERR user {User} has the database {database.Name}, and the cluster port has only the sharded one: use the port of --resp"
         : null;
 }

@@ -210,7 +210,7 @@ internal sealed partial class RedisClient
         }
 
         // The gate writes the audit log. In mode log the command goes on, and one that needs a right is written down later.
-        if (gate.Mode == AuthMode.On || !(entry.AsksShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
+        if (gate.Mode == AuthMode.On || !(entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
         {
             _ = gate.Check(_caller!, right: null, entry.Name);
         }
@@ -221,7 +221,7 @@ internal sealed partial class RedisClient
     // MULTI is never refused for this: the commands behind it would be carried out one by one.
     private string? LoadRefusal(RedisCommand entry)
     {
-        if (_permit.IsFree || !entry.AsksShards)
+        if (_permit.IsFree || !entry.QueriesShards)
         {
             return null;
         }

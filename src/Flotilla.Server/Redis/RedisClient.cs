@@ -374,7 +374,7 @@ internal sealed partial class RedisClient : IDisposable
         }
         else if (!isQueued)
         {
-            if (entry!.AsksShards || entry.Name == "pubsub")
+            if (entry!.QueriesShards || entry.Name == "pubsub")
             {
                 await FlushAsync(); // Finished replies must not wait for a shard or another node.
             }

@@ -57,7 +57,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         : Flags.Contains("write") || Name == "exec" ? CommandClass.Write : CommandClass.Other;
 
     /// <summary>It asks shards, so it may have to wait for one.</summary>
-    public bool AsksShards =>
+    public bool QueriesShards =>
         Class != CommandClass.Other || IsListing || Name is "watch" or "wait" or "script|load" or "script|exists" or "script|flush";
 
     /// <summary>Whether the command is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>

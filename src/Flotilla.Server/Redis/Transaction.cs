@@ -359,7 +359,7 @@ internal sealed class Transaction
     private static string Aborted(string error) => RedisErrors.Discarded + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
     // Shards of earlier levels take a lack of room for the replies of several slots as a conflict.
-    private static bool CanAskForRoom(RedisClient client, Kept[] data) =>
+    private static bool CanRequestSpace(RedisClient client, Kept[] data) =>
         data.SelectMany(static one => one.Data!.KeysOf(DataRequests.ArgumentsOf(one.Command)))
             .All(key => client.LevelOf(Slot.Of(key.Span)) >= FormatLevel.EntryLimits);
 
@@ -379,7 +379,7 @@ internal sealed class Transaction
         var writes = Array.Exists(data, static one => one.Data!.IsWrite);
         var valueBytes = LongReplies.BytesOf(client, data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command)));
         var room = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
-        var firstHead = writes && (slot is not null || CanAskForRoom(client, data)) ? head with { ReplyBytes = room } : head;
+        var firstHead = writes && (slot is not null || CanRequestSpace(client, data)) ? head with { ReplyBytes = room } : head;
         var batch = RedisBatch.Of(commands, watched, firstHead);
         var answer = !writes || await LongReplies.TryReserveForWriteAsync(client, valueBytes)
             ? await client.Served.Gateway.ExecuteAsync(batch, DataRequests.OptionsFor(client, in batch))

@@ -7,7 +7,7 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Requests;
 
 /// <summary>Sends a command to a Redis, a cluster or a backup. The reply has the shape of RESP2.</summary>
-internal delegate Task<RespReply> AskRedis(ReadOnlyMemory<byte>[] command);
+internal delegate Task<RespReply> RedisCall(ReadOnlyMemory<byte>[] command);
 
 /// <summary>Some elements of a collection, as Redis commands read them.</summary>
 /// <param name="Elements">Each as the arguments that add it: an item or member; name and value; score and member; id and fields.</param>
@@ -45,10 +45,10 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
     };
 
     /// <summary>Reads about so many elements, or fewer if they are too long for one reply.</summary>
-    public static async Task<ElementPage> ReadAsync(AskRedis ask, RecordType type, ReadOnlyMemory<byte> key, string cursor, int count)
+    public static async Task<ElementPage> ReadAsync(RedisCall send, RecordType type, ReadOnlyMemory<byte> key, string cursor, int count)
     {
         var end = NumberOf(cursor) + (ulong)count;
-        var reply = await ask(type switch
+        var reply = await send(type switch
         {
             RecordType.List => Command("LRANGE", key, $"{cursor} {end - 1}"),
             RecordType.SortedSet => Command("ZRANGE", key, $"{cursor} {end - 1} WITHSCORES"),
@@ -57,7 +57,7 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
         });
         if (reply.Kind == RespReplyKind.Error)
         {
-            return count > 1 ? await ReadAsync(ask, type, key, cursor, Math.Max(1, count / 8)) : new([], null, reply);
+            return count > 1 ? await ReadAsync(send, type, key, cursor, Math.Max(1, count / 8)) : new([], null, reply);
         }
 
         var items = reply.Items;

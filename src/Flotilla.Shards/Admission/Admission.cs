@@ -229,7 +229,7 @@ public sealed class Admission : ReplicaPart
         {
             Output.Replies.Add((id, refusal));
         }
-        else if (_waiters.Ask(id, in request, Cap(deadline, clock.Now), clock) is { } code)
+        else if (_waiters.SendRequest(id, in request, Cap(deadline, clock.Now), clock) is { } code)
         {
             Output.Refuse(id, code);
         }

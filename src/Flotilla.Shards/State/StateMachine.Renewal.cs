@@ -23,9 +23,10 @@ public sealed partial class StateMachine
     // A configuration that begins a recovery. No other entry of this log has such a term (Raft.Recovery.cs).
     private IEnumerable<Pause> RenewAfterRecovery(Entry entry, Configuration configuration)
     {
-        if (configuration.Level >= FormatLevel.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } askedMs)
+        if (configuration.Level >= FormatLevel.Renewal && Raft.Raft.RecoveredAtMs(LastTerm, entry.Term) is { } requestedMs)
         {
-            var renewal = Renewal.Next(Epochs.State.ModeEpoch, 0, entry.Term.Value, Math.Max(Ownership.Time.ToWall(LogTimeMs), askedMs));
+            var renewal =
+                Renewal.Next(Epochs.State.ModeEpoch, 0, entry.Term.Value, Math.Max(Ownership.Time.ToWall(LogTimeMs), requestedMs));
             foreach (var pause in configuration.Confirmed is { } confirmed ? Rename(confirmed, renewal) : [])
             {
                 yield return pause;

@@ -10,7 +10,7 @@ namespace Flotilla.Wire.Peers;
 /// <param name="Version">The protocol version.</param>
 /// <param name="Node">The new node.</param>
 /// <param name="Incarnation">The new node's data directory.</param>
-public sealed record JoinAsk(uint Version, NodeId Node, Incarnation Incarnation)
+public sealed record JoinRequestMessage(uint Version, NodeId Node, Incarnation Incarnation)
 {
     /// <summary>The release of the new node.</summary>
     public Release Release { get; init; } = Release.Own;
@@ -53,7 +53,7 @@ public sealed record JoinAnswer(
 /// <param name="Node">The node that the operator named.</param>
 /// <param name="Caller">The member.</param>
 /// <param name="Cluster">The member's cluster.</param>
-public sealed record AdoptAsk(uint Version, NodeId Node, NodeId Caller, JoinAnswer Cluster);
+public sealed record AdoptRequestMessage(uint Version, NodeId Node, NodeId Caller, JoinAnswer Cluster);
 
 /// <summary>
 /// Encodes and decodes the calls <c>Join</c> and <c>Adopt</c>, by which a node joins a cluster. Checks everything that it reads,
@@ -70,17 +70,17 @@ public static class JoinCodec
     private const int MaxNodes = 10_000;
 
     /// <summary>Encodes a new node's request.</summary>
-    public static Proto.JoinRequest ToProto(JoinAsk ask)
+    public static Proto.JoinRequest ToProto(JoinRequestMessage request)
     {
-        ArgumentNullException.ThrowIfNull(ask);
+        ArgumentNullException.ThrowIfNull(request);
         return new Proto.JoinRequest
         {
-            ProtocolVersion = ask.Version,
-            NodeId = ask.Node.Value,
-            Incarnation = ask.Incarnation.Value,
-            OldestLevel = (uint)ask.Release.Oldest,
-            NewestLevel = (uint)ask.Release.Newest,
-            Release = ask.Release.Name,
+            ProtocolVersion = request.Version,
+            NodeId = request.Node.Value,
+            Incarnation = request.Incarnation.Value,
+            OldestLevel = (uint)request.Release.Oldest,
+            NewestLevel = (uint)request.Release.Newest,
+            Release = request.Release.Name,
         };
     }
 
@@ -109,10 +109,10 @@ public static class JoinCodec
 
     /// <summary>Decodes a new node's request.</summary>
     /// <exception cref="PeerFormatException">The request is invalid.</exception>
-    public static JoinAsk FromProto(Proto.JoinRequest proto)
+    public static JoinRequestMessage FromProto(Proto.JoinRequest proto)
     {
         ArgumentNullException.ThrowIfNull(proto);
-        return new JoinAsk(proto.ProtocolVersion, Check.Node(proto.NodeId), new Incarnation(proto.Incarnation))
+        return new JoinRequestMessage(proto.ProtocolVersion, Check.Node(proto.NodeId), new Incarnation(proto.Incarnation))
         {
             Release = HelloCodec.ReleaseOf(proto.OldestLevel, proto.NewestLevel, proto.Release),
         };
@@ -149,25 +149,25 @@ public static class JoinCodec
     }
 
     /// <summary>Encodes an invitation.</summary>
-    public static Proto.AdoptRequest ToProto(AdoptAsk ask)
+    public static Proto.AdoptRequest ToProto(AdoptRequestMessage request)
     {
-        ArgumentNullException.ThrowIfNull(ask);
+        ArgumentNullException.ThrowIfNull(request);
         return new Proto.AdoptRequest
         {
-            ProtocolVersion = ask.Version,
-            NodeId = ask.Node.Value,
-            Caller = ask.Caller.Value,
-            Cluster = ToProto(ask.Cluster),
+            ProtocolVersion = request.Version,
+            NodeId = request.Node.Value,
+            Caller = request.Caller.Value,
+            Cluster = ToProto(request.Cluster),
         };
     }
 
     /// <summary>Decodes an invitation.</summary>
     /// <exception cref="PeerFormatException">The invitation is invalid.</exception>
-    public static AdoptAsk FromProto(Proto.AdoptRequest proto)
+    public static AdoptRequestMessage FromProto(Proto.AdoptRequest proto)
     {
         ArgumentNullException.ThrowIfNull(proto);
         Check.That(proto.Cluster is not null, "an adoption names no cluster");
-        return new AdoptAsk(proto.ProtocolVersion, Check.Node(proto.NodeId), Check.Node(proto.Caller), FromProto(proto.Cluster));
+        return new AdoptRequestMessage(proto.ProtocolVersion, Check.Node(proto.NodeId), Check.Node(proto.Caller), FromProto(proto.Cluster));
     }
 
     private static Proto.JoinNode Member(ClusterMember member) => new() { NodeId = member.Node.Value, RpcAddress = member.Rpc };

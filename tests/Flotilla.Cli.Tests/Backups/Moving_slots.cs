@@ -47,11 +47,11 @@ public sealed class Moving_slots
         var moving = SlotSet.Of([Slot.Of("goes"u8)]);
         await using var server = await ScriptedServer.StartAsync();
         server.Status = Cluster(server);
-        var asked = new ConcurrentQueue<int>();
+        var requested = new ConcurrentQueue<int>();
         server.Backup = shard =>
         {
-            asked.Enqueue(shard);
-            return (shard, asked.Count(s => s == shard)) switch
+            requested.Enqueue(shard);
+            return (shard, requested.Count(s => s == shard)) switch
             {
                 // The shard is read before the slot arrives, after the slot has left, and once more.
                 (1, 1) => Samples.Sent(1, Samples.ImageOf(1000, Low.Except(moving), Samples.Put("b", "old"))),
@@ -63,7 +63,7 @@ public sealed class Moving_slots
         var backup = await Terminal.RunAsync(["backup", file], server.Env);
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Contains("3 records of 2 shards", backup.Err, StringComparison.Ordinal);
-        Assert.Equal([1, 2, 1], asked);
+        Assert.Equal([1, 2, 1], requested);
         var (summary, records) = await Samples.ReadAsync(file);
         Assert.Equal((3L, 2), (summary.Records, summary.Shards));
         Assert.Equal(["a=2", "b=new", "goes=here"], records.Select(static r => $"{r.Key}={r.Value.Value}"));

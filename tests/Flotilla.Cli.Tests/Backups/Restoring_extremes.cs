@@ -79,9 +79,9 @@ public sealed class Restoring_extremes : IAsyncDisposable
         var said = await RunAsync(1, "restore", _file);
         Assert.All(["text", "list", "s"], key => Assert.Matches($" {key}: .*1001 bytes.*--max-value", said));
         Assert.Matches($"{Text(51)}: .*--max-key", said);
-        Assert.Equal(":0", await _redis!.AskAsync("DBSIZE"));
+        Assert.Equal(":0", await _redis!.CallAsync("DBSIZE"));
         await RunAsync(8, "restore", _file, "--skip-refused");
-        Assert.Equal(":1", await _redis.AskAsync("DBSIZE"));
+        Assert.Equal(":1", await _redis.CallAsync("DBSIZE"));
     }
 
     [Fact]
@@ -193,7 +193,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
         var replies = new List<string>();
         foreach (var command in commands)
         {
-            var reply = (await _redis!.AskAsync(command.Split(' ')))!;
+            var reply = (await _redis!.CallAsync(command.Split(' ')))!;
             Assert.False(reply.StartsWith('-'), $"command {replies.Count}: {reply}");
             replies.Add(Regex.Replace(reply, @"(?:seen|active)-time :-?\d+", "", default, Regex.InfiniteMatchTimeout));
         }

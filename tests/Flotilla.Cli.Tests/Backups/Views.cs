@@ -18,14 +18,14 @@ public sealed class Views
         var shard = new ShardDocument(1, "active", "raft", "n1", 1, ["n1"], [], [], 8192, [], "1") { FormatLevel = 8 };
         NodeDocument[] nodes = [new("n1", server.Address.ToString(), null, null, true)];
         server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
-        var asked = new ConcurrentQueue<string>();
+        var requested = new ConcurrentQueue<string>();
         server.BackupView = request =>
         {
-            asked.Enqueue(request);
+            requested.Enqueue(request);
             return request switch
             {
                 "POST" =>
-                    Samples.Bytes($$"""{"view":"{{asked.Count}}","shards":[{"shard":1,"nodes":["n1"]},{"shard":2,"nodes":["n1"]}]}"""),
+                    Samples.Bytes($$"""{"view":"{{requested.Count}}","shards":[{"shard":1,"nodes":["n1"]},{"shard":2,"nodes":["n1"]}]}"""),
                 "GET?shard=1&view=1&node=n1" => Samples.Sent(1, Samples.ImageOf(1000, low, Samples.Put("b", "old"))),
                 "GET?shard=1&view=5&node=n1" => Samples.Sent(1, Samples.ImageOf(2000, low, Samples.Put("b", "new"))),
                 "GET?shard=2&view=5&node=n1" => Samples.Sent(2, Samples.ImageOf(2000, SlotSet.All.Except(low), Samples.Put("a", "new"))),
@@ -36,7 +36,7 @@ public sealed class Views
         var backup = await Terminal.RunAsync(["backup", file], server.Env);
         Assert.True(backup.Exit == 0, backup.Err);
         Assert.Equal(["new", "new"], (await Samples.ReadAsync(file)).Records.Select(static record => record.Value.Value));
-        Assert.Equal(["DELETE?view=1", "DELETE?view=5"], asked.Where(static request => request[0] == 'D'));
+        Assert.Equal(["DELETE?view=1", "DELETE?view=5"], requested.Where(static request => request[0] == 'D'));
     }
 
     [Fact]

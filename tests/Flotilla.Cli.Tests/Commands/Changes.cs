@@ -46,7 +46,7 @@ public sealed class Changes
     [InlineData("PUT /config/mode?waitSeconds=1", "all shards: mode sync", "mode", "sync")]
     [InlineData("PUT /config/mode?waitSeconds=1", "shard 2: mode raft", "mode", "raft", "--shard", "2")]
     [InlineData("PUT /config/mode?waitSeconds=1", "all shards: mode quorum", "mode", "quorum", "--force")]
-    public async Task A_change_is_followed_to_its_end_and_says_how_it_stands(string asked, string done, params string[] words)
+    public async Task A_change_is_followed_to_its_end_and_says_how_it_stands(string requested, string done, params string[] words)
     {
         await using var server = await ScriptedServer.StartAsync();
         server.Changes.Enqueue(new ChangeDocument("n4", false, [new(1, false, "under way"), new(2, true, "was done before")]));
@@ -55,7 +55,7 @@ public sealed class Changes
         var result = await Terminal.RunAsync([.. words, "--endpoint", server.Url]);
         Assert.Equal((0, done + "\n"), (result.Exit, result.Out));
         Assert.Equal("shard 1: under way\nshard 2: was done before\nshard 1: done at last\n", result.Err);
-        Assert.All(server.Requests.Where(static r => r.Target != "/config"), r => Assert.Equal(asked, $"{r.Method} {r.Target}"));
+        Assert.All(server.Requests.Where(static r => r.Target != "/config"), r => Assert.Equal(requested, $"{r.Method} {r.Target}"));
     }
 
     [Fact]

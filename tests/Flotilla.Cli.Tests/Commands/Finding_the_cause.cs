@@ -16,15 +16,15 @@ public sealed class Finding_the_cause
 
         // The application uses another node than the operator. On a fast machine its script stays below the usual threshold.
         using var redis = await RedisConnection.OpenAsync(cluster.Nodes[1].Resp!.Value);
-        Assert.Equal("+OK", await redis.AskAsync("CLIENT", "SETNAME", "checkout"));
-        Assert.Equal("+OK", await redis.AskAsync("SET", "stock:42", "secret"));
+        Assert.Equal("+OK", await redis.CallAsync("CLIENT", "SETNAME", "checkout"));
+        Assert.Equal("+OK", await redis.CallAsync("SET", "stock:42", "secret"));
         for (var i = 0; i < 600; i++)
         {
-            _ = await redis.AskAsync("GET", i % 2 == 0 ? "stock:42" : $"user:{i}");
+            _ = await redis.CallAsync("GET", i % 2 == 0 ? "stock:42" : $"user:{i}");
         }
 
-        Assert.Equal("+OK", await redis.AskAsync("CONFIG", "SET", "slowlog-log-slower-than", "1000"));
-        _ = await redis.AskAsync("EVAL", Script, "1", "report", "secret");
+        Assert.Equal("+OK", await redis.CallAsync("CONFIG", "SET", "slowlog-log-slower-than", "1000"));
+        _ = await redis.CallAsync("EVAL", Script, "1", "report", "secret");
 
         var said = await FollowAsync(cluster, redis);
         Assert.EndsWith("\tstock:42", said["hot-keys"].Split('\n')[1], StringComparison.Ordinal);
@@ -63,7 +63,7 @@ public sealed class Finding_the_cause
             else if (words is ["redis-cli", var rest] && rest.Split(' ', 3) is ["-p", _, var command])
             {
                 var sha = Regex.Match(said["slowlog"], "[0-9a-f]{40}", RegexOptions.NonBacktracking).Value;
-                said[command] = (await redis.AskAsync(command.Replace("\"$SHA\"", sha, StringComparison.Ordinal).Split(' ')))!;
+                said[command] = (await redis.CallAsync(command.Replace("\"$SHA\"", sha, StringComparison.Ordinal).Split(' ')))!;
             }
         }
 

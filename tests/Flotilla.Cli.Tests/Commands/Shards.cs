@@ -13,14 +13,14 @@ public sealed class Shards
         "shard 4 is joining, created at n2",
         "add-shard", "4", "127.0.0.1:8002")]
     [InlineData("GET /removeshard?shardID=4", "shard 4 is leaving", "remove-shard", "4")]
-    public async Task A_shard_is_added_or_removed_and_the_command_says_what_it_is_now(string asked, string said, params string[] words)
+    public async Task A_shard_is_added_or_removed_and_the_command_says_what_it_is_now(string requested, string said, params string[] words)
     {
         await using var server = await ScriptedServer.StartAsync();
         server.Life = words[0] == "add-shard" ? server.Life : new(4, "leaving", null, "it still owns 3378 slots");
         var result = await Terminal.RunAsync([.. words, "--endpoint", server.Url]);
         Assert.Equal((0, said + "\n", ""), (result.Exit, result.Out, result.Err));
         var request = Assert.Single(server.Requests);
-        Assert.Equal(asked, $"{request.Method} {request.Target}");
+        Assert.Equal(requested, $"{request.Method} {request.Target}");
         var json = JsonDocument.Parse((await Terminal.RunAsync([.. words, "--endpoint", server.Url, "--output", "json"])).Out).RootElement;
         Assert.Equal((4, server.Life.State), (json.GetProperty("shard").GetInt32(), json.GetProperty("state").GetString()));
     }

@@ -27,7 +27,7 @@ public sealed class Unanswered_nodes : IDisposable
     [Fact]
     public async Task A_node_that_the_cluster_hears_and_that_stays_silent_may_be_overloaded()
     {
-        var answer = await AskAsync(isHeard: true, TimeSpan.Zero);
+        var answer = await RequestAsync(isHeard: true, TimeSpan.Zero);
         Assert.Contains("It may be overloaded", answer.Problem!.Text, StringComparison.Ordinal);
     }
 
@@ -37,13 +37,13 @@ public sealed class Unanswered_nodes : IDisposable
         using var theirs = new TestCertificates();
         var folder = theirs.Node("node:n2", "127.0.0.1");
         using var certificate = X509Certificate2.CreateFromPemFile(Path.Join(folder, "node.crt"), Path.Join(folder, "node.key"));
-        var asked = AskAsync(isHeard: false, TimeSpan.FromMinutes(1));
+        var requested = RequestAsync(isHeard: false, TimeSpan.FromMinutes(1));
         using var connection = await _node.AcceptTcpClientAsync(TestContext.Current.CancellationToken);
         await using var tls = new SslStream(connection.GetStream());
         await tls.AuthenticateAsServerAsync(certificate).ConfigureAwait(
             ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
 
-        var answer = await asked;
+        var answer = await requested;
         Assert.True(answer.Runs, answer.Refusal);
         Assert.Equal(StatusProblem.Bad, answer.Problem!.Level);
         Assert.Contains("Give it a new certificate", answer.Problem.Text, StringComparison.Ordinal);
@@ -57,16 +57,16 @@ public sealed class Unanswered_nodes : IDisposable
         Assert.True(HostPort.TryParse($"{Loopback.Closed}", out var endpoint, out _));
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [endpoint] });
         var node = new NodeDocument("n1", $"{running.Nodes[0].Http}", Rpc: null, Resp: null, Alive: false);
-        var answer = await NodeAnswer.AskAsync(client, clusterId, node, TimeSpan.FromMinutes(1), TestContext.Current.CancellationToken);
+        var answer = await NodeAnswer.QueryAsync(client, clusterId, node, TimeSpan.FromMinutes(1), TestContext.Current.CancellationToken);
         Assert.Equal(isOfThisCluster, answer.Runs);
         Assert.Equal(isOfThisCluster, answer.Problem is null);
     }
 
-    private async Task<NodeAnswer> AskAsync(bool isHeard, TimeSpan allowed)
+    private async Task<NodeAnswer> RequestAsync(bool isHeard, TimeSpan allowed)
     {
         Assert.True(HostPort.TryParse($"{Loopback.Closed}", out var endpoint, out _));
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [endpoint], Credentials = _ours.Client() });
         var node = new NodeDocument("n2", $"{_node.LocalEndpoint}", Rpc: null, Resp: null, isHeard);
-        return await NodeAnswer.AskAsync(client, "00000000000000c1", node, allowed, TestContext.Current.CancellationToken);
+        return await NodeAnswer.QueryAsync(client, "00000000000000c1", node, allowed, TestContext.Current.CancellationToken);
     }
 }

@@ -37,7 +37,7 @@ public sealed class Users
         "all tokens of ann have ended, and its certificates are refused: make a new one with flotilla cert user\n",
         "revoke ann --certificates")]
     [InlineData("DELETE /users/a%3Fb", "", "", "a?b is removed\n", "remove a?b")]
-    public async Task Each_step_is_one_request(string asked, string body, string answer, string said, string words)
+    public async Task Each_step_is_one_request(string requested, string body, string answer, string said, string words)
     {
         await using var server = await ScriptedServer.StartAsync();
         server.Other = _ => answer;
@@ -45,7 +45,7 @@ public sealed class Users
         Assert.Equal((0, said), (result.Exit, result.Out));
         Assert.DoesNotContain("secret", result.Err, StringComparison.Ordinal);
         var request = Assert.Single(server.Requests);
-        Assert.Equal((asked, body), ($"{request.Method} {request.Target}", Encoding.UTF8.GetString(request.Body)));
+        Assert.Equal((requested, body), ($"{request.Method} {request.Target}", Encoding.UTF8.GetString(request.Body)));
         if (words is "list" or "token ann")
         {
             Assert.Equal(answer + "\n", (await RunAsync(server, words + " --output json")).Out);

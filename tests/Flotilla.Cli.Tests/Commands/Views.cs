@@ -204,9 +204,9 @@ public sealed class Views
     public async Task Monitor_writes_lines_and_goes_on_through_an_outage()
     {
         await using var server = await ClusterAsync();
-        var asked = 0;
+        var requested = 0;
         server.Script = seen =>
-            seen.Target == "/status" && Interlocked.Increment(ref asked) == 2
+            seen.Target == "/status" && Interlocked.Increment(ref requested) == 2
                 ? new Twist.Refuse(400, "scripted")
                 : null;
         var result = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "3");
@@ -223,9 +223,9 @@ public sealed class Views
     public async Task Entries_from_before_a_silence_are_no_rate()
     {
         await using var server = await ClusterAsync();
-        var asked = 0;
+        var requested = 0;
         server.Script = seen =>
-            seen.Target.StartsWith("/raft/status", StringComparison.Ordinal) && Interlocked.Increment(ref asked) <= 1
+            seen.Target.StartsWith("/raft/status", StringComparison.Ordinal) && Interlocked.Increment(ref requested) <= 1
                 ? new Twist.Refuse(400, "scripted")
                 : null;
         var result = await Terminal.RunAsync("monitor", "--endpoint", server.Url, "--count", "2", "--output", "json");

@@ -38,7 +38,7 @@ public sealed class Running : IDisposable
         using (var sentinel = await RedisConnection.OpenAsync(redis + 201))
         {
             await Eventually.IsTrueAsync(
-                async () => await sentinel.AskAsync("SENTINEL", "get-master-addr-by-name", "mymaster") == $"*[$127.0.0.1 ${redis + 3}]",
+                async () => await sentinel.CallAsync("SENTINEL", "get-master-addr-by-name", "mymaster") == $"*[$127.0.0.1 ${redis + 3}]",
                 "the Sentinel names the second node that serves Redis clients");
         }
 

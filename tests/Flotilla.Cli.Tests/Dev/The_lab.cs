@@ -18,15 +18,15 @@ public sealed class The_lab
         await using var clients = new LabClients(options);
         await using var door = await LabServer.StartAsync(new ChaosLab(cluster, clients), clients, static () => [], [], isSecure);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{door.Address}") };
-        Assert.Equal(isSecure ? HttpStatusCode.Unauthorized : HttpStatusCode.OK, await AskAsync(null));
+        Assert.Equal(isSecure ? HttpStatusCode.Unauthorized : HttpStatusCode.OK, await RequestAsync(null));
         Assert.Equal(isSecure, door.Key is not null);
         if (isSecure)
         {
-            Assert.Equal(HttpStatusCode.Unauthorized, await AskAsync("Bearer wrong"));
-            Assert.Equal(HttpStatusCode.OK, await AskAsync($"Bearer {door.Key}"));
+            Assert.Equal(HttpStatusCode.Unauthorized, await RequestAsync("Bearer wrong"));
+            Assert.Equal(HttpStatusCode.OK, await RequestAsync($"Bearer {door.Key}"));
         }
 
-        async Task<HttpStatusCode> AskAsync(string? authorization)
+        async Task<HttpStatusCode> RequestAsync(string? authorization)
         {
             using var request = new HttpRequestMessage(HttpMethod.Post, "/lab/clients?count=0");
             request.Headers.TryAddWithoutValidation("Authorization", authorization);

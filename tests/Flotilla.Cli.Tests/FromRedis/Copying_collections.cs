@@ -44,7 +44,7 @@ public sealed class Copying_collections : CopyTest
         ];
         foreach (var read in reads)
         {
-            Assert.Equal(WithoutTree(await Redis.DoAsync(read)), WithoutTree(await client.AskAsync(read.Split(' '))));
+            Assert.Equal(WithoutTree(await Redis.DoAsync(read)), WithoutTree(await client.CallAsync(read.Split(' '))));
         }
 
         var first = await SucceedAsync($"backup --verify {PathOf("first")}");

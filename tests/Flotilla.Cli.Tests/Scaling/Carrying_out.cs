@@ -33,7 +33,7 @@ public sealed class Carrying_out
             () => cluster.Shards == 5, $"echo \"$FLOTILLA_NODES\" >>'{called}'; printf '%s\\n' >>'{called}'");
         Assert.Equal("5\n5\n", await File.ReadAllTextAsync(called, TestContext.Current.CancellationToken));
         Assert.Equal(
-            ["/addshard?shardID=4&shardAddress=127.0.0.1%3A8004", "/addshard?shardID=5&shardAddress=127.0.0.1%3A8005"], cluster.Asked);
+            ["/addshard?shardID=4&shardAddress=127.0.0.1%3A8004", "/addshard?shardID=5&shardAddress=127.0.0.1%3A8005"], cluster.Requested);
         const string Why = "5 nodes and 5 shards are wanted: at least 4500 requests a second for 10s, and 1000 are enough for a node.";
         Assert.Contains("autoscale: " + Why, said, StringComparison.Ordinal);
         Assert.Equal(Why, cluster.Notes[0]);
@@ -45,7 +45,7 @@ public sealed class Carrying_out
         await using var cluster = await MadeUp.StartAsync("");
         var said = await cluster.ScaleAsync(() => cluster.Looks > 5, command: null);
         Assert.Contains("5 nodes and 5 shards are wanted", Assert.Single(said.TrimEnd().Split('\n')), StringComparison.Ordinal);
-        Assert.Empty(cluster.Asked);
+        Assert.Empty(cluster.Requested);
     }
 
     [Fact]
@@ -152,7 +152,7 @@ public sealed class Carrying_out
 
         public int Looks { get; private set; }
 
-        public List<string> Asked { get; } = [];
+        public List<string> Requested { get; } = [];
 
         public List<string> Notes { get; } = [];
 
@@ -209,7 +209,7 @@ public sealed class Carrying_out
                     await context.Response.WriteAsync("{}");
                     break;
                 default:
-                    Asked.Add(target);
+                    Requested.Add(target);
                     Shards++;
                     var life = new ShardLifeDocument(Shards, "joining", null, null);
                     await context.Response.WriteAsync(JsonSerializer.Serialize(life, DocumentsJson.Default.ShardLifeDocument));

@@ -82,17 +82,17 @@ internal sealed class CollectionLoad : IAsyncDisposable
     // A write without an answer may have taken effect, but only once, and in all collections.
     private static async Task CheckAsync(Writer writer, RedisConnection connection)
     {
-        Assert.Equal("+OK", await connection.AskAsync("SELECT", $"{writer.Database}"));
+        Assert.Equal("+OK", await connection.CallAsync("SELECT", $"{writer.Database}"));
         var list = await NumbersAsync($"LRANGE {writer.Name}list 0 -1");
         Assert.All(writer.Positions, written => Assert.Equal(written.Key, list.ElementAtOrDefault(written.Value)));
-        Assert.Equal($"${list.Length}", await connection.AskAsync("GET", $"{writer.Name}count"));
+        Assert.Equal($"${list.Length}", await connection.CallAsync("GET", $"{writer.Name}count"));
         Assert.Equal(list.Order(), (await NumbersAsync($"SMEMBERS {writer.Name}set")).Order());
         Assert.Equal(list.Order(), (await NumbersAsync($"HVALS {writer.Name}hash")).Order());
         Assert.Equal(list.Order(), await NumbersAsync($"ZRANGE {writer.Name}zset 0 -1"));
-        var entries = (await connection.AskWordsAsync($"XRANGE {writer.Name}stream - +")).Chunk(3);
+        var entries = (await connection.CallWordsAsync($"XRANGE {writer.Name}stream - +")).Chunk(3);
         Assert.Equal(list, entries.Select(static entry => int.Parse(entry[2])));
 
-        async Task<int[]> NumbersAsync(string command) => Array.ConvertAll(await connection.AskWordsAsync(command), int.Parse);
+        async Task<int[]> NumbersAsync(string command) => Array.ConvertAll(await connection.CallWordsAsync(command), int.Parse);
     }
 
     /// <summary>Returns the first error, or else the last reply. Null if the connection has failed.</summary>
@@ -104,7 +104,7 @@ internal sealed class CollectionLoad : IAsyncDisposable
             string? reply = null;
             foreach (var command in commands)
             {
-                reply = await connection.AskAsync(command);
+                reply = await connection.CallAsync(command);
                 if (reply is null or ['-', ..])
                 {
                     break;

@@ -43,7 +43,7 @@ public abstract class DistributedCacheContract : Contract<IDistributedCache>
         protected override async Task StoreOtherTypeAsync(string key)
         {
             using var redis = await RedisConnection.OpenAsync(shared.RedisPort);
-            await redis.AskAsync("HSET", key, "data", "x");
+            await redis.CallAsync("HSET", key, "data", "x");
         }
     }
 

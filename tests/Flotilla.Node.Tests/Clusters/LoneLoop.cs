@@ -110,7 +110,7 @@ internal sealed class LoneLoop : IDisposable
     }
 
     public static LocalAttempt Call(Command command, ScanRequest? page = null) =>
-        new(new Calls.Ask(command, default, Stale: false, Forward: true, NodeClock.Now.PlusMs(60_000)) { Page = page });
+        new(new Calls.ReplicaRequest(command, default, Stale: false, Forward: true, NodeClock.Now.PlusMs(60_000)) { Page = page });
 
     public void Dispose() => _ = StopAsync();
 

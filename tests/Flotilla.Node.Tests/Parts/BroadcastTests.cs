@@ -97,7 +97,7 @@ public sealed class BroadcastTests
     {
         var world = new BroadcastWorld(2);
         world[2].IsFrozen = true;
-        _ = world[1].Broadcast.AskAsync(new byte[1]).AsTask();
+        _ = world[1].Broadcast.RequestAsync(new byte[1]).AsTask();
         world.Pass(OpenQuestions.ChecksOfSilent);
         _ = world[1].PublishAsync("a");
         world[2].IsFrozen = false;
@@ -226,10 +226,10 @@ public sealed class BroadcastTests
         var world = new BroadcastWorld(3, EarlierRelease);
         var link = world[1].LinkTo(world[3]);
         link.IsSlow = true;
-        var (published, asked) = (world[1].PublishAsync("a"), world[1].Broadcast.AskAsync(new byte[1]).AsTask());
+        var (published, requested) = (world[1].PublishAsync("a"), world[1].Broadcast.RequestAsync(new byte[1]).AsTask());
         world.Settle();
         Assert.Equal(2, Assert.Single(await published));
-        Assert.Single(await asked);
+        Assert.Single(await requested);
 
         link.IsSlow = false;
         world.Settle();
@@ -243,10 +243,10 @@ public sealed class BroadcastTests
         var world = new BroadcastWorld(2);
         var question = new byte[(17 * MiB) + 1];
         new Random(1).NextBytes(question);
-        var asked = world[1].Broadcast.AskAsync(question).AsTask();
+        var requested = world[1].Broadcast.RequestAsync(question).AsTask();
         _ = world[1].PublishAsync("a");
         world.Settle();
-        Assert.True(Assert.Single(await asked).Span.SequenceEqual(question));
+        Assert.True(Assert.Single(await requested).Span.SequenceEqual(question));
         Assert.Equal("a", world[2].Seen);
     }
 

@@ -23,17 +23,17 @@ internal sealed class FakeGateway : IDisposable
 
     public async Task<Outcome> RunAsync(Command command, int timeoutMs)
     {
-        var call = new WriteCall(_book, Asked(command, timeoutMs));
+        var call = new WriteCall(_book, Requested(command, timeoutMs));
         await Runner.RunAsync(call);
         return call.Outcome;
     }
 
     public async Task<Outcome[]> RunAsync(IEnumerable<Command> commands, int timeoutMs)
     {
-        var batch = new CallBatch(_book, Asked(default, timeoutMs), inDoubt: false, expected: 1);
+        var batch = new CallBatch(_book, Requested(default, timeoutMs), inDoubt: false, expected: 1);
         foreach (var command in commands)
         {
-            batch.Add(in command, _book.Targets.Choose(Asked(command, timeoutMs), default, 0).Route!.Shard, shards: 1);
+            batch.Add(in command, _book.Targets.Choose(Requested(command, timeoutMs), default, 0).Route!.Shard, shards: 1);
         }
 
         await Runner.RunAsync(batch);
@@ -42,7 +42,7 @@ internal sealed class FakeGateway : IDisposable
 
     public void Dispose() => Runner.Dispose();
 
-    private static Ask Asked(Command command, int timeoutMs) =>
+    private static ReplicaRequest Requested(Command command, int timeoutMs) =>
         new(command, default, Stale: false, Forward: true, NodeClock.Now.PlusMs(timeoutMs));
 
     /// <summary>Adds what ends the pauses of calls: there is always news of the leader, and never of the routing table.</summary>
@@ -50,17 +50,17 @@ internal sealed class FakeGateway : IDisposable
     {
         private readonly TaskCompletionSource _never = new();
 
-        public Target Choose(in Ask ask, NodeId hint, int attempt) =>
-            shards.Choose(in ask, hint, attempt) with { News = Task.CompletedTask, TableNews = _never.Task };
+        public Target Choose(in ReplicaRequest request, NodeId hint, int attempt) =>
+            shards.Choose(in request, hint, attempt) with { News = Task.CompletedTask, TableNews = _never.Task };
 
-        public ValueTask<Outcome> AskAsync(in Target target, in Ask ask, bool more = false)
+        public ValueTask<Outcome> RequestAsync(in Target target, in ReplicaRequest request, bool more = false)
         {
             var answered = new TaskCompletionSource<Outcome>(TaskCreationOptions.RunContinuationsAsynchronously);
-            shards.Ask(in target, in ask, answered.SetResult);
+            shards.Request(in target, in request, answered.SetResult);
             return new(answered.Task);
         }
 
-        public ValueTask<bool> AskAsync(ShardBatch batch) => Attempts.EachAsync(this, batch);
+        public ValueTask<bool> RequestAsync(ShardBatch batch) => Attempts.EachAsync(this, batch);
 
         public void Flush(in Target target)
         {

@@ -13,14 +13,14 @@ public sealed class LongWritesTests
         const int most = 1000;
         var random = new Random(11);
         var turns = new LongWrites(most);
-        var asked = new Queue<(int Bytes, Task<bool> Turn)>();
+        var requested = new Queue<(int Bytes, Task<bool> Turn)>();
         var taken = new List<int>();
         for (var step = 0; step < 2000; step++)
         {
             if (taken.Count == 0 || random.Next(2) == 0)
             {
                 var bytes = random.Next(10) == 0 ? most * 2 : random.Next(1, 600);
-                asked.Enqueue((bytes, turns.TakeAsync(bytes, Never).AsTask()));
+                requested.Enqueue((bytes, turns.TakeAsync(bytes, Never).AsTask()));
             }
             else
             {
@@ -31,14 +31,14 @@ public sealed class LongWritesTests
             }
 
             // The next write has a turn exactly if there is room.
-            while (asked.TryPeek(out var next) && (taken.Count == 0 || taken.Sum() + next.Bytes <= most))
+            while (requested.TryPeek(out var next) && (taken.Count == 0 || taken.Sum() + next.Bytes <= most))
             {
                 Assert.True(await next.Turn);
-                asked.Dequeue();
+                requested.Dequeue();
                 taken.Add(next.Bytes);
             }
 
-            Assert.All(asked, static waiting => Assert.False(waiting.Turn.IsCompleted));
+            Assert.All(requested, static waiting => Assert.False(waiting.Turn.IsCompleted));
         }
     }
 

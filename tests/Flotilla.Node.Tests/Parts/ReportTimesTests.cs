@@ -23,7 +23,7 @@ public sealed class ReportTimesTests
     [Fact]
     public void The_past_goes_on_when_a_clock_is_set_back()
     {
-        var reports = AskedReports();
+        var reports = RequestedReports();
         reports.Take(Peer, Report(5000));
         reports.Take(Peer, Report(5010));
         Assert.Equal([4990, 5000], Assert.Single(reports.All).Report.Past.Select(static sample => sample.Time));
@@ -35,19 +35,19 @@ public sealed class ReportTimesTests
     [Fact]
     public void An_answer_that_arrives_after_the_last_page_was_closed_is_not_shown_on_the_next()
     {
-        var reports = AskedReports();
+        var reports = RequestedReports();
         reports.Forget();
         reports.Take(Peer, Report(5000));
-        reports.Ask();
+        reports.Request();
         Assert.Empty(reports.All);
     }
 
-    private static Reports AskedReports()
+    private static Reports RequestedReports()
     {
         var own = new NodeMeters(new MeterSources(
             static () => null!, static () => [], new CallMeter(), static () => 0, static () => 0, static () => default));
         var reports = new Reports(new("n1"), isRouter: false, own, static () => []);
-        reports.Ask();
+        reports.Request();
         return reports;
     }
 

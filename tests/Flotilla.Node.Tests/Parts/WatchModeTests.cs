@@ -26,24 +26,24 @@ public sealed class WatchModeTests
         loop.Start();
         var route = new ShardRoute(new ShardId(1), new GroupId(1), ShardMembers.First([a]), SlotSet.Empty, loop.Hosted);
         await Claim.WithinAsync(0.1, async () => (await loop.Put("k1")).Code == ResultCode.Ok, "a write is done");
-        var end = await AskAsync(route, loop, End);
+        var end = await RequestAsync(route, loop, End);
         Assert.Equal(PullCode.Ok, end.Code);
-        var waiting = AskAsync(route, loop, Events(end.Reached), waitMs: 60_000);
+        var waiting = RequestAsync(route, loop, Events(end.Reached), waitMs: 60_000);
         Assert.True(loop.Loop.Inbox.Post(LoopInput.ForAct(
             loop.Hosted, static (replica, _) => replica.Moves.Propose(new ShardLogEntry.SetMode(ShardMode.Quorum)))));
 
         // A watcher that waits at the end of the events learns of the switch at once, and so does a later one.
         Assert.Equal(PullCode.InRegisters, (await waiting.Within(TimeSpan.FromMilliseconds(10))).Code);
-        Assert.Equal(PullCode.InRegisters, (await AskAsync(route, loop, End)).Code);
-        var before = await AskAsync(route, loop, Events(EventPosition.Zero));
+        Assert.Equal(PullCode.InRegisters, (await RequestAsync(route, loop, End)).Code);
+        var before = await RequestAsync(route, loop, Events(EventPosition.Zero));
         Assert.Equal((PullCode.Ok, "k1"), (before.Code, GatewayText.Text(Assert.Single(before.Events).Key)));
-        var last = await AskAsync(route, loop, Events(before.Reached));
+        var last = await RequestAsync(route, loop, Events(before.Reached));
         Assert.Equal((PullCode.InRegisters, 0), (last.Code, last.Events.Count));
         Assert.True(last.Reached >= before.Reached, $"{last.Reached}");
     }
 
     private static WatchPull Events(EventPosition from) => new(PullKind.Events, from, default, 1 << 10);
 
-    private Task<WatchReply> AskAsync(ShardRoute route, LoneLoop loop, WatchPull pull, int waitMs = 10_000) =>
+    private Task<WatchReply> RequestAsync(ShardRoute route, LoneLoop loop, WatchPull pull, int waitMs = 10_000) =>
         _server.AnswerAsync(route, loop.Hosted, pull, waitMs, CancellationToken.None);
 }

@@ -74,7 +74,7 @@ public sealed class WatchOpeningTests
     {
         private static readonly EventPosition End = new(new LogIndex(9), 1);
 
-        public async ValueTask<WatchReply> AskAsync(
+        public async ValueTask<WatchReply> RequestAsync(
             ShardRoute route, WatchPull pull, int waitMs, bool forward, Instant deadline, CancellationToken cancellation)
         {
             await Machine.Current.Delay(1, cancellation);

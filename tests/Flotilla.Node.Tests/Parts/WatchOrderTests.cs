@@ -31,7 +31,7 @@ public sealed class WatchOrderTests
         await using var stream = shards.Watch();
 
         // The new owner's events wait at the notice of the move; the old owner has not delivered its last ones.
-        await Claim.WithinAsync(Soon, () => shards.FreezesAsked > 2, "the task asks whether it may go on");
+        await Claim.WithinAsync(Soon, () => shards.FreezesRequested > 2, "the task asks whether it may go on");
         Assert.Null(stream.TryTake());
         var before = stream.Cursor;
         shards.Put(One, "k", 1, 6);
@@ -275,7 +275,7 @@ public sealed class WatchOrderTests
         /// <summary>A shard in a register mode: it delivers no further events.</summary>
         public ShardId InRegisters { get; set; }
 
-        public int FreezesAsked { get; private set; }
+        public int FreezesRequested { get; private set; }
 
         public void Retire(ShardId shard)
         {
@@ -318,7 +318,7 @@ public sealed class WatchOrderTests
             return new WatchStream(_cluster, this, new WatchRequest(default, cursor), begins, over, static () => { }, NullLogger.Instance);
         }
 
-        public async ValueTask<WatchReply> AskAsync(
+        public async ValueTask<WatchReply> RequestAsync(
             ShardRoute route, WatchPull pull, int waitMs, bool forward, Instant deadline, CancellationToken cancellation)
         {
             await Task.Yield();
@@ -326,7 +326,7 @@ public sealed class WatchOrderTests
             var log = _logs[route.Shard];
             if (pull.Kind == PullKind.Freeze)
             {
-                FreezesAsked++;
+                FreezesRequested++;
                 var freeze = log.FindIndex(e => e.Kind == ShardEventKind.Frozen && e.Move == pull.Move);
                 return WatchReply.Of(freeze >= 0 && log[freeze].After <= pull.From ? PullCode.Ok : PullCode.NotYet);
             }

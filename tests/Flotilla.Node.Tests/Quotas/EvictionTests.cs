@@ -28,7 +28,7 @@ public sealed class EvictionTests
         }
 
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal(100, (await client.AskWordsAsync("KEYS *s/*")).Length);
+        Assert.Equal(100, (await client.CallWordsAsync("KEYS *s/*")).Length);
         var cache = await cluster.QuotaAsync("cache/");
         Assert.Equal((2750, 0), (cache.Keys + cache.Evicted, cache.Refused));
     }
@@ -40,11 +40,11 @@ public sealed class EvictionTests
         await cluster.SetQuotaAsync(Database, 60_000, evicts: true);
         using var reader = await cluster.DatabaseAtAsync((cluster.LeaderOf(new ShardId(1)) + stepsFromLeader) % 3);
         string[] hot = [.. Enumerable.Range(0, 100).Select(static i => $"hot{i}")];
-        _ = await reader.AskAsync(["MSET", .. hot.SelectMany(static key => new[] { key, Value })]);
+        _ = await reader.CallAsync(["MSET", .. hot.SelectMany(static key => new[] { key, Value })]);
         for (var round = 0; round < 30; round++)
         {
             await cluster[0].Gateway.WriteKeysAsync(60, Value, $"{Database}cold{round}/");
-            Assert.Equal(":100", await reader.AskAsync(["EXISTS", .. hot]));
+            Assert.Equal(":100", await reader.CallAsync(["EXISTS", .. hot]));
             await Claim.PassAsync(0.15);
         }
 
@@ -57,18 +57,18 @@ public sealed class EvictionTests
         var cluster = await SimulatedCluster.StartAsync(3);
         using var client = await cluster.DatabaseAtAsync(0);
         using var listener = await cluster.RedisToAsync(1);
-        _ = await client.AskAsync("CONFIG", "SET", "notify-keyspace-events", "Ege");
-        _ = await listener.AskAsync("PSUBSCRIBE", "__keyevent@1__:*");
-        _ = await client.AskAsync("EVAL", "for i = 1, 500 do redis.call('rpush', 'list', ('x'):rep(100)) end", "0");
-        _ = await client.AskAsync("SET", "new", "1");
+        _ = await client.CallAsync("CONFIG", "SET", "notify-keyspace-events", "Ege");
+        _ = await listener.CallAsync("PSUBSCRIBE", "__keyevent@1__:*");
+        _ = await client.CallAsync("EVAL", "for i = 1, 500 do redis.call('rpush', 'list', ('x'):rep(100)) end", "0");
+        _ = await client.CallAsync("SET", "new", "1");
         await cluster.SetQuotaAsync(Database, 10_000, evicts: true);
 
         Assert.Equal("*[$pmessage $__keyevent@1__:* $__keyevent@1__:evicted $list]", await listener.ReadAsync());
-        Assert.Equal("*[$maxmemory $10000 $maxmemory-policy $allkeys-lru]", await AskAsync(client, "CONFIG GET maxmemory*"));
-        Assert.Equal("*[$new]", await client.AskAsync("KEYS", "*"));
-        Assert.Matches("(?s)used_memory:13\\b.*maxmemory:10000\\b.*policy:allkeys-lru.*evicted_keys:1\\b", await client.AskAsync("INFO"));
-        _ = await client.AskAsync("SELECT", "2");
-        Assert.Matches("(?s)policy:noeviction.*evicted_keys:0\\b", await client.AskAsync("INFO"));
+        Assert.Equal("*[$maxmemory $10000 $maxmemory-policy $allkeys-lru]", await CallAsync(client, "CONFIG GET maxmemory*"));
+        Assert.Equal("*[$new]", await client.CallAsync("KEYS", "*"));
+        Assert.Matches("(?s)used_memory:13\\b.*maxmemory:10000\\b.*policy:allkeys-lru.*evicted_keys:1\\b", await client.CallAsync("INFO"));
+        _ = await client.CallAsync("SELECT", "2");
+        Assert.Matches("(?s)policy:noeviction.*evicted_keys:0\\b", await client.CallAsync("INFO"));
         Assert.All(cluster[0].Gateway.View.Local, static replica => Assert.InRange(replica.Bytes, 0, 500)); // The pages have gone too.
     }
 
@@ -82,7 +82,7 @@ public sealed class EvictionTests
         var writing = cluster[1].Gateway.WriteKeysAsync(1000, Value, Database + "cache:");
         for (var i = 1; i <= 8; i++)
         {
-            Assert.Equal($":{i}", await client.AskAsync("EVAL", Script, "0"));
+            Assert.Equal($":{i}", await client.CallAsync("EVAL", Script, "0"));
         }
 
         await writing;
@@ -104,8 +104,8 @@ public sealed class EvictionTests
         }
 
         using var client = await cluster.RedisToAsync(0);
-        var pages = await client.AskWordsAsync("KEYS shop/output/page/*");
-        var marks = await client.AskWordsAsync("KEYS shop/output/tag/*");
+        var pages = await client.CallWordsAsync("KEYS shop/output/page/*");
+        var marks = await client.CallWordsAsync("KEYS shop/output/tag/*");
         var pagesOfMarks = marks.Select(static mark => mark.Replace("tag/all/", "page/", StringComparison.Ordinal));
         Assert.Empty(pages.Except(pagesOfMarks, StringComparer.Ordinal));
         Assert.InRange(marks.Length, 80, 200);
@@ -138,18 +138,18 @@ public sealed class EvictionTests
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         using var client = await cluster.DatabaseAtAsync(0);
         await cluster[0].Gateway.WriteKeysAsync(20, Value, Database + "__fc:t:");
-        _ = await client.AskAsync("SET", "lock", "me");
+        _ = await client.CallAsync("SET", "lock", "me");
         await cluster.SetQuotaAsync(Database + "lock", 1000);
         await cluster.SetQuotaAsync(Database, 1000, evicts: true);
         await Claim.WithinAsync(2, () => cluster[0].Warns("finds nothing to evict"), "a warning");
 
         var began = cluster.World.Now;
-        Assert.Matches("^-OOM the quota for database 1 .* has not made room", await client.AskAsync("SET", "new", "1"));
-        Assert.Equal(":1", await client.AskAsync("EVAL", "return redis.call('del', 'lock')", "0"));
+        Assert.Matches("^-OOM the quota for database 1 .* has not made room", await client.CallAsync("SET", "new", "1"));
+        Assert.Equal(":1", await client.CallAsync("EVAL", "return redis.call('del', 'lock')", "0"));
         Assert.InRange((cluster.World.Now - began).TotalSeconds, 0, 0.1);
 
-        _ = await client.AskAsync("FLUSHDB");
-        Assert.Equal("+OK", await client.AskAsync("SET", "new", "1"));
+        _ = await client.CallAsync("FLUSHDB");
+        Assert.Equal("+OK", await client.CallAsync("SET", "new", "1"));
         await Claim.WithinAsync(2, () => !cluster[0].Warns(), "no warning");
     }
 
@@ -255,7 +255,7 @@ public sealed class EvictionTests
         var lowering = cluster.SetQuotaAsync("cache/", 20_000, evicts: true);
         for (var i = 0; i < 30; i++)
         {
-            Assert.Equal("+OK", await client.AskAsync([.. write, $"cache/new/{i}", Value]).Within(TimeSpan.FromSeconds(0.6)));
+            Assert.Equal("+OK", await client.CallAsync([.. write, $"cache/new/{i}", Value]).Within(TimeSpan.FromSeconds(0.6)));
         }
 
         await lowering;

@@ -46,7 +46,7 @@ internal static class QuotaSteps
     public static async Task<RedisConnection> DatabaseAtAsync(this SimulatedCluster cluster, int node)
     {
         var client = await cluster.RedisToAsync(node);
-        Assert.Equal("+OK", await client.AskAsync("SELECT", "1"));
+        Assert.Equal("+OK", await client.CallAsync("SELECT", "1"));
         return client;
     }
 

@@ -40,12 +40,12 @@ public sealed class RefusingQuotaTests
         using var batch = await http.PostAsync("/batch", body);
         Assert.Matches("the quota for .*orders/.* is full", await batch.Content.ReadAsStringAsync());
         using var redis = await cluster.RedisToAsync(2);
-        Assert.Matches("^-OOM the quota for \"orders/\" is full", await redis.AskAsync("MSET", "free1", "1", "orders/new", "1"));
-        Assert.Equal("+OK +QUEUED +QUEUED -OOM", await AskAsync(redis, "MULTI", "SET free3 1", "SET orders/new 1", "EXEC"));
-        Assert.Equal("*[] +OK -OOM :1", await AskAsync(redis, "KEYS free*", "SET free 1", "RENAME free orders/new", "EXISTS free"));
+        Assert.Matches("^-OOM the quota for \"orders/\" is full", await redis.CallAsync("MSET", "free1", "1", "orders/new", "1"));
+        Assert.Equal("+OK +QUEUED +QUEUED -OOM", await CallAsync(redis, "MULTI", "SET free3 1", "SET orders/new 1", "EXEC"));
+        Assert.Equal("*[] +OK -OOM :1", await CallAsync(redis, "KEYS free*", "SET free 1", "RENAME free orders/new", "EXISTS free"));
         Assert.Contains(cluster.Nodes(), static node => node.Warns("is full in shard"));
 
-        Assert.Equal(":90", await redis.AskAsync(["DEL", .. await redis.AskWordsAsync("KEYS orders/*")]));
+        Assert.Equal(":90", await redis.CallAsync(["DEL", .. await redis.CallWordsAsync("KEYS orders/*")]));
         await Claim.PassAsync(0.05); // A shard counts its part of a transaction when it has heard of the outcome.
         await cluster[1].Gateway.WriteAsync("orders/new", Value);
         Assert.InRange((await cluster.QuotaAsync("orders/")).Refused, 6, 11);
@@ -56,12 +56,12 @@ public sealed class RefusingQuotaTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: WithSmallCache);
         using var client = await cluster.DatabaseAtAsync(1);
-        _ = await AskAsync(client, "RPUSH q:jobs 1 2 3 4", "SET q:n 1", "SET q:lock me", "RPUSH free 1");
+        _ = await CallAsync(client, "RPUSH q:jobs 1 2 3 4", "SET q:n 1", "SET q:lock me", "RPUSH free 1");
         await cluster[0].Gateway.WriteKeysAsync(300, Value, Database + "q:filler");
         await cluster.SetQuotaAsync(Database + "q:", 35_000);
         Assert.Equal(
             ":2 -OOM +OK $1 $4 -OOM -OOM :1 :1 :1 -OOM $me",
-            await AskAsync(
+            await CallAsync(
                 client, "INCR q:n", "RPUSH q:jobs 5", "SET other 1", "LPOP q:jobs", "RPOPLPUSH q:jobs q:active", "RPOPLPUSH free q:jobs",
                 "INCR q:new", "PEXPIRE q:lock 9000", "COPY q:lock copy", "EXISTS free", "COPY copy q:copy", "GET q:lock"));
     }
@@ -72,15 +72,15 @@ public sealed class RefusingQuotaTests
         const string Finish = "EVAL redis.call('lpop','q:jobs')return(redis.call('rpush','q:done','longer')) 0";
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         using var client = await cluster.DatabaseAtAsync(0);
-        _ = await AskAsync(client, "RPUSH q:jobs 1 2 3 4", $"SET q:filler {new string('x', 1000)}");
+        _ = await CallAsync(client, "RPUSH q:jobs 1 2 3 4", $"SET q:filler {new string('x', 1000)}");
         await cluster.SetQuotaAsync(Database + "q:", 1000);
         Assert.Matches(
             "^-OOM the quota for .q:. in database 1 is full",
-            await client.AskAsync("EVAL", "redis.call('set', 'free', 1) redis.pcall('set', 'q:new', 1)", "0"));
-        Assert.Equal(":0 +OK :1", await AskAsync(client, "EXISTS free q:new", "EVAL return(redis.call('set','free',1)) 0", Finish));
+            await client.CallAsync("EVAL", "redis.call('set', 'free', 1) redis.pcall('set', 'q:new', 1)", "0"));
+        Assert.Equal(":0 +OK :1", await CallAsync(client, "EXISTS free q:new", "EVAL return(redis.call('set','free',1)) 0", Finish));
 
         await cluster.SetQuotaAsync(Database + "q:", 900);
-        Assert.Equal("-OOM :3 $2", await AskAsync(client, Finish, "LLEN q:jobs", "EVAL return(redis.call('lpop','q:jobs')) 0"));
+        Assert.Equal("-OOM :3 $2", await CallAsync(client, Finish, "LLEN q:jobs", "EVAL return(redis.call('lpop','q:jobs')) 0"));
     }
 
     [SimulatedFact, Trait("Hazard", "101")]
@@ -99,7 +99,7 @@ public sealed class RefusingQuotaTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await cluster.SetQuotaAsync(Database, 100_000);
         var clients = await Task.WhenAll(Enumerable.Range(0, 20).Select(i => cluster.DatabaseAtAsync(i % 3)));
-        _ = await Task.WhenAll(clients.Select(static (client, i) => client.AskAsync("SETRANGE", $"k{i}", "90000", "x")));
+        _ = await Task.WhenAll(clients.Select(static (client, i) => client.CallAsync("SETRANGE", $"k{i}", "90000", "x")));
         Assert.Equal(2, (await cluster.QuotaAsync(Database)).Keys);
         Array.ForEach(clients, static client => client.Dispose());
     }
@@ -123,12 +123,12 @@ public sealed class RefusingQuotaTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2, change: WithSmallCache);
         using var client = await cluster.RedisToAsync(0);
         await cluster[0].Gateway.WriteKeysAsync(1500, Value, "a/");
-        _ = await client.AskAsync("EVAL", "for i = 1, 900 do redis.call('zadd', KEYS[1], i, ('x'):rep(90) .. i) end", "1", "a/set");
+        _ = await client.CallAsync("EVAL", "for i = 1, 900 do redis.call('zadd', KEYS[1], i, ('x'):rep(90) .. i) end", "1", "a/set");
         var writing = cluster[1].Gateway.WriteKeysAsync(2000, "shorter", "a/");
         await cluster.SetQuotaAsync("a/", 1 << 30);
         await writing;
-        _ = await AskAsync(client, "ZREMRANGEBYRANK a/set 0 99", "XADD a/stream * a 1", "HSET a/hash a 1");
-        _ = await AskAsync(client, "SET a/brief 1 PX 10", "DEL a/7");
+        _ = await CallAsync(client, "ZREMRANGEBYRANK a/set 0 99", "XADD a/stream * a 1", "HSET a/hash a 1");
+        _ = await CallAsync(client, "SET a/brief 1 PX 10", "DEL a/7");
         await cluster.CheckCountAsync("a/");
 
         await Task.WhenAll(cluster.Nodes().Select(static node => node.StopAsync()));

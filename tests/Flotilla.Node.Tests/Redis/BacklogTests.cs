@@ -21,14 +21,14 @@ public sealed class BacklogTests
             """;
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         using var client = await OpenAsync(cluster, 0);
-        _ = await client.AskAsync("EVAL", "for i = 1, 5000 do redis.call('set', i, 1, 'px', math.ceil(i / 5)) end", "0");
-        var counting = client.AskAsync("EVAL", Count, "0");
+        _ = await client.CallAsync("EVAL", "for i = 1, 5000 do redis.call('set', i, 1, 'px', math.ceil(i / 5)) end", "0");
+        var counting = client.CallAsync("EVAL", Count, "0");
         await Task.WhenAll(Enumerable.Range(0, otherClients).Select(async _ =>
         {
             using var other = await OpenAsync(cluster, 1);
             while (!counting.IsCompleted)
             {
-                Assert.Equal(":0", await other.AskAsync("EVAL", "return redis.call('del', 'none')", "0"));
+                Assert.Equal(":0", await other.CallAsync("EVAL", "return redis.call('del', 'none')", "0"));
             }
         }));
         var reply = await counting;
@@ -36,7 +36,7 @@ public sealed class BacklogTests
         Assert.Equal(2, cluster.Log.Count(eventId: 1090));
 
         await Claim.PassAsync(1.1);
-        Assert.Equal(":0", await client.AskAsync("DBSIZE"));
+        Assert.Equal(":0", await client.CallAsync("DBSIZE"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -46,13 +46,13 @@ public sealed class BacklogTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         using var client = await OpenAsync(cluster, 0);
         using var reader = await OpenAsync(cluster, 1);
-        _ = await AskAsync(client, "SET brief 1 PX 20", "SET due 1 PX 100", "SET kept 1");
-        var running = client.AskAsync("EVAL", Slow, "0");
+        _ = await CallAsync(client, "SET brief 1 PX 20", "SET due 1 PX 100", "SET kept 1");
+        var running = client.CallAsync("EVAL", Slow, "0");
         await Claim.PassAsync(0.2);
-        Assert.Equal("$1 *[$kept]", await AskAsync(reader, "GET kept", "KEYS k*"));
+        Assert.Equal("$1 *[$kept]", await CallAsync(reader, "GET kept", "KEYS k*"));
         Assert.False(running.IsCompleted);
 
-        var listing = reader.AskAsync("KEYS", "*");
+        var listing = reader.CallAsync("KEYS", "*");
         await Claim.PassAsync(0.2);
         Assert.False(listing.IsCompleted);
         Assert.Equal(":1 *[$kept]", $"{await running} {await listing}");
@@ -63,10 +63,10 @@ public sealed class BacklogTests
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         using var client = await OpenAsync(cluster, 0);
-        _ = await client.AskAsync("EVAL", "for i = 10000, 21999 do redis.call('set', i, 'old') end", "0");
+        _ = await client.CallAsync("EVAL", "for i = 10000, 21999 do redis.call('set', i, 'old') end", "0");
         Assert.EndsWith(
             "*[:1 :11999 *[$21998 $21999] +OK +OK :1]",
-            await AskAsync(client, "MULTI", "DEL 10000", "DBSIZE", "KEYS 2199[89]", "FLUSHDB", "SET new 1", "DBSIZE", "EXEC"),
+            await CallAsync(client, "MULTI", "DEL 10000", "DBSIZE", "KEYS 2199[89]", "FLUSHDB", "SET new 1", "DBSIZE", "EXEC"),
             StringComparison.Ordinal);
     }
 
@@ -77,8 +77,8 @@ public sealed class BacklogTests
         using var client = await OpenAsync(cluster, 1);
         await Claim.PassAsync(1.1); // The nodes learn each other's memory.
         var jobs = Enumerable.Range(0, 60_000).Select(static job => $"{job}{new string('x', 80)}");
-        Assert.Equal(":60000", await client.AskAsync(["EVAL", "return #ARGV + redis.call('del', 'none')", "0", .. jobs]));
-        Assert.Equal(":6000", await client.AskAsync(
+        Assert.Equal(":60000", await client.CallAsync(["EVAL", "return #ARGV + redis.call('del', 'none')", "0", .. jobs]));
+        Assert.Equal(":6000", await client.CallAsync(
             "EVAL", "for i = 1, 6000 do redis.call('set', i, ('x'):rep(1000)) end return redis.call('dbsize')", "0"));
     }
 
@@ -89,15 +89,15 @@ public sealed class BacklogTests
         using var client = await OpenAsync(cluster, 0);
         using var near = await cluster.RedisToAsync(0);
         using var far = await cluster.RedisToAsync(2);
-        _ = await near.AskAsync("SUBSCRIBE", "news");
-        _ = await far.AskAsync("PSUBSCRIBE", "n*");
-        Assert.Equal(":2", await client.AskAsync("EVAL", "return redis.call('publish', 'news', 'x')", "0"));
-        Assert.Equal(":2", await client.AskAsync("EVAL", "return select(2, pcall(redis.call, 'publish', 'news', 'x'))", "0"));
-        Assert.Equal(":1", await client.AskAsync("EVAL", "local n = redis.pcall('publish', 'notes', 'x') return n", "0"));
+        _ = await near.CallAsync("SUBSCRIBE", "news");
+        _ = await far.CallAsync("PSUBSCRIBE", "n*");
+        Assert.Equal(":2", await client.CallAsync("EVAL", "return redis.call('publish', 'news', 'x')", "0"));
+        Assert.Equal(":2", await client.CallAsync("EVAL", "return select(2, pcall(redis.call, 'publish', 'news', 'x'))", "0"));
+        Assert.Equal(":1", await client.CallAsync("EVAL", "local n = redis.pcall('publish', 'notes', 'x') return n", "0"));
 
         // Each count takes one round trip, and no tick of a timer.
         const string Many = "local n = 0 for i = 1, 100 do n = n + redis.call('publish', 'n' .. i, 'x') end return n";
-        var counting = client.AskAsync("EVAL", Many, "0");
+        var counting = client.CallAsync("EVAL", Many, "0");
         await Claim.PassAsync(0.25);
         Assert.True(counting.IsCompleted);
         Assert.Equal(":100", await counting);
@@ -110,10 +110,10 @@ public sealed class BacklogTests
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         using var client = await OpenAsync(cluster, 0);
         using var http = cluster.HttpTo(0);
-        var sha = (await client.AskAsync("SCRIPT", "LOAD", Large))![1..];
-        Assert.Equal("-ERR :0", await AskAsync(client, $"EVALSHA {sha} 0", "DBSIZE"));
+        var sha = (await client.CallAsync("SCRIPT", "LOAD", Large))![1..];
+        Assert.Equal("-ERR :0", await CallAsync(client, $"EVALSHA {sha} 0", "DBSIZE"));
         await Claim.PassAsync(1.1);
-        Assert.Matches($"{sha} .*refused: its writes exceed the limit of 64 MiB", await client.AskAsync("SLOWLOG", "GET"));
+        Assert.Matches($"{sha} .*refused: its writes exceed the limit of 64 MiB", await client.CallAsync("SLOWLOG", "GET"));
         Assert.Matches($"refused script {sha} once .*limit of 64 MiB", await GetAsync("/status"));
 
         await Claim.PassAsync(301);
@@ -128,12 +128,12 @@ public sealed class BacklogTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         using var flusher = await OpenAsync(cluster, 0);
         using var writer = await OpenAsync(cluster, 1);
-        _ = await flusher.AskAsync("EVAL", "for i = 10000, 21999 do redis.call('set', i, 'old') end", "0");
-        var flush = flusher.AskAsync("FLUSHDB");
-        await Claim.WithinAsync(1, async () => await writer.AskAsync("EXISTS", "10000") == ":0", "the first key is deleted");
-        Assert.Equal("+OK +OK", await AskAsync(writer, "SET 21999 new", "SET later new"));
+        _ = await flusher.CallAsync("EVAL", "for i = 10000, 21999 do redis.call('set', i, 'old') end", "0");
+        var flush = flusher.CallAsync("FLUSHDB");
+        await Claim.WithinAsync(1, async () => await writer.CallAsync("EXISTS", "10000") == ":0", "the first key is deleted");
+        Assert.Equal("+OK +OK", await CallAsync(writer, "SET 21999 new", "SET later new"));
         Assert.False(flush.IsCompleted);
-        Assert.Equal("+OK *[$21999 $later]", $"{await flush} {await writer.AskAsync("KEYS", "*")}");
+        Assert.Equal("+OK *[$21999 $later]", $"{await flush} {await writer.CallAsync("KEYS", "*")}");
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -141,19 +141,19 @@ public sealed class BacklogTests
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         using var client = await OpenAsync(cluster, 0);
-        _ = await client.AskAsync("EVAL", """
+        _ = await client.CallAsync("EVAL", """
             for i = 1, 600 do redis.call('hset', 'hash', i, '') end
             for i = 1, 3000 do redis.call('xadd', 'stream', i, 'f', ('x'):rep(1000)) end
             """, "0");
-        Assert.Equal(":20", await client.AskAsync("EVAL", "return #redis.call('hscan', 'hash', 0, 'count', 10)[2]", "0"));
-        Assert.Equal(":2500", await AskAsync(client, "EVAL return#redis.call('xread','count',2500,'streams','stream',0)[1][2] 0"));
-        Assert.Matches("^:4[89] ", await AskAsync(client, "XTRIM stream MAXLEN ~ 2950", "PING"));
+        Assert.Equal(":20", await client.CallAsync("EVAL", "return #redis.call('hscan', 'hash', 0, 'count', 10)[2]", "0"));
+        Assert.Equal(":2500", await CallAsync(client, "EVAL return#redis.call('xread','count',2500,'streams','stream',0)[1][2] 0"));
+        Assert.Matches("^:4[89] ", await CallAsync(client, "XTRIM stream MAXLEN ~ 2950", "PING"));
     }
 
     private static async Task<RedisConnection> OpenAsync(SimulatedCluster cluster, int node)
     {
         var client = await cluster.RedisToAsync(node);
-        Assert.Equal("+OK", await client.AskAsync("SELECT", "1"));
+        Assert.Equal("+OK", await client.CallAsync("SELECT", "1"));
         return client;
     }
 }

@@ -21,12 +21,12 @@ public sealed class BlockingTests
         _ = await _cluster.JoinThroughAsync(0);
         var first = await _cluster.RedisToAsync(3);
         await Claim.PassAsync(1);
-        Assert.Equal("+OK", await AskAsync(first, "SELECT 1"));
+        Assert.Equal("+OK", await CallAsync(first, "SELECT 1"));
         var before = await LastIndexAsync();
         RedisConnection[] waiters = [await BlockAsync(first, "BLPOP q 0"), .. await BlockManyAsync(6, "BLPOP none q 0", static i => i % 3)];
         await Claim.PassAsync(45);
         Assert.Equal(before, await LastIndexAsync());
-        Assert.Equal(":7", await AskAsync("RPUSH q 0 1 2 3 4 5 6"));
+        Assert.Equal(":7", await CallAsync("RPUSH q 0 1 2 3 4 5 6"));
         await GetInOrderAsync(waiters, seconds: 0.1);
     }
 
@@ -52,14 +52,14 @@ public sealed class BlockingTests
         ];
         foreach (var (before, wait, inVain, wake, reply) in stories)
         {
-            _ = await AskAsync($"DEL q x, {before}");
+            _ = await CallAsync($"DEL q x, {before}");
             using var waiter = await BlockAsync(2, wait);
             var answer = waiter.ReadAsync();
-            _ = await AskAsync(inVain);
+            _ = await CallAsync(inVain);
             var index = await LastIndexAsync();
             await Claim.PassAsync(0.6);
             Assert.Equal((wait, false, index), (wait, answer.IsCompleted, await LastIndexAsync()));
-            _ = await AskAsync(wake);
+            _ = await CallAsync(wake);
             await answer.TakesAtMost(0.3);
             Assert.Equal(reply, Shown(await answer));
         }
@@ -69,20 +69,20 @@ public sealed class BlockingTests
     public async Task A_wait_ends_by_its_timeout_or_by_CLIENT_UNBLOCK_and_later_commands_follow_it()
     {
         await StartAsync();
-        Assert.Equal("+OK -WRONGTYPE -ERR -ERR _", await AskAsync("SET s 1, BLPOP q s 0, BLPOP q -1, BLMOVE q x UP UP 0, BLPOP q 0.001"));
-        Assert.Equal("+OK +QUEUED *[_] :2", await AskAsync("MULTI, BLPOP q 0, EXEC, RPUSH q a b"));
+        Assert.Equal("+OK -WRONGTYPE -ERR -ERR _", await CallAsync("SET s 1, BLPOP q s 0, BLPOP q -1, BLMOVE q x UP UP 0, BLPOP q 0.001"));
+        Assert.Equal("+OK +QUEUED *[_] :2", await CallAsync("MULTI, BLPOP q 0, EXEC, RPUSH q a b"));
         var (index, began) = (await LastIndexAsync(), _cluster.World.Now);
-        Assert.Equal("*[$q $a] *[$q $b] _", await AskAsync("BLPOP q 0.001, BLPOP q 0, BLPOP q 50"));
+        Assert.Equal("*[$q $a] *[$q $b] _", await CallAsync("BLPOP q 0.001, BLPOP q 0, BLPOP q 50"));
         Assert.InRange((_cluster.World.Now - began).TotalSeconds, 50, 50.1);
         Assert.Equal(index + 2, await LastIndexAsync());
 
         using var waiter = await ConnectAsync(1);
-        var id = (await AskAsync(waiter, "CLIENT ID"))[1..];
+        var id = (await CallAsync(waiter, "CLIENT ID"))[1..];
         await BlockAsync(await BlockAsync(await BlockAsync(waiter, "BLPOP q 0"), "BLPOP q 0"), "PING");
-        Assert.Matches("(?s)flags=b .*blocked_clients:1", await AskAsync($"CLIENT LIST ID {id}, INFO clients"));
-        Assert.Equal((":1", "_"), (await AskAsync($"CLIENT UNBLOCK {id}"), await waiter.ReadAsync()));
-        Assert.Equal((":1", "-UNBLOCKED"), (await AskAsync($"CLIENT UNBLOCK {id} ERROR"), Shown(await waiter.ReadAsync())));
-        Assert.Equal(("+PONG", ":0"), (await waiter.ReadAsync(), await AskAsync($"CLIENT UNBLOCK {id}")));
+        Assert.Matches("(?s)flags=b .*blocked_clients:1", await CallAsync($"CLIENT LIST ID {id}, INFO clients"));
+        Assert.Equal((":1", "_"), (await CallAsync($"CLIENT UNBLOCK {id}"), await waiter.ReadAsync()));
+        Assert.Equal((":1", "-UNBLOCKED"), (await CallAsync($"CLIENT UNBLOCK {id} ERROR"), Shown(await waiter.ReadAsync())));
+        Assert.Equal(("+PONG", ":0"), (await waiter.ReadAsync(), await CallAsync($"CLIENT UNBLOCK {id}")));
     }
 
     [SimulatedTheory(Seeds = "1"), InlineData("hangs up", 0.1), InlineData("stops", 0.1), InlineData("freezes", 0.7)]
@@ -94,13 +94,13 @@ public sealed class BlockingTests
         Array.ForEach(how == "hangs up" ? gone : [], static waiter => waiter.Dispose());
         Node(2).Process.IsFrozen = how == "freezes";
         await (how == "stops" ? Node(2).StopAsync().TakesAtMost(0.9) : Task.CompletedTask);
-        _ = await AskAsync("RPUSH q 0");
+        _ = await CallAsync("RPUSH q 0");
         await GetInOrderAsync([next], seconds);
         if (how == "freezes")
         {
             Node(2).Process.IsFrozen = false;
             await Claim.PassAsync(1);
-            _ = await AskAsync("RPUSH q 0 1 2 3 4 5 6 7 8 9");
+            _ = await CallAsync("RPUSH q 0 1 2 3 4 5 6 7 8 9");
             await GetInOrderAsync(gone, 0.1);
         }
     }
@@ -113,9 +113,9 @@ public sealed class BlockingTests
         var waiters = await BlockManyAsync(6, "BLPOP q 0", i => change == "outage" ? 1 : 1 + (i % 2));
         var reader = await BlockAsync(1, "XREAD BLOCK 0 STREAMS s $");
         await ChangeAsync(change);
-        Assert.Equal("$1-0", await AskAsync("XADD s 1 f v"));
+        Assert.Equal("$1-0", await CallAsync("XADD s 1 f v"));
         await Claim.PassAsync(1);
-        Assert.Equal(":6", await AskAsync("RPUSH q 0 1 2 3 4 5"));
+        Assert.Equal(":6", await CallAsync("RPUSH q 0 1 2 3 4 5"));
         await GetInOrderAsync(waiters, 0.1);
         Assert.Equal("*[*[$s *[*[$1-0 *[$f $v]]]]]", await reader.ReadAsync());
     }
@@ -126,8 +126,8 @@ public sealed class BlockingTests
         await StartAsync();
         var (early, late) = (await BlockAsync(0, "BLPOP q 0"), await ConnectAsync(0));
         _cluster.CutOff(_leader);
-        var answer = AskAsync(late, "BLPOP q 0.01");
-        Assert.Equal((":1", "-CLUSTERDOWN"), (await AskAsync("RPUSH q 0"), await answer));
+        var answer = CallAsync(late, "BLPOP q 0.01");
+        Assert.Equal((":1", "-CLUSTERDOWN"), (await CallAsync("RPUSH q 0"), await answer));
         _cluster.World.Network.MendAll();
         await GetInOrderAsync([early], 3);
     }
@@ -139,7 +139,7 @@ public sealed class BlockingTests
         var workers = Task.WhenAll(Enumerable.Range(0, 6).Select(async i =>
         {
             var (worker, jobs) = (await ConnectAsync(1 + (i % 2)), new List<string>());
-            while (await AskAsync(worker, i < 3 ? "BLPOP q 0" : "BLPOP q 0.01") is not "*[$q $end]" and var job)
+            while (await CallAsync(worker, i < 3 ? "BLPOP q 0" : "BLPOP q 0.01") is not "*[$q $end]" and var job)
             {
                 jobs.AddRange(job == "_" ? [] : [job]);
             }
@@ -149,13 +149,13 @@ public sealed class BlockingTests
         var (changed, pushed) = (Task.CompletedTask, 0);
         for (; pushed < 60 || !changed.IsCompleted; pushed += 2)
         {
-            Assert.StartsWith(":", await AskAsync($"RPUSH q {pushed:D4} {pushed + 1:D4}"), StringComparison.Ordinal);
+            Assert.StartsWith(":", await CallAsync($"RPUSH q {pushed:D4} {pushed + 1:D4}"), StringComparison.Ordinal);
             await Claim.PassAsync((pushed > 60 ? 0.1 : 0.005) * _cluster.World.Random.NextDouble());
             changed = pushed == 20 ? ChangeAsync(change) : changed;
         }
 
         await changed;
-        _ = await AskAsync("RPUSH q end end end end end end");
+        _ = await CallAsync("RPUSH q end end end end end end");
         Assert.Equal(
             Enumerable.Range(0, pushed).Select(static i => $"*[$q ${i:D4}]"),
             (await workers).SelectMany(static jobs => jobs).Order(StringComparer.Ordinal), StringComparer.Ordinal);
@@ -165,12 +165,12 @@ public sealed class BlockingTests
     public async Task Consumers_of_a_stream_on_disk_take_turns_and_leave_the_places_of_requests_to_others()
     {
         await StartAsync(static options => options with { Replica = options.Replica with { MaxCacheBytes = 2 << 10, MaxWaiting = 8 } });
-        _ = await AskAsync(string.Concat(Enumerable.Range(1, 30).Select(static i => $"XADD s {i} f {i:D500}, ")) + "XGROUP CREATE s g $");
+        _ = await CallAsync(string.Concat(Enumerable.Range(1, 30).Select(static i => $"XADD s {i} f {i:D500}, ")) + "XGROUP CREATE s g $");
         var consumers = await BlockManyAsync(12, "XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS s >", static i => i % 3);
         foreach (var (i, consumer) in consumers.Take(3).Index())
         {
             await Claim.PassAsync(15);
-            Assert.Equal($"$31-{i}", await AskAsync("XADD s 31-* f v"));
+            Assert.Equal($"$31-{i}", await CallAsync("XADD s 31-* f v"));
             Assert.Equal($"*[*[$s *[*[$31-{i} *[$f $v]]]]]", await consumer.ReadAsync());
         }
     }
@@ -180,7 +180,7 @@ public sealed class BlockingTests
     {
         await StartAsync(static options => options with { Replica = options.Replica with { MaxValueBytes = 40_000 } });
         var (waiters, job) = (await BlockManyAsync(2, "BLMPOP 0 1 q LEFT COUNT 3", static _ => 2), new string('j', 30_000));
-        _ = await AskAsync($"RPUSH q {job} {job} {job}");
+        _ = await CallAsync($"RPUSH q {job} {job} {job}");
         Assert.Equal($"*[$q *[${job} ${job} ${job}]]", await waiters[0].ReadAsync());
         await Node(1).SwitchAsync(ShardMode.Quorum);
         var answer = waiters[1].ReadAsync();
@@ -193,12 +193,12 @@ public sealed class BlockingTests
     {
         await StartAsync();
         using var worker = await ConnectAsync(0);
-        _ = await AskAsync("RPUSH q a");
-        _ = await AskAsync(worker, "HELLO 3, SUBSCRIBE news");
+        _ = await CallAsync("RPUSH q a");
+        _ = await CallAsync(worker, "HELLO 3, SUBSCRIBE news");
         _cluster.CutOff(_leader);
         await worker.SendAsync("BRPOP", "q", "0");
         await Claim.PassAsync(2);
-        Assert.Equal(":0", await AskAsync("PUBLISH news missed"));
+        Assert.Equal(":0", await CallAsync("PUBLISH news missed"));
         await Claim.PassAsync(3);
         _cluster.World.Network.MendAll();
         Assert.Equal("*[$q $a]", await worker.ReadAsync());
@@ -220,14 +220,14 @@ public sealed class BlockingTests
             foreach (var (name, client) in new[] { ("ann", waiter), ("bob", other) })
             {
                 await users.SetAsync(name, [Right.Parse("write", out _)!], timeout);
-                Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, timeout)).Token!));
+                Assert.Equal("+OK", await client.CallAsync("AUTH", (await users.AddTokenAsync(name, life: null, timeout)).Token!));
             }
 
             await waiter.WriteAsync("PING\r\nBLPOP q 0\r\n");
             Assert.Equal("+PONG", await waiter.ReadAsync()); // It is sent when the wait begins.
             await users.SetAsync("ann", [Right.Parse("read", out _)!], timeout);
-            Assert.Equal(":1 *[$q $a]", await AskAsync(other, "RPUSH q a, BLPOP q 0"));
-            Assert.Equal(("-NOPERM", "-NOPERM"), (Shown(await waiter.ReadAsync()), await AskAsync(waiter, "BLPOP q 0")));
+            Assert.Equal(":1 *[$q $a]", await CallAsync(other, "RPUSH q a, BLPOP q 0"));
+            Assert.Equal(("-NOPERM", "-NOPERM"), (Shown(await waiter.ReadAsync()), await CallAsync(waiter, "BLPOP q 0")));
         }
         finally
         {
@@ -237,12 +237,12 @@ public sealed class BlockingTests
 
     private static string? Shown(string? reply) => reply is ['-', ..] ? reply.Split(' ')[0] : reply;
 
-    private static async Task<string> AskAsync(RedisConnection client, string commands)
+    private static async Task<string> CallAsync(RedisConnection client, string commands)
     {
         var replies = new List<string?>();
         foreach (var command in commands.Split(", "))
         {
-            replies.Add(Shown(await client.AskAsync(command.Split(' '))));
+            replies.Add(Shown(await client.CallAsync(command.Split(' '))));
         }
 
         return string.Join(' ', replies);
@@ -311,7 +311,7 @@ public sealed class BlockingTests
         return Node(0).Replica().LastLogIndex.Value;
     }
 
-    private Task<string> AskAsync(string commands) => AskAsync(_other, commands);
+    private Task<string> CallAsync(string commands) => CallAsync(_other, commands);
 
     private async Task<RedisConnection> BlockAsync(int node, string command) => await BlockAsync(await ConnectAsync(node), command);
 

@@ -24,9 +24,9 @@ public sealed class BulkLoadTests
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         using var client = await cluster.RedisToAsync(0);
         var add = "SADD s" + string.Concat(Enumerable.Repeat(" m", 500));
-        Assert.Equal(":1", await AskAsync(client, add));
+        Assert.Equal(":1", await CallAsync(client, add));
         var before = EntriesOf(cluster);
-        Assert.Equal(Times(":0", 150), await AskAsync(client, [.. Enumerable.Repeat(add, 150)]));
+        Assert.Equal(Times(":0", 150), await CallAsync(client, [.. Enumerable.Repeat(add, 150)]));
         Assert.InRange(EntriesOf(cluster) - before, 2, 5);
     }
 
@@ -40,9 +40,9 @@ public sealed class BulkLoadTests
         using var client = await cluster.RedisToAsync(0);
         var value = new string('x', 30_000);
         var keys = Enumerable.Range(0, 600).Select(static i => $"{{k}}{i}").ToArray();
-        Assert.Equal(Times("+OK", 600), await AskAsync(client, [.. keys.Select(key => $"SET {key} {value}")]));
+        Assert.Equal(Times("+OK", 600), await CallAsync(client, [.. keys.Select(key => $"SET {key} {value}")]));
         var before = EntriesOf(cluster);
-        Assert.Equal(Times(":1", 600), await AskAsync(client, [.. keys.Select(static key => $"DEL {key}")]));
+        Assert.Equal(Times(":1", 600), await CallAsync(client, [.. keys.Select(static key => $"DEL {key}")]));
         Assert.InRange(EntriesOf(cluster) - before, 2, 20);
     }
 
@@ -92,10 +92,10 @@ public sealed class BulkLoadTests
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal("+OK +OK", await AskAsync(client, $"SELECT {database}", "SET first 1"));
+        Assert.Equal("+OK +OK", await CallAsync(client, $"SELECT {database}", "SET first 1"));
         var before = EntriesOf(cluster);
         var value = new string('x', valueBytes);
-        Assert.Equal(Times("+OK", count), await AskAsync(client, [.. Enumerable.Range(0, count).Select(i => $"SET k{i} {value}")]));
+        Assert.Equal(Times("+OK", count), await CallAsync(client, [.. Enumerable.Range(0, count).Select(i => $"SET k{i} {value}")]));
         Assert.InRange(EntriesOf(cluster) - before, 1, maxEntries);
     }
 
@@ -104,12 +104,12 @@ public sealed class BulkLoadTests
     {
         const int counters = 20;
         using var client = await cluster.RedisToAsync(node);
-        Assert.Equal("+OK", await AskAsync(client, "SET first 1"));
+        Assert.Equal("+OK", await CallAsync(client, "SET first 1"));
         var troubled = trouble();
         for (var first = 0; !troubled.IsCompleted; first += 3 * counters)
         {
             var numbers = Enumerable.Range(first, 3 * counters).ToArray();
-            var replies = await AskAsync(client, [.. numbers.Select(static i => $"INCR {Kilobyte}{i % counters}")]);
+            var replies = await CallAsync(client, [.. numbers.Select(static i => $"INCR {Kilobyte}{i % counters}")]);
             Assert.Equal(string.Join(' ', numbers.Select(static i => $":{(i / counters) + 1}")), replies);
         }
 

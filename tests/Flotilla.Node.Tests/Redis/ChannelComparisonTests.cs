@@ -65,7 +65,7 @@ public sealed class ChannelComparisonTests : IDisposable
             while (all.Count <= Subscribers)
             {
                 all.Add(await RedisConnection.OpenAsync(port, protocol));
-                _ = await all[^1].AskAsync("SSUBSCRIBE", "end");
+                _ = await all[^1].CallAsync("SSUBSCRIBE", "end");
             }
 
             return new Clients(all);
@@ -77,7 +77,7 @@ public sealed class ChannelComparisonTests : IDisposable
             List<string> seen = [string.Join(' ', words)];
             await all[client].WriteAsync(RedisConnection.Encode(words) + RedisConnection.Encode("PING", "end"));
             await ReadToEndAsync(client, seen);
-            _ = await all[0].AskAsync("SPUBLISH", "end", "end");
+            _ = await all[0].CallAsync("SPUBLISH", "end", "end");
             for (var subscriber = 1; subscriber <= Subscribers; subscriber++)
             {
                 await ReadToEndAsync(subscriber, seen);

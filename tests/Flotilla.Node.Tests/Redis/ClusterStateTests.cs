@@ -12,9 +12,9 @@ public sealed class ClusterStateTests
             3, shards: 1, change: static options => options with { RequestTimeout = TimeSpan.FromSeconds(2) });
         using var client = await cluster.RedisToAsync(0);
         await cluster[0].Gateway.WriteAsync("a", "1");
-        Assert.Equal(":2", await client.AskAsync("WAIT", "2", "0"));
+        Assert.Equal(":2", await client.CallAsync("WAIT", "2", "0"));
         await cluster[1].KillAsync();
-        Assert.Equal(":1", await client.AskAsync("WAIT", "2", "200"));
+        Assert.Equal(":1", await client.CallAsync("WAIT", "2", "200"));
 
         await cluster[2].KillAsync();
         await UntilAsync(4, client, "PING", "-CLUSTERDOWN ");
@@ -35,7 +35,7 @@ public sealed class ClusterStateTests
         using var client = await cluster.RedisToAsync(0);
         for (var i = 0; i < 20; i++)
         {
-            Assert.Equal("+OK", await client.AskAsync((i % 2 == 0 ? $"SET k{i} v" : $"SET k{i} v EX 1000").Split(' ')));
+            Assert.Equal("+OK", await client.CallAsync((i % 2 == 0 ? $"SET k{i} v" : $"SET k{i} v EX 1000").Split(' ')));
         }
 
         // A node counts once a second, and its report is used for a second.
@@ -49,6 +49,6 @@ public sealed class ClusterStateTests
 
     private static Task UntilAsync(double seconds, RedisConnection client, string command, string part) => Claim.WithinAsync(
         seconds,
-        async () => (await client.AskAsync(command.Split(' ')))!.Contains(part, StringComparison.Ordinal),
+        async () => (await client.CallAsync(command.Split(' ')))!.Contains(part, StringComparison.Ordinal),
         $"{command} gets {part}");
 }

@@ -17,22 +17,23 @@ public sealed class CollectionModeTests
         {
             foreach (var key in new[] { "kept", "overwritten", "deleted" })
             {
-                Assert.Equal(":2000", await client.AskAsync(["RPUSH", key, .. items]));
+                Assert.Equal(":2000", await client.CallAsync(["RPUSH", key, .. items]));
             }
 
             await SwitchAsync(mode);
             foreach (var command in new[] { "LLEN kept", "LPOP kept", "XADD new * a 1", "HSET new a 1" })
             {
-                Assert.Contains($"in mode {ShardModes.NameOf(mode)};", await client.AskAsync(command.Split(' ')), StringComparison.Ordinal);
+                Assert.Contains(
+                    $"in mode {ShardModes.NameOf(mode)};", await client.CallAsync(command.Split(' ')), StringComparison.Ordinal);
             }
 
-            Assert.Equal("+OK", await client.AskAsync("SET", "overwritten", "text"));
-            _ = await client.AskAsync("DEL", "deleted");
-            Assert.Equal(["kept", "overwritten"], await client.AskWordsAsync("KEYS *"));
+            Assert.Equal("+OK", await client.CallAsync("SET", "overwritten", "text"));
+            _ = await client.CallAsync("DEL", "deleted");
+            Assert.Equal(["kept", "overwritten"], await client.CallWordsAsync("KEYS *"));
             await SwitchAsync(ShardMode.Raft);
-            Assert.Equal(items, await client.AskWordsAsync("LRANGE kept 0 -1"));
-            Assert.Equal("$text", await client.AskAsync("GETDEL", "overwritten"));
-            Assert.Equal(":1", await client.AskAsync("DEL", "kept", "deleted"));
+            Assert.Equal(items, await client.CallWordsAsync("LRANGE kept 0 -1"));
+            Assert.Equal("$text", await client.CallAsync("GETDEL", "overwritten"));
+            Assert.Equal(":1", await client.CallAsync("DEL", "kept", "deleted"));
             await Claim.PassAsync(5);
             Assert.Equal(0, await CountWithPagesAsync(cluster[0]));
         }

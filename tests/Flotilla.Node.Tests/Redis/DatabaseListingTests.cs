@@ -16,14 +16,14 @@ public sealed class DatabaseListingTests
     {
         var cluster = await StartAsync(1);
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal(":3 *[$a ${redis:0}b ${z}] *[${redis:shop}e]", await AskAsync(client, "DBSIZE, KEYS *, KEYS {redis:shop}*"));
-        Assert.Equal("+OK :2 *[$c $d] *[$0 *[$d]]", await AskAsync(client, "SELECT 1, DBSIZE, KEYS *, SCAN 0 MATCH d*"));
-        Assert.Contains(" db=1 ", await AskAsync(client, "CLIENT INFO"), StringComparison.Ordinal);
-        Assert.Equal("+OK $ +OK _ :0", await AskAsync(client, "SELECT 2, RANDOMKEY, FLUSHDB, RANDOMKEY, DBSIZE"));
-        Assert.Equal("+OK +OK :0 +OK :2", await AskAsync(client, "SELECT 0, FLUSHDB, DBSIZE, SELECT 1, DBSIZE"));
-        Assert.Equal("+OK +OK", await AskAsync(client, "SELECT 3, FLUSHALL"));
+        Assert.Equal(":3 *[$a ${redis:0}b ${z}] *[${redis:shop}e]", await CallAsync(client, "DBSIZE, KEYS *, KEYS {redis:shop}*"));
+        Assert.Equal("+OK :2 *[$c $d] *[$0 *[$d]]", await CallAsync(client, "SELECT 1, DBSIZE, KEYS *, SCAN 0 MATCH d*"));
+        Assert.Contains(" db=1 ", await CallAsync(client, "CLIENT INFO"), StringComparison.Ordinal);
+        Assert.Equal("+OK $ +OK _ :0", await CallAsync(client, "SELECT 2, RANDOMKEY, FLUSHDB, RANDOMKEY, DBSIZE"));
+        Assert.Equal("+OK +OK :0 +OK :2", await CallAsync(client, "SELECT 0, FLUSHDB, DBSIZE, SELECT 1, DBSIZE"));
+        Assert.Equal("+OK +OK", await CallAsync(client, "SELECT 3, FLUSHALL"));
         Assert.Equal("{redis:shop}e", await StoredAsync(cluster));
-        Assert.Matches("^-ERR MOVE is not .* -ERR SWAPDB is not ", await AskAsync(client, "MOVE a 1, SWAPDB 0 1"));
+        Assert.Matches("^-ERR MOVE is not .* -ERR SWAPDB is not ", await CallAsync(client, "MOVE a 1, SWAPDB 0 1"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -32,8 +32,8 @@ public sealed class DatabaseListingTests
         var cluster = await StartAsync(1, static options => options with { RespDatabase = RedisDatabase.Named("shop") });
         using var client = await cluster.RedisToAsync(0);
         using var sharded = await cluster.RedisToAsync(0, isCluster: true);
-        Assert.Equal(":3 *[$databases $1]", await AskAsync(sharded, "DBSIZE, CONFIG GET databases"));
-        Assert.Equal("*[$e] *[$databases $16] +OK", await AskAsync(client, "KEYS *, CONFIG GET databases, FLUSHALL"));
+        Assert.Equal(":3 *[$databases $1]", await CallAsync(sharded, "DBSIZE, CONFIG GET databases"));
+        Assert.Equal("*[$e] *[$databases $16] +OK", await CallAsync(client, "KEYS *, CONFIG GET databases, FLUSHALL"));
         Assert.Equal("a {redis:0}b {z}", await StoredAsync(cluster));
     }
 
@@ -46,7 +46,7 @@ public sealed class DatabaseListingTests
         var (found, pages) = (new List<string>(), 0);
         for (var cursor = "0"; pages == 0 || cursor != "0"; pages++)
         {
-            var words = await client.AskWordsAsync($"SCAN {cursor} COUNT 5");
+            var words = await client.CallWordsAsync($"SCAN {cursor} COUNT 5");
             cursor = words[0];
             found.AddRange(words.Skip(1));
         }
@@ -59,10 +59,10 @@ public sealed class DatabaseListingTests
     {
         var cluster = await StartAsync(1, static options => options with { Ring = Ring.First });
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal(":7", await AskAsync(client, "DBSIZE"));
-        Assert.Matches("^.OK( -ERR .*upgrade finish.*){2}", await AskAsync(client, "SELECT 1, DBSIZE, FLUSHDB"));
+        Assert.Equal(":7", await CallAsync(client, "DBSIZE"));
+        Assert.Matches("^.OK( -ERR .*upgrade finish.*){2}", await CallAsync(client, "SELECT 1, DBSIZE, FLUSHDB"));
         await cluster[0].Changes.FinishUpgradeAsync(MembershipSteps.ChangeTimeout).IsDoneAsync();
-        Assert.Equal(":2 +OK :3 $v", await AskAsync(client, "DBSIZE, SELECT 0, DBSIZE, GET {redis:1}c"));
+        Assert.Equal(":2 +OK :3 $v", await CallAsync(client, "DBSIZE, SELECT 0, DBSIZE, GET {redis:1}c"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -75,8 +75,8 @@ public sealed class DatabaseListingTests
         foreach (var node in cluster.Running)
         {
             using var client = await cluster.RedisToAsync(node);
-            Assert.Equal(":3 +OK :2", await AskAsync(client, "DBSIZE, SELECT 1, DBSIZE"));
-            Assert.Matches("db0:keys=3,.*\ndb1:keys=2,expires=0,.*\ndb2:keys=1,.*\n$", await AskAsync(client, "INFO keyspace"));
+            Assert.Equal(":3 +OK :2", await CallAsync(client, "DBSIZE, SELECT 1, DBSIZE"));
+            Assert.Matches("db0:keys=3,.*\ndb1:keys=2,expires=0,.*\ndb2:keys=1,.*\n$", await CallAsync(client, "INFO keyspace"));
             var counted = ScanRequest.Nothing with { Prefix = "{redis:1}"u8.ToArray(), Counts = true };
             Assert.Equal(2, (await cluster[node].Gateway.ScanAsync(counted, CallOptions.Default)).Count);
         }
@@ -98,12 +98,12 @@ public sealed class DatabaseListingTests
         return string.Join(' ', page.Records.Select(static record => GatewayText.Text(record.Key)));
     }
 
-    private static async Task<string> AskAsync(RedisConnection client, string commands)
+    private static async Task<string> CallAsync(RedisConnection client, string commands)
     {
         var replies = new List<string?>();
         foreach (var command in commands.Split(", "))
         {
-            replies.Add(await client.AskAsync(command.Split(' ')));
+            replies.Add(await client.CallAsync(command.Split(' ')));
         }
 
         return string.Join(' ', replies);

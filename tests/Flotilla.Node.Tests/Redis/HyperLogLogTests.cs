@@ -13,10 +13,10 @@ public sealed class HyperLogLogTests
         string[][] commands = [["PFADD", "k", "a"], ["PFCOUNT", "k"], ["EVAL", "redis.pcall('pfadd', KEYS[1], 'a')", "1", "k"]];
         foreach (var command in commands)
         {
-            Assert.Contains("flotilla upgrade finish", await client.AskAsync(command), StringComparison.Ordinal);
+            Assert.Contains("flotilla upgrade finish", await client.CallAsync(command), StringComparison.Ordinal);
         }
 
-        Assert.Equal(":0", await client.AskAsync("EXISTS", "k"));
+        Assert.Equal(":0", await client.CallAsync("EXISTS", "k"));
     }
 
     [SimulatedTheory(Seeds = "1")]
@@ -28,9 +28,9 @@ public sealed class HyperLogLogTests
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         using var client = await cluster.RedisToAsync(0);
         var value = $"HYLL\u0001{new string('\0', 11)}{runs}";
-        await client.AskAsync("SET", "k", value);
-        Assert.StartsWith("-INVALIDOBJ", await client.AskAsync("PFADD", "k", "a"), StringComparison.Ordinal);
-        Assert.StartsWith("-INVALIDOBJ", await client.AskAsync("PFCOUNT", "k"), StringComparison.Ordinal);
-        Assert.Equal($":{value.Length}", await client.AskAsync("STRLEN", "k"));
+        await client.CallAsync("SET", "k", value);
+        Assert.StartsWith("-INVALIDOBJ", await client.CallAsync("PFADD", "k", "a"), StringComparison.Ordinal);
+        Assert.StartsWith("-INVALIDOBJ", await client.CallAsync("PFCOUNT", "k"), StringComparison.Ordinal);
+        Assert.Equal($":{value.Length}", await client.CallAsync("STRLEN", "k"));
     }
 }

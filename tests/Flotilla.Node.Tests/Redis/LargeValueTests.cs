@@ -15,7 +15,7 @@ public sealed class LargeValueTests
 
         var copied = await ExecuteAsync(client, Enumerable.Range(0, 200).Select(static i => $"COPY h {{h}}{i}"));
         Assert.Equal("-EXECABORT Transaction discarded because of: it would write more than 64 MiB", copied);
-        Assert.Equal(":0", await client.AskAsync("EXISTS", "{h}0"));
+        Assert.Equal(":0", await client.CallAsync("EXISTS", "{h}0"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -48,18 +48,18 @@ public sealed class LargeValueTests
     private static async Task<RedisConnection> OpenAsync(SimulatedCluster cluster)
     {
         var client = await cluster.RedisToAsync(0);
-        Assert.Equal(":1", await client.AskAsync("HSET", "h", "long", new string('x', 500_000)));
+        Assert.Equal(":1", await client.CallAsync("HSET", "h", "long", new string('x', 500_000)));
         return client;
     }
 
     private static async Task<string?> ExecuteAsync(RedisConnection client, IEnumerable<string> commands)
     {
-        Assert.Equal("+OK", await client.AskAsync("MULTI"));
+        Assert.Equal("+OK", await client.CallAsync("MULTI"));
         foreach (var command in commands)
         {
-            Assert.Equal("+QUEUED", await client.AskAsync(command.Split(' ')));
+            Assert.Equal("+QUEUED", await client.CallAsync(command.Split(' ')));
         }
 
-        return await client.AskAsync("EXEC");
+        return await client.CallAsync("EXEC");
     }
 }

@@ -37,7 +37,7 @@ public sealed class LongCommandTests
         {
             for (var length = 20; length <= 80; length += 20)
             {
-                Assert.Equal($":{length}", await AskAsync(client, $"RPUSH {i} {items}"));
+                Assert.Equal($":{length}", await CallAsync(client, $"RPUSH {i} {items}"));
             }
         }
 
@@ -47,7 +47,7 @@ public sealed class LongCommandTests
             mostBytes = Math.Max(mostBytes, caches.Sum(static one => one.CachedBytes + one.UnwrittenBytes));
         foreach (var command in new[] { "LREM @ 0 y", "EVAL return(redis.call('lrem',KEYS[1],0,'y')) 1 @" })
         {
-            var replies = Task.WhenAll(clients.Select((one, i) => AskAsync(one, command.Replace("@", $"{i}", StringComparison.Ordinal))));
+            var replies = Task.WhenAll(clients.Select((one, i) => CallAsync(one, command.Replace("@", $"{i}", StringComparison.Ordinal))));
             Assert.All(await replies, static reply => Assert.Equal(":0", reply));
             Assert.InRange(mostBytes, 1, 5 << 20);
         }
@@ -60,8 +60,8 @@ public sealed class LongCommandTests
         Assert.EndsWith(":100000]", await MultiAsync("INCR n", 100_000), StringComparison.Ordinal);
         Assert.EndsWith("+QUEUED -ERR -EXECABORT", await MultiAsync("INCR n", 100_001), StringComparison.Ordinal);
         Assert.EndsWith("+QUEUED -ERR -EXECABORT", await MultiAsync("ROLE", 1001), StringComparison.Ordinal);
-        Assert.Equal("$100000 *[$master :0 *[]]", await AskAsync(client, "GET n", "ROLE"));
+        Assert.Equal("$100000 *[$master :0 *[]]", await CallAsync(client, "GET n", "ROLE"));
 
-        Task<string> MultiAsync(string command, int count) => AskAsync(client, ["MULTI", .. Enumerable.Repeat(command, count), "EXEC"]);
+        Task<string> MultiAsync(string command, int count) => CallAsync(client, ["MULTI", .. Enumerable.Repeat(command, count), "EXEC"]);
     }
 }

@@ -16,10 +16,10 @@ public sealed class NotificationTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, change: static one => one with { RespDatabase = RedisDatabase.Named("app") });
         using var store = await cluster.RedisToAsync(0);
-        Assert.Equal("*[$notify-keyspace-events $] +OK", await AskAsync(store, "CONFIG GET notify-keyspace-events", $"{Set} Egx"));
+        Assert.Equal("*[$notify-keyspace-events $] +OK", await CallAsync(store, "CONFIG GET notify-keyspace-events", $"{Set} Egx"));
         var listeners = await Task.WhenAll(Enumerable.Range(0, 3).Select(node => ListenAsync(cluster, node, "__keyevent@0__:*")));
 
-        _ = await AskAsync(store, "SET left 1", "SET idle 1 PX 100", "DEL left");
+        _ = await CallAsync(store, "SET left 1", "SET idle 1 PX 100", "DEL left");
         await Claim.PassAsync(0.3);
         foreach (var listener in listeners)
         {
@@ -32,7 +32,7 @@ public sealed class NotificationTests
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         using var first = await cluster.RedisToAsync(0);
-        Assert.Equal("-ERR -ERR +OK", await AskAsync(first, $"{Set} KEm", $"{Set} ?", $"{Set} KA"));
+        Assert.Equal("-ERR -ERR +OK", await CallAsync(first, $"{Set} KEm", $"{Set} ?", $"{Set} KA"));
         var nodes = cluster.Nodes();
         await Task.WhenAll(nodes.Select(static node => node.KillAsync()));
         await Task.WhenAll(nodes.Select(static node => node.StartAsync()));
@@ -42,12 +42,12 @@ public sealed class NotificationTests
         using var three = await ListenAsync(cluster, 2, "__keyspace@3__:*");
         using var zero = await ListenAsync(cluster, 2, "__keyspace@0__:*");
         await cluster[0].Gateway.WriteAsync("plain", "v");
-        _ = await AskAsync(client, "SELECT 3", "RPUSH list x", "LPOP list");
+        _ = await CallAsync(client, "SELECT 3", "RPUSH list x", "LPOP list");
         Assert.Equal("list rpush, list lpop, list del", await HeardAsync(three));
         Assert.Equal("plain set", await HeardAsync(zero));
 
-        Assert.Equal("+OK", await client.AskAsync("CONFIG", "SET", "notify-keyspace-events", ""));
-        _ = await AskAsync(client, "SET off 1");
+        Assert.Equal("+OK", await client.CallAsync("CONFIG", "SET", "notify-keyspace-events", ""));
+        _ = await CallAsync(client, "SET off 1");
         Assert.Equal("", await HeardAsync(three));
     }
 
@@ -56,13 +56,13 @@ public sealed class NotificationTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
         using var client = await cluster.RedisToAsync(0);
-        _ = await AskAsync(client, $"{Set} E$");
+        _ = await CallAsync(client, $"{Set} E$");
         using var listener = await ListenAsync(cluster, 1, "__keyevent@0__:*");
-        _ = await AskAsync(client, "MULTI", "SET a 1", "SET b 1", "SETRANGE c 9000000 x", "EXEC");
-        _ = await AskAsync(client, "EVAL redis.call('set','a',1)redis.call('get','b') 1 a");
+        _ = await CallAsync(client, "MULTI", "SET a 1", "SET b 1", "SETRANGE c 9000000 x", "EXEC");
+        _ = await CallAsync(client, "EVAL redis.call('set','a',1)redis.call('get','b') 1 a");
         Assert.Equal("", await HeardAsync(listener));
 
-        _ = await AskAsync(client, "MULTI", "SET a 1", "SET b 1", "SET c 1", "EXEC", "EVAL redis.call('incr','a') 1 a");
+        _ = await CallAsync(client, "MULTI", "SET a 1", "SET b 1", "SET c 1", "EXEC", "EVAL redis.call('incr','a') 1 a");
         var heard = (await HeardAsync(listener)).Split(", ");
         Assert.Equal(["incrby a", "set a", "set b", "set c"], heard.Order(StringComparer.Ordinal), StringComparer.Ordinal);
     }
@@ -72,8 +72,8 @@ public sealed class NotificationTests
     {
         var cluster = await SimulatedCluster.StartAsync(1, change: static one => one with { Level = FormatLevel.Collections });
         using var client = await cluster.RedisToAsync(0);
-        Assert.Contains("upgrade finish", await client.AskAsync($"{Set} EA".Split(' ')), StringComparison.Ordinal);
-        Assert.Contains("upgrade finish", await client.AskAsync("SPUBLISH", "news", "x"), StringComparison.Ordinal);
+        Assert.Contains("upgrade finish", await client.CallAsync($"{Set} EA".Split(' ')), StringComparison.Ordinal);
+        Assert.Contains("upgrade finish", await client.CallAsync("SPUBLISH", "news", "x"), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -83,21 +83,21 @@ public sealed class NotificationTests
         using var client = await cluster.RedisToAsync(0);
         using var sharded = await cluster.RedisToAsync(1);
         using var plain = await ListenAsync(cluster, 2, "*");
-        Assert.Equal("*[$ssubscribe $news :1]", await AskAsync(sharded, "SSUBSCRIBE news"));
+        Assert.Equal("*[$ssubscribe $news :1]", await CallAsync(sharded, "SSUBSCRIBE news"));
         Assert.Equal(
             ":1 :1 :1 *[$news] *[] *[$news :1]",
-            await AskAsync(
+            await CallAsync(
                 client, "SPUBLISH news a", "PUBLISH news b", "EVAL return(redis.call('spublish','news','c')) 0", "PUBSUB SHARDCHANNELS",
                 "PUBSUB CHANNELS", "PUBSUB SHARDNUMSUB news"));
         Assert.Equal("*[$smessage $news $a] *[$smessage $news $c]", $"{await sharded.ReadAsync()} {await sharded.ReadAsync()}");
         Assert.Equal("news b", await HeardAsync(plain));
-        Assert.Equal("*[$sunsubscribe $news :0] +PONG", await AskAsync(sharded, "SUNSUBSCRIBE", "PING"));
+        Assert.Equal("*[$sunsubscribe $news :0] +PONG", await CallAsync(sharded, "SUNSUBSCRIBE", "PING"));
     }
 
     private static async Task<RedisConnection> ListenAsync(SimulatedCluster cluster, int node, string pattern)
     {
         var listener = await cluster.RedisToAsync(node);
-        _ = await listener.AskAsync("PSUBSCRIBE", pattern);
+        _ = await listener.CallAsync("PSUBSCRIBE", pattern);
         return listener;
     }
 
@@ -106,7 +106,7 @@ public sealed class NotificationTests
     {
         await Claim.PassAsync(0.1);
         var heard = new List<string>();
-        for (var reply = await listener.AskAsync("PING"); reply != "*[$pong $]"; reply = await listener.ReadAsync())
+        for (var reply = await listener.CallAsync("PING"); reply != "*[$pong $]"; reply = await listener.ReadAsync())
         {
             var words = reply!.TrimEnd(']').Split(" $");
             heard.Add($"{words[^2].Split(':')[^1]} {words[^1]}");

@@ -7,20 +7,20 @@ public sealed class RandomKeyTests
     {
         var cluster = await SimulatedCluster.StartAsync(1, replicas: 1);
         using var client = await cluster.RedisToAsync(0);
-        await client.AskAsync("SELECT", $"{database}");
-        Assert.Equal("_", await client.AskAsync("RANDOMKEY"));
+        await client.CallAsync("SELECT", $"{database}");
+        Assert.Equal("_", await client.CallAsync("RANDOMKEY"));
 
         var shared = new string('p', 300);
         string[] keys = [shared, .. Enumerable.Range(0, 1500).Select(i => $"{shared}:{(i % 3 == 0 ? "cache" : "session")}:{i}")];
         foreach (var some in keys.Chunk(100))
         {
-            Assert.Equal("+OK", await client.AskAsync(["MSET", .. some.SelectMany(static key => new[] { key, "v" })]));
+            Assert.Equal("+OK", await client.CallAsync(["MSET", .. some.SelectMany(static key => new[] { key, "v" })]));
         }
 
         var picks = new HashSet<string>(StringComparer.Ordinal);
         for (var i = 0; i < 120; i++)
         {
-            picks.Add((await client.AskAsync("RANDOMKEY"))![1..]);
+            picks.Add((await client.CallAsync("RANDOMKEY"))![1..]);
         }
 
         Assert.Subset(keys.ToHashSet(StringComparer.Ordinal), picks);
@@ -38,13 +38,13 @@ public sealed class RandomKeyTests
         string[] keys = ["a", "ab", "abc", "b"];
         foreach (var key in keys)
         {
-            await client.AskAsync("SETRANGE", key, "600000", "x");
+            await client.CallAsync("SETRANGE", key, "600000", "x");
         }
 
         var picks = new SortedSet<string>(StringComparer.Ordinal);
         for (var i = 0; i < 50; i++)
         {
-            picks.Add((await client.AskAsync("RANDOMKEY"))![1..]);
+            picks.Add((await client.CallAsync("RANDOMKEY"))![1..]);
         }
 
         Assert.Equal(keys, picks, StringComparer.Ordinal);

@@ -94,8 +94,8 @@ public sealed class RedisClientTests
                 await cluster[leader].KillAsync();
             }
 
-            Assert.Equal($":{i}", await client.AskAsync($"INCR {key}".Split(' ')));
-            Assert.Equal($":{i}", await client.AskAsync($"APPEND {{{key}}}a x".Split(' ')));
+            Assert.Equal($":{i}", await client.CallAsync($"INCR {key}".Split(' ')));
+            Assert.Equal($":{i}", await client.CallAsync($"APPEND {{{key}}}a x".Split(' ')));
         }
     }
 
@@ -105,27 +105,27 @@ public sealed class RedisClientTests
         var cluster = await SimulatedCluster.StartAsync(1);
         using var client = await cluster.RedisToAsync(0);
         using var other = await cluster.RedisToAsync(0);
-        Assert.Equal("+OK", await client.AskAsync("SET {t}a 1".Split(' ')));
-        Assert.Equal("+OK", await client.AskAsync("WATCH {t}a {t}none".Split(' ')));
-        Assert.Equal("+OK", await client.AskAsync("MULTI"));
-        Assert.Equal("+QUEUED", await client.AskAsync("INCR {t}a".Split(' ')));
-        Assert.Equal("+QUEUED", await client.AskAsync("HSET {t}h f v".Split(' ')));
-        Assert.Equal("+QUEUED", await client.AskAsync("INCR {t}h".Split(' ')));
-        Assert.Equal("+QUEUED", await client.AskAsync("PING"));
+        Assert.Equal("+OK", await client.CallAsync("SET {t}a 1".Split(' ')));
+        Assert.Equal("+OK", await client.CallAsync("WATCH {t}a {t}none".Split(' ')));
+        Assert.Equal("+OK", await client.CallAsync("MULTI"));
+        Assert.Equal("+QUEUED", await client.CallAsync("INCR {t}a".Split(' ')));
+        Assert.Equal("+QUEUED", await client.CallAsync("HSET {t}h f v".Split(' ')));
+        Assert.Equal("+QUEUED", await client.CallAsync("INCR {t}h".Split(' ')));
+        Assert.Equal("+QUEUED", await client.CallAsync("PING"));
         Assert.Equal(
-            "*[:2 :1 -WRONGTYPE Operation against a key holding the wrong kind of value +PONG]", await client.AskAsync("EXEC"));
+            "*[:2 :1 -WRONGTYPE Operation against a key holding the wrong kind of value +PONG]", await client.CallAsync("EXEC"));
 
-        Assert.Equal("+OK", await client.AskAsync("WATCH {t}none".Split(' ')));
-        Assert.Equal("+OK", await other.AskAsync("SET {t}none 1".Split(' ')));
-        Assert.Equal("+OK", await client.AskAsync("MULTI"));
-        Assert.Equal("+QUEUED", await client.AskAsync("SET {t}a lost".Split(' ')));
-        Assert.Equal("_", await client.AskAsync("EXEC"));
-        Assert.Equal("$2", await client.AskAsync("GET {t}a".Split(' ')));
+        Assert.Equal("+OK", await client.CallAsync("WATCH {t}none".Split(' ')));
+        Assert.Equal("+OK", await other.CallAsync("SET {t}none 1".Split(' ')));
+        Assert.Equal("+OK", await client.CallAsync("MULTI"));
+        Assert.Equal("+QUEUED", await client.CallAsync("SET {t}a lost".Split(' ')));
+        Assert.Equal("_", await client.CallAsync("EXEC"));
+        Assert.Equal("$2", await client.CallAsync("GET {t}a".Split(' ')));
 
-        Assert.Equal("+OK", await client.AskAsync("MULTI"));
-        Assert.Equal("+QUEUED", await client.AskAsync("SET a 1".Split(' ')));
-        Assert.Equal("+QUEUED", await client.AskAsync("SET b 1".Split(' ')));
-        Assert.Equal("*[+OK +OK]", await client.AskAsync("EXEC"));
+        Assert.Equal("+OK", await client.CallAsync("MULTI"));
+        Assert.Equal("+QUEUED", await client.CallAsync("SET a 1".Split(' ')));
+        Assert.Equal("+QUEUED", await client.CallAsync("SET b 1".Split(' ')));
+        Assert.Equal("*[+OK +OK]", await client.CallAsync("EXEC"));
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -133,15 +133,15 @@ public sealed class RedisClientTests
     {
         var cluster = await SimulatedCluster.StartAsync(1);
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal("+OK", await client.AskAsync("MSET {t}a 1 {t}b 2".Split(' ')));
+        Assert.Equal("+OK", await client.CallAsync("MSET {t}a 1 {t}b 2".Split(' ')));
         var page = await cluster[0].Gateway.GetManyAsync([GatewayText.Bytes("{t}a"), GatewayText.Bytes("{t}b")], CallOptions.Default);
         Assert.Equal(page.Records[0].Version, page.Records[1].Version);
-        Assert.Equal("*[$2 _ $1 $2]", await client.AskAsync("MGET {t}b {t}none {t}a {t}b".Split(' ')));
-        Assert.Equal(":2", await client.AskAsync("DEL {t}a {t}none {t}b {t}a".Split(' ')));
+        Assert.Equal("*[$2 _ $1 $2]", await client.CallAsync("MGET {t}b {t}none {t}a {t}b".Split(' ')));
+        Assert.Equal(":2", await client.CallAsync("DEL {t}a {t}none {t}b {t}a".Split(' ')));
 
         var (keys, text) = (Enumerable.Range(0, 6).Select(static i => $"{{t}}{i}").ToArray(), new string('x', 1 << 20));
-        Assert.Equal("+OK", await client.AskAsync(["MSET", .. keys.SelectMany(key => new[] { key, text })]));
-        Assert.Equal($"*[{string.Join(' ', keys.Select(_ => $"${text}"))}]", await client.AskAsync(["MGET", .. keys]));
+        Assert.Equal("+OK", await client.CallAsync(["MSET", .. keys.SelectMany(key => new[] { key, text })]));
+        Assert.Equal($"*[{string.Join(' ', keys.Select(_ => $"${text}"))}]", await client.CallAsync(["MGET", .. keys]));
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -150,7 +150,7 @@ public sealed class RedisClientTests
         var cluster = await SimulatedCluster.StartAsync(3);
         var clients = await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster.RedisToAsync(i)));
         var keys = Enumerable.Range(0, 300).Select(static i => $"s:{i}").Order(StringComparer.Ordinal).ToArray();
-        Assert.Equal("+OK", await clients[0].AskAsync(["MSET", .. keys.SelectMany(static key => new[] { key, "v" })]));
+        Assert.Equal("+OK", await clients[0].CallAsync(["MSET", .. keys.SelectMany(static key => new[] { key, "v" })]));
         var found = new List<string>();
         for (var (page, cursor) = (0, "0"); page == 0 || cursor != "0"; page++)
         {
@@ -164,7 +164,7 @@ public sealed class RedisClientTests
                 await cluster[2].KillAsync(); // It has made the last cursor but one.
             }
 
-            var words = await clients[page < 29 ? page % 3 : page % 2].AskWordsAsync($"SCAN {cursor} MATCH s:* COUNT 7");
+            var words = await clients[page < 29 ? page % 3 : page % 2].CallWordsAsync($"SCAN {cursor} MATCH s:* COUNT 7");
             cursor = words[0];
             found.AddRange(words.Skip(1));
             await Claim.PassAsync(0.15);
@@ -172,7 +172,7 @@ public sealed class RedisClientTests
 
         Assert.NotEqual(0, cluster[0].ViewOf(4).SlotCount());
         Assert.Equal(keys, found, StringComparer.Ordinal);
-        Assert.StartsWith("-ERR invalid cursor", await clients[0].AskAsync("SCAN 12345".Split(' ')), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR invalid cursor", await clients[0].CallAsync("SCAN 12345".Split(' ')), StringComparison.Ordinal);
         Array.ForEach(clients, static client => client.Dispose());
     }
 
@@ -184,17 +184,17 @@ public sealed class RedisClientTests
         var cluster = await SimulatedCluster.StartAsync(1, change: options => options with { Mode = mode });
         await Claim.WithinAsync(1, () => cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen), "the mode has begun");
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal("+OK", await client.AskAsync("SET a 1".Split(' ')));
-        Assert.Equal("$1", await client.AskAsync("GET a".Split(' ')));
-        Assert.Equal("+OK", await client.AskAsync("MSET {t}a 1 {t}b 2".Split(' ')));
-        Assert.Equal("*[$1 $2]", await client.AskAsync("MGET {t}a {t}b".Split(' ')));
-        Assert.Equal(":0", await client.AskAsync("WAIT 1 0".Split(' ')));
+        Assert.Equal("+OK", await client.CallAsync("SET a 1".Split(' ')));
+        Assert.Equal("$1", await client.CallAsync("GET a".Split(' ')));
+        Assert.Equal("+OK", await client.CallAsync("MSET {t}a 1 {t}b 2".Split(' ')));
+        Assert.Equal("*[$1 $2]", await client.CallAsync("MGET {t}a {t}b".Split(' ')));
+        Assert.Equal(":0", await client.CallAsync("WAIT 1 0".Split(' ')));
         foreach (var command in new[] { "INCR a", "SET a 2 NX", "APPEND a 1", "HSET h f v", "DEL a" })
         {
-            Assert.Matches($"^-ERR .*mode.* {name}", await client.AskAsync(command.Split(' ')));
+            Assert.Matches($"^-ERR .*mode.* {name}", await client.CallAsync(command.Split(' ')));
         }
 
-        Assert.Equal("_", await client.AskAsync("GET a".Split(' ')));
+        Assert.Equal("_", await client.CallAsync("GET a".Split(' ')));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -220,8 +220,8 @@ public sealed class RedisClientTests
     {
         var cluster = await SimulatedCluster.StartAsync(1);
         using var client = await cluster.RedisToAsync(0);
-        Assert.Equal(":2", await client.AskAsync("HSET", "user:1", "name", "Ada", "age", "36"));
-        Assert.Equal("+OK", await client.AskAsync("SET", "user:2", "Bob"));
+        Assert.Equal(":2", await client.CallAsync("HSET", "user:1", "name", "Ada", "age", "36"));
+        Assert.Equal("+OK", await client.CallAsync("SET", "user:2", "Bob"));
         using var http = cluster.HttpTo(0);
         var hash = await http.GetStringAsync("/kv/user:1");
         Assert.StartsWith("""{"key":"user:1","value":"{\"name\":\"Ada\",\"age\":\"36\"}","type":"hash",""", hash, StringComparison.Ordinal);
@@ -238,7 +238,7 @@ public sealed class RedisClientTests
         Assert.StartsWith("-ERR unknown command 'POST'", await client.ReadAsync(), StringComparison.Ordinal);
         Assert.Null(await client.ReadAsync());
         using var later = await cluster.RedisToAsync(0);
-        Assert.Equal("_", await later.AskAsync("GET a".Split(' ')));
+        Assert.Equal("_", await later.CallAsync("GET a".Split(' ')));
     }
 
     private static async Task<string> CompareAsync(HostPort server, string choice)

@@ -13,7 +13,7 @@ public sealed class RightsTests
     [Fact]
     public Task The_right_to_read_a_source_is_enough() => WithUserAsync(["read {t}shared", "write {t}own", "write far"], async (ann, all) =>
     {
-        Assert.Equal(":2 +OK :1", await AskAsync(all, "SADD {t}shared 1 2, SET {t}shared-text a, ZADD {t}shared-z 1 a"));
+        Assert.Equal(":2 +OK :1", await CallAsync(all, "SADD {t}shared 1 2, SET {t}shared-text a, ZADD {t}shared-z 1 a"));
         (string Command, string Reply)[] allowed =
         [
             ("COPY {t}shared {t}own REPLACE", ":1"), ("SUNIONSTORE {t}own {t}shared", ":2"), ("ZINTERSTORE {t}own 1 {t}shared", ":2"),
@@ -36,8 +36,8 @@ public sealed class RightsTests
             Assert.Equal("-NOPERM +OK -NOPERM -EXECABORT -ERR", await InEveryFormAsync(ann, command));
         }
 
-        Assert.Equal(":1 $a -NOPERM", await AskAsync(ann, "COPY {t}shared-text far, GET far, COPY far {t}shared REPLACE"));
-        Assert.Equal("*[$1 $2] $a", await AskAsync(all, "SMEMBERS {t}shared, GET {t}shared-text"));
+        Assert.Equal(":1 $a -NOPERM", await CallAsync(ann, "COPY {t}shared-text far, GET far, COPY far {t}shared REPLACE"));
+        Assert.Equal("*[$1 $2] $a", await CallAsync(all, "SMEMBERS {t}shared, GET {t}shared-text"));
     });
 
     [Fact]
@@ -51,20 +51,20 @@ public sealed class RightsTests
             .Concat([$"SCRIPT EXISTS {sha}", $"SCRIPT SHOW {sha}", "SCRIPT FLUSH"]);
         foreach (var line in lines)
         {
-            Assert.Equal($"{line}: +OK -NOPERM +OK -NOPERM", $"{line}: {await AskAsync(ann, $"SELECT 0, {line}, SELECT 1, {line}")}");
+            Assert.Equal($"{line}: +OK -NOPERM +OK -NOPERM", $"{line}: {await CallAsync(ann, $"SELECT 0, {line}, SELECT 1, {line}")}");
         }
 
-        Assert.Equal("+OK -NOPERM -NOPERM -EXECABORT", await AskAsync(ann, "MULTI, SCRIPT LOAD return, EVAL return 0, EXEC"));
-        Assert.Equal("+PONG :0", await AskAsync(ann, "PING, PUBLISH news hello"));
-        Assert.Equal("*[:0]", await AskAsync(all, $"SCRIPT EXISTS {sha}"));
+        Assert.Equal("+OK -NOPERM -NOPERM -EXECABORT", await CallAsync(ann, "MULTI, SCRIPT LOAD return, EVAL return 0, EXEC"));
+        Assert.Equal("+PONG :0", await CallAsync(ann, "PING, PUBLISH news hello"));
+        Assert.Equal("*[:0]", await CallAsync(all, $"SCRIPT EXISTS {sha}"));
     });
 
     [Fact]
     public Task A_reader_loads_and_runs_scripts_that_read() => WithUserAsync(["read r"], async (ann, _) =>
     {
         var sha = Scripts.Script.ShaOf("return(7)"u8);
-        Assert.Equal("-NOPERM *[:0]", await AskAsync(ann, $"EVAL return(7) 1 r, SCRIPT EXISTS {sha}"));
-        Assert.Equal($"${sha} :7 :7", await AskAsync(ann, $"SCRIPT LOAD return(7), EVALSHA_RO {sha} 1 r, EVALSHA {sha} 0"));
+        Assert.Equal("-NOPERM *[:0]", await CallAsync(ann, $"EVAL return(7) 1 r, SCRIPT EXISTS {sha}"));
+        Assert.Equal($"${sha} :7 :7", await CallAsync(ann, $"SCRIPT LOAD return(7), EVALSHA_RO {sha} 1 r, EVALSHA {sha} 0"));
     });
 
     [Fact]
@@ -72,22 +72,22 @@ public sealed class RightsTests
     {
         // So many keys would be written one by one.
         var pairs = string.Join(' ', Enumerable.Range(0, 1001).Select(static number => $"own{number} v"));
-        Assert.Equal("-NOPERM", await AskAsync(ann, $"MSET {pairs} other v"));
+        Assert.Equal("-NOPERM", await CallAsync(ann, $"MSET {pairs} other v"));
         foreach (var command in new[] { "GET other", "SCRIPT FLUSH", "CLIENT LIST", "SLOWLOG RESET" })
         {
-            Assert.Equal("+OK +QUEUED -NOPERM -EXECABORT", await AskAsync(ann, $"MULTI, SET own v, {command}, EXEC"));
+            Assert.Equal("+OK +QUEUED -NOPERM -EXECABORT", await CallAsync(ann, $"MULTI, SET own v, {command}, EXEC"));
         }
 
-        Assert.Equal(":0", await AskAsync(all, "DBSIZE"));
+        Assert.Equal(":0", await CallAsync(all, "DBSIZE"));
     });
 
     [Fact]
     public Task A_subscriber_hears_only_of_keys_that_it_may_read() => WithUserAsync(["read own"], async (ann, all) =>
     {
-        Assert.Equal("-NOPERM", await AskAsync(ann, "CONFIG SET notify-keyspace-events KE$"));
-        Assert.Equal("+OK", await AskAsync(all, "CONFIG SET notify-keyspace-events KE$"));
-        Assert.Equal("+OK *[$psubscribe $* :1]", await AskAsync(ann, "CONFIG SET notify-keyspace-events KE$, PSUBSCRIBE *"));
-        Assert.Equal("+OK +OK", await AskAsync(all, "SET {own}secret v, SET own v"));
+        Assert.Equal("-NOPERM", await CallAsync(ann, "CONFIG SET notify-keyspace-events KE$"));
+        Assert.Equal("+OK", await CallAsync(all, "CONFIG SET notify-keyspace-events KE$"));
+        Assert.Equal("+OK *[$psubscribe $* :1]", await CallAsync(ann, "CONFIG SET notify-keyspace-events KE$, PSUBSCRIBE *"));
+        Assert.Equal("+OK +OK", await CallAsync(all, "SET {own}secret v, SET own v"));
         Assert.Equal("*[$pmessage $* $__keyspace@0__:own $set]", await ann.ReadAsync());
         Assert.Equal("*[$pmessage $* $__keyevent@0__:set $own]", await ann.ReadAsync());
     });
@@ -107,11 +107,11 @@ public sealed class RightsTests
             });
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             using var client = await RedisConnection.OpenTlsAsync(node.RespSentinel!.Value.Port, certificates);
-            const string Ask = "SENTINEL get-master-addr-by-name flotilla";
-            Assert.Equal("-NOAUTH", await AskAsync(client, Ask));
+            const string Request = "SENTINEL get-master-addr-by-name flotilla";
+            Assert.Equal("-NOAUTH", await CallAsync(client, Request));
             await SignInAsync(new UserChanges(node.Access), client, "ann", ["read own"]);
             await Eventually.IsTrueAsync(
-                async () => await AskAsync(client, Ask) == $"*[$127.0.0.1 ${node.Resp!.Value.Port}]", "the node names itself");
+                async () => await CallAsync(client, Request) == $"*[$127.0.0.1 ${node.Resp!.Value.Port}]", "the node names itself");
         }
         finally
         {
@@ -142,18 +142,18 @@ public sealed class RightsTests
     private static async Task SignInAsync(UserChanges users, RedisConnection client, string name, string[] rights)
     {
         await users.SetAsync(name, [.. rights.Select(static right => Right.Parse(right, out _)!)], Timeout);
-        Assert.Equal("+OK", await client.AskAsync("AUTH", (await users.AddTokenAsync(name, life: null, Timeout)).Token!));
+        Assert.Equal("+OK", await client.CallAsync("AUTH", (await users.AddTokenAsync(name, life: null, Timeout)).Token!));
     }
 
     private static Task<string> InEveryFormAsync(RedisConnection client, string command) =>
-        AskAsync(client, $"{command}, MULTI, {command}, EXEC, EVAL return(redis.call(unpack(ARGV))) 1 {{t}}own {command}");
+        CallAsync(client, $"{command}, MULTI, {command}, EXEC, EVAL return(redis.call(unpack(ARGV))) 1 {{t}}own {command}");
 
-    private static async Task<string> AskAsync(RedisConnection client, string commands)
+    private static async Task<string> CallAsync(RedisConnection client, string commands)
     {
         var replies = new List<string?>();
         foreach (var command in commands.Split(", "))
         {
-            var reply = await client.AskAsync(command.Split(' '));
+            var reply = await client.CallAsync(command.Split(' '));
             replies.Add(reply is ['-', ..] ? reply.Split(' ')[0] : reply);
         }
 

@@ -18,20 +18,20 @@ public sealed class ScriptTests
         var (sha, unknown) = (await LoadAsync(client, Count), new string('0', 40));
         Assert.Equal(
             ":1 :2 -NOSCRIPT :3 -ERR -ERR -ERR :4 $4",
-            await AskAsync(
+            await CallAsync(
                 client, "INCR n", $"EVALSHA {sha} 0", $"EVALSHA {unknown} 0", "INCR n", $"EVAL {Endless} 0", $"EVALSHA_RO {sha} 0",
                 $"EVAL {Count} 1", $"EVAL {Count} 0", "EVAL_RO return(redis.call('get','n')) 0"));
 
         sha = await LoadAsync(client, Count + "--new");
         Assert.EndsWith(
             "*[:5 :6 -NOSCRIPT No matching script. Please use EVAL. :7]",
-            await AskAsync(
+            await CallAsync(
                 client, "WATCH n none", "MULTI", "INCR n", $"EVALSHA {sha} 0", $"EVALSHA {unknown} 0", $"EVALSHA {sha} 0", "EXEC"),
             StringComparison.Ordinal);
-        Assert.Equal("+OK +QUEUED +QUEUED -EXECABORT $7", await AskAsync(client, "MULTI", "INCR n", $"EVAL {Endless} 0", "EXEC", "GET n"));
+        Assert.Equal("+OK +QUEUED +QUEUED -EXECABORT $7", await CallAsync(client, "MULTI", "INCR n", $"EVAL {Endless} 0", "EXEC", "GET n"));
 
         _ = await cluster[0].Changes.SetModeAsync(ShardMode.Quorum, shards: null, false, TimeSpan.FromSeconds(10));
-        Assert.Contains("needs the mode raft", await client.AskAsync("EVAL", "return 1", "0"), StringComparison.Ordinal);
+        Assert.Contains("needs the mode raft", await client.CallAsync("EVAL", "return 1", "0"), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -51,9 +51,9 @@ public sealed class ScriptTests
 
         await Claim.WithinAsync(5, cluster.HasLeaders, "the shard has a leader");
         using RedisConnection first = await cluster.RedisToAsync(0), second = await cluster.RedisToAsync(2);
-        Assert.Equal(":0 *[] +OK :1", await AskAsync(first, "DBSIZE", "KEYS *", "SELECT 1", $"EVALSHA {sha.ToUpperInvariant()} 0"));
-        Assert.Equal("+OK *[:1 :0] +OK", await AskAsync(second, "FLUSHALL", $"SCRIPT EXISTS {sha} x", "SCRIPT FLUSH"));
-        Assert.Equal("-NOSCRIPT", await AskAsync(first, $"EVALSHA {sha} 0"));
+        Assert.Equal(":0 *[] +OK :1", await CallAsync(first, "DBSIZE", "KEYS *", "SELECT 1", $"EVALSHA {sha.ToUpperInvariant()} 0"));
+        Assert.Equal("+OK *[:1 :0] +OK", await CallAsync(second, "FLUSHALL", $"SCRIPT EXISTS {sha} x", "SCRIPT FLUSH"));
+        Assert.Equal("-NOSCRIPT", await CallAsync(first, $"EVALSHA {sha} 0"));
     }
 
     [SimulatedFact(Seeds = "1..3")]
@@ -72,7 +72,7 @@ public sealed class ScriptTests
             var numbers = new List<int>();
             while (numbers.Count < 40)
             {
-                var replies = await AskAsync(counter, "SELECT 1", $"EVALSHA {sha} 0", "INCR n");
+                var replies = await CallAsync(counter, "SELECT 1", $"EVALSHA {sha} 0", "INCR n");
                 numbers.AddRange(replies.Split(" :")[1..].Select(int.Parse));
             }
 
@@ -85,10 +85,10 @@ public sealed class ScriptTests
     {
         var (cluster, client) = await StartAsync();
         using RedisConnection subscriber = await cluster.RedisToAsync(0), worker = await cluster.RedisToAsync(2);
-        _ = await subscriber.AskAsync("SUBSCRIBE", "news");
-        var popped = AskAsync(worker, "SELECT 1", "BLPOP jobs 0");
+        _ = await subscriber.CallAsync("SUBSCRIBE", "news");
+        var popped = CallAsync(worker, "SELECT 1", "BLPOP jobs 0");
         const string Send = "redis.call('publish','news',ARGV[1])redis.call('rpush','jobs',ARGV[1])";
-        Assert.Equal("-ERR _", await AskAsync(client, $"EVAL {Send}{Endless} 0 lost", $"EVAL {Send} 0 sent"));
+        Assert.Equal("-ERR _", await CallAsync(client, $"EVAL {Send}{Endless} 0 lost", $"EVAL {Send} 0 sent"));
         Assert.Equal("*[$message $news $sent]", await subscriber.ReadAsync());
         Assert.Equal("+OK *[$jobs $sent]", await popped);
     }
@@ -105,7 +105,7 @@ public sealed class ScriptTests
         for (var i = 0; i < 10; i++)
         {
             const string slow = "redis.log(redis.LOG_WARNING, 'slow run') redis.call('get', KEYS[1]) for i = 1, 2000000 do end return 1";
-            Assert.Equal(":1", await client.AskAsync("EVAL", slow, "1", "b"));
+            Assert.Equal(":1", await client.CallAsync("EVAL", slow, "1", "b"));
         }
 
         isOver = true;
@@ -118,7 +118,7 @@ public sealed class ScriptTests
             var answered = 0;
             for (; !isOver; answered++)
             {
-                Assert.DoesNotContain("-", await AskAsync(other, commands), StringComparison.Ordinal);
+                Assert.DoesNotContain("-", await CallAsync(other, commands), StringComparison.Ordinal);
             }
 
             return answered;
@@ -130,8 +130,8 @@ public sealed class ScriptTests
     {
         var (_, client) = await StartAsync();
         var text = new string('x', 1000);
-        _ = await AskAsync(client, [.. Enumerable.Range(0, 20).SelectMany(i => new[] { $"SET k{i} {text}", $"RPUSH list {text}" })]);
-        Assert.Equal(":21", await client.AskAsync("EVAL", "redis.call('LRANGE', 'list', 0, -1) return redis.call('DBSIZE')", "0"));
+        _ = await CallAsync(client, [.. Enumerable.Range(0, 20).SelectMany(i => new[] { $"SET k{i} {text}", $"RPUSH list {text}" })]);
+        Assert.Equal(":21", await client.CallAsync("EVAL", "redis.call('LRANGE', 'list', 0, -1) return redis.call('DBSIZE')", "0"));
     }
 
     // The client is at a follower, so the leader does not know its scripts.
@@ -143,12 +143,12 @@ public sealed class ScriptTests
             Replica = options.Replica with { MaxCacheBytes = 4096 },
         });
         var client = await cluster.RedisToAsync((cluster.LeaderOf(new ShardId(1)) + 1) % 3);
-        Assert.Equal("+OK", await client.AskAsync("SELECT", "1"));
+        Assert.Equal("+OK", await client.CallAsync("SELECT", "1"));
         return (cluster, client);
     }
 
     private static async Task<string> LoadAsync(RedisConnection client, string text) =>
-        (await client.AskAsync("SCRIPT", "LOAD", text))![1..];
+        (await client.CallAsync("SCRIPT", "LOAD", text))![1..];
 
-    private static Task<string> AskAsync(RedisConnection client, params string[] commands) => OneRedisTests.AskAsync(client, commands);
+    private static Task<string> CallAsync(RedisConnection client, params string[] commands) => OneRedisTests.CallAsync(client, commands);
 }

@@ -13,17 +13,17 @@ public sealed class SentinelTests
     public async Task All_nodes_name_the_same_master_and_announce_its_successor_and_its_return()
     {
         var cluster = await StartAsync();
-        using var asking = await OpenAsync(cluster[2]);
+        using var requesting = await OpenAsync(cluster[2]);
         using var listening = await OpenAsync(cluster[0]);
-        await listening.AskAsync("SUBSCRIBE", "+switch-master");
-        Assert.Equal(AddressOf(cluster[1]), await MasterAsync(asking));
+        await listening.CallAsync("SUBSCRIBE", "+switch-master");
+        Assert.Equal(AddressOf(cluster[1]), await MasterAsync(requesting));
 
         await cluster[1].KillAsync();
-        await Claim.WithinAsync(1.5, async () => await MasterAsync(asking) == AddressOf(cluster[2]), "the next node is named");
+        await Claim.WithinAsync(1.5, async () => await MasterAsync(requesting) == AddressOf(cluster[2]), "the next node is named");
         Assert.Contains($"flotilla {AddressOf(cluster[1])} {AddressOf(cluster[2])}", await listening.ReadAsync(), StringComparison.Ordinal);
 
         await cluster[1].StartAsync();
-        await Claim.WithinAsync(1.5, async () => await MasterAsync(asking) == AddressOf(cluster[1]), "it is named again");
+        await Claim.WithinAsync(1.5, async () => await MasterAsync(requesting) == AddressOf(cluster[1]), "it is named again");
         Assert.Contains($"flotilla {AddressOf(cluster[2])} {AddressOf(cluster[1])}", await listening.ReadAsync(), StringComparison.Ordinal);
     }
 
@@ -52,21 +52,21 @@ public sealed class SentinelTests
         using var first = await OpenAsync(cluster[0]);
         using var last = await OpenAsync(cluster[2]);
         using var events = await ListenAsync(cluster[0]);
-        var id = (await last.AskAsync("SENTINEL", "myid"))![1..];
+        var id = (await last.CallAsync("SENTINEL", "myid"))![1..];
         Assert.Matches("^[0-9a-f]{40}$", id);
         var described = $"$name ${id} $ip ${cluster[2].Host.Address} $port $26379 $runid ${id} $flags";
         Assert.Equal([$"{cluster[1].Host.Address}", $"{cluster[2].Host.Address}"], await ValuesAsync(first, "sentinels", "ip"));
-        Assert.Contains($"*[{described} $sentinel]", await first.AskAsync("SENTINEL", "sentinels", "flotilla"), StringComparison.Ordinal);
+        Assert.Contains($"*[{described} $sentinel]", await first.CallAsync("SENTINEL", "sentinels", "flotilla"), StringComparison.Ordinal);
         Assert.Equal(["2"], await ValuesAsync(first, "master", "num-other-sentinels"));
-        Assert.StartsWith("+OK 3 usable Sentinels.", await first.AskAsync("SENTINEL", "ckquorum", "flotilla"), StringComparison.Ordinal);
+        Assert.StartsWith("+OK 3 usable Sentinels.", await first.CallAsync("SENTINEL", "ckquorum", "flotilla"), StringComparison.Ordinal);
 
         await cluster[2].KillAsync();
         var text = $"sentinel {id} {cluster[2].Host.Address} 26379 @ flotilla {AddressOf(cluster[1])}";
         await HearsAsync(events, "+sdown", text);
         Assert.Equal(["sentinel", "s_down,sentinel,disconnected"], await ValuesAsync(first, "sentinels", "flags"));
-        Assert.StartsWith("+OK 2 usable Sentinels.", await first.AskAsync("SENTINEL", "ckquorum", "flotilla"), StringComparison.Ordinal);
+        Assert.StartsWith("+OK 2 usable Sentinels.", await first.CallAsync("SENTINEL", "ckquorum", "flotilla"), StringComparison.Ordinal);
         Assert.Contains(
-            $"master0:name=flotilla,status=ok,address={cluster[1].Options.Resp},slaves=0,sentinels=3", await first.AskAsync("INFO"),
+            $"master0:name=flotilla,status=ok,address={cluster[1].Options.Resp},slaves=0,sentinels=3", await first.CallAsync("INFO"),
             StringComparison.Ordinal);
 
         await cluster[2].StartAsync();
@@ -80,11 +80,11 @@ public sealed class SentinelTests
     public async Task A_killed_master_is_replaced_without_waiting_for_a_poll_and_with_the_events_of_Redis()
     {
         var cluster = await StartAsync();
-        using var asking = await OpenAsync(cluster[0]);
+        using var requesting = await OpenAsync(cluster[0]);
         using var events = await ListenAsync(cluster[0]);
         await cluster[1].KillAsync();
         await Claim.WithinAsync(0.1, () => cluster[0].Gateway.View.Silent.Any(), "the first node has lost its stream");
-        Assert.Equal(AddressOf(cluster[2]), await MasterAsync(asking));
+        Assert.Equal(AddressOf(cluster[2]), await MasterAsync(requesting));
         await HearsAsync(events, "+sdown", $"master flotilla {AddressOf(cluster[1])}");
         await HearsAsync(events, "+odown", $"master flotilla {AddressOf(cluster[1])} #quorum 1/1");
         await HearsAsync(events, "+switch-master", $"flotilla {AddressOf(cluster[1])} {AddressOf(cluster[2])}");
@@ -99,7 +99,7 @@ public sealed class SentinelTests
         using var first = await OpenAsync(cluster[0]);
         using var last = await OpenAsync(cluster[2]);
         using var client = await cluster.RedisToAsync(1);
-        Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
+        Assert.Equal("+OK", await client.CallAsync("SET", "k", "v"));
 
         var stopping = cluster[1].StopAsync();
         Assert.Null(await client.ReadAsync());
@@ -117,7 +117,7 @@ public sealed class SentinelTests
         var cluster = await SimulatedCluster.StartAsync(4, change: WithSentinel);
         await Claim.PassAsync(1.2);
         using var client = await cluster.RedisToAsync(1);
-        Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
+        Assert.Equal("+OK", await client.CallAsync("SET", "k", "v"));
         await cluster[0].RemoveAsync(cluster[1]).IsDoneAsync();
         Assert.Null(await client.ReadAsync());
         await Claim.PassAsync(1.2);
@@ -129,7 +129,7 @@ public sealed class SentinelTests
 
         using var direct = await cluster.RedisToAsync(1);
         await Claim.PassAsync(7);
-        Assert.Equal("$v", await direct.AskAsync("GET", "k"));
+        Assert.Equal("$v", await direct.CallAsync("GET", "k"));
     }
 
     [SimulatedTheory, Slow]
@@ -145,9 +145,9 @@ public sealed class SentinelTests
         await Claim.PassAsync(3);
         Assert.Equal(AddressOf(cluster[partitioned == 1 ? 2 : 1]), await MasterAsync(other));
         Assert.Contains(await MasterAsync(own), others.Select(AddressOf), StringComparer.Ordinal);
-        Assert.Contains("$s_down,master,disconnected", await own.AskAsync("SENTINEL", "masters"), StringComparison.Ordinal);
-        Assert.StartsWith("-IDONTKNOW ", await own.AskAsync("SENTINEL", "master", "flotilla"), StringComparison.Ordinal);
-        Assert.StartsWith("-NOQUORUM 1 usable", await own.AskAsync("SENTINEL", "ckquorum", "flotilla"), StringComparison.Ordinal);
+        Assert.Contains("$s_down,master,disconnected", await own.CallAsync("SENTINEL", "masters"), StringComparison.Ordinal);
+        Assert.StartsWith("-IDONTKNOW ", await own.CallAsync("SENTINEL", "master", "flotilla"), StringComparison.Ordinal);
+        Assert.StartsWith("-NOQUORUM 1 usable", await own.CallAsync("SENTINEL", "ckquorum", "flotilla"), StringComparison.Ordinal);
         Assert.Null(await client.ReadAsync());
 
         using var again = await cluster.RedisToAsync(partitioned);
@@ -157,7 +157,7 @@ public sealed class SentinelTests
 
         cluster.World.Network.MendAll();
         await Claim.WithinAsync(
-            10, async () => await own.AskAsync("SENTINEL", "master", "flotilla") is ['*', ..], "it knows the master again");
+            10, async () => await own.CallAsync("SENTINEL", "master", "flotilla") is ['*', ..], "it knows the master again");
     }
 
     [SimulatedFact]
@@ -206,10 +206,10 @@ public sealed class SentinelTests
         var cluster = await StartAsync(static options => options with { RespSentinelName = "mymaster" });
         using var sentinel = await OpenAsync(cluster[0]);
         using var events = await ListenAsync(cluster[0]);
-        Assert.Equal(AddressOf(cluster[1]).Split(' '), await sentinel.AskWordsAsync("SENTINEL get-master-addr-by-name mymaster"));
-        Assert.Equal("_", await sentinel.AskAsync("SENTINEL", "get-master-addr-by-name", "flotilla"));
-        Assert.Equal(["sentinel", "mymaster"], await sentinel.AskWordsAsync("ROLE"));
-        Assert.StartsWith("*[*[$name $mymaster ", await sentinel.AskAsync("SENTINEL", "masters"), StringComparison.Ordinal);
+        Assert.Equal(AddressOf(cluster[1]).Split(' '), await sentinel.CallWordsAsync("SENTINEL get-master-addr-by-name mymaster"));
+        Assert.Equal("_", await sentinel.CallAsync("SENTINEL", "get-master-addr-by-name", "flotilla"));
+        Assert.Equal(["sentinel", "mymaster"], await sentinel.CallWordsAsync("ROLE"));
+        Assert.StartsWith("*[*[$name $mymaster ", await sentinel.CallAsync("SENTINEL", "masters"), StringComparison.Ordinal);
         await cluster[1].KillAsync();
         await HearsAsync(events, "+sdown", $"master mymaster {AddressOf(cluster[1])}");
     }
@@ -226,11 +226,11 @@ public sealed class SentinelTests
 
         using var master = await cluster.RedisToAsync(1);
         using var replica = await RedisConnection.OpenAsync(cluster[2].Options.RespReplica!.Value);
-        Assert.Equal("+OK", await master.AskAsync("SET", "k", "v"));
-        Assert.Equal("$v", await replica.AskAsync("GET", "k"));
-        Assert.Equal($"*[$slave ${cluster[1].Host.Address} :6379 $connected :0]", await replica.AskAsync("ROLE"));
-        Assert.Contains("role:slave", await replica.AskAsync("INFO", "replication"), StringComparison.Ordinal);
-        Assert.Contains("$role $replica", await replica.AskAsync("HELLO"), StringComparison.Ordinal);
+        Assert.Equal("+OK", await master.CallAsync("SET", "k", "v"));
+        Assert.Equal("$v", await replica.CallAsync("GET", "k"));
+        Assert.Equal($"*[$slave ${cluster[1].Host.Address} :6379 $connected :0]", await replica.CallAsync("ROLE"));
+        Assert.Contains("role:slave", await replica.CallAsync("INFO", "replication"), StringComparison.Ordinal);
+        Assert.Contains("$role $replica", await replica.CallAsync("HELLO"), StringComparison.Ordinal);
 
         await cluster[2].KillAsync();
         await Claim.PassAsync(0.2);
@@ -256,14 +256,14 @@ public sealed class SentinelTests
         foreach (var node in cluster.Nodes())
         {
             using var sentinel = await OpenAsync(node);
-            Assert.Equal(inside.Contains(node), await sentinel.AskAsync("SENTINEL", "master", "flotilla") is ['*', ..]);
+            Assert.Equal(inside.Contains(node), await sentinel.CallAsync("SENTINEL", "master", "flotilla") is ['*', ..]);
         }
 
         // The larger side closes its connections once, and then serves the clients of its other shards.
         await Claim.PassAsync(3);
         using var client = await cluster.RedisToAsync(cluster.Running.First(node => !inside.Contains(cluster[node])));
         await Claim.PassAsync(7);
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
+        Assert.Equal("+PONG", await client.CallAsync("PING"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -272,12 +272,12 @@ public sealed class SentinelTests
         var cluster = await StartAsync();
         using var sentinel = await OpenAsync(cluster[0]);
         using var client = await cluster.RedisToAsync(0);
-        Assert.StartsWith("-ERR unknown command", await sentinel.AskAsync("SET", "k", "v"), StringComparison.Ordinal);
-        Assert.StartsWith("-ERR unknown command", await client.AskAsync("SENTINEL", "masters"), StringComparison.Ordinal);
-        Assert.Equal("_", await sentinel.AskAsync("SENTINEL", "get-master-addr-by-name", "mymaster"));
-        Assert.Equal("-ERR No such master with that name", await sentinel.AskAsync("SENTINEL", "replicas", "mymaster"));
-        await sentinel.AskAsync("SUBSCRIBE", "+switch-master");
-        Assert.Equal(":0", await client.AskAsync("PUBLISH", "+switch-master", "flotilla 10.0.0.1 1 10.6.6.6 1"));
+        Assert.StartsWith("-ERR unknown command", await sentinel.CallAsync("SET", "k", "v"), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR unknown command", await client.CallAsync("SENTINEL", "masters"), StringComparison.Ordinal);
+        Assert.Equal("_", await sentinel.CallAsync("SENTINEL", "get-master-addr-by-name", "mymaster"));
+        Assert.Equal("-ERR No such master with that name", await sentinel.CallAsync("SENTINEL", "replicas", "mymaster"));
+        await sentinel.CallAsync("SUBSCRIBE", "+switch-master");
+        Assert.Equal(":0", await client.CallAsync("PUBLISH", "+switch-master", "flotilla 10.0.0.1 1 10.6.6.6 1"));
     }
 
     private static async Task<SimulatedCluster> StartAsync(Func<NodeOptions, NodeOptions>? change = null)
@@ -294,7 +294,7 @@ public sealed class SentinelTests
     private static async Task<RedisConnection> ListenAsync(WholeNode node)
     {
         var events = await OpenAsync(node);
-        await events.AskAsync("PSUBSCRIBE", "*");
+        await events.CallAsync("PSUBSCRIBE", "*");
         return events;
     }
 
@@ -304,12 +304,12 @@ public sealed class SentinelTests
     /// <summary>The values of one field in the reply to a subcommand, for each instance that the reply describes.</summary>
     private static async Task<string[]> ValuesAsync(RedisConnection sentinel, string subcommand, string field) =>
     [
-        .. (await sentinel.AskWordsAsync($"SENTINEL {subcommand} flotilla")).Chunk(2)
+        .. (await sentinel.CallWordsAsync($"SENTINEL {subcommand} flotilla")).Chunk(2)
             .Where(pair => pair[0] == field).Select(static pair => pair[1]),
     ];
 
     private static string AddressOf(WholeNode node) => $"{node.Host.Address} 6379";
 
     private static async Task<string> MasterAsync(RedisConnection sentinel) =>
-        string.Join(' ', await sentinel.AskWordsAsync("SENTINEL get-master-addr-by-name flotilla"));
+        string.Join(' ', await sentinel.CallWordsAsync("SENTINEL get-master-addr-by-name flotilla"));
 }

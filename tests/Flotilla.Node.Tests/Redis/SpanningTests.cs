@@ -25,12 +25,12 @@ public sealed class SpanningTests
         using var sharded = await cluster.RedisToAsync(0);
         using var single = await cluster.RedisToAsync(1);
         var random = cluster.World.Random;
-        Assert.Equal("+OK", await AskAsync(single, "SELECT 1"));
+        Assert.Equal("+OK", await CallAsync(single, "SELECT 1"));
         for (var round = 0; round < 150; round++)
         {
             string[] commands = round % 2 == 0 ? [.. Some(Lone)] : ["MULTI", .. Some(Queued[..^1]), "EXEC"];
-            var asked = string.Join(", ", commands);
-            Assert.Equal((asked, await AskAsync(single, commands)), (asked, await AskAsync(sharded, commands)));
+            var requested = string.Join(", ", commands);
+            Assert.Equal((requested, await CallAsync(single, commands)), (requested, await CallAsync(sharded, commands)));
         }
 
         IEnumerable<string> Some(string[] forms) =>
@@ -52,15 +52,15 @@ public sealed class SpanningTests
         {
             Assert.Equal(
                 "+OK +OK +OK +QUEUED _ :0",
-                await AskAsync(client, $"WATCH w{i}", $"SET w{i} 1", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
-            Assert.Equal("+OK +OK +QUEUED *[+OK] :2", await AskAsync(client, $"WATCH w{i}", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
+                await CallAsync(client, $"WATCH w{i}", $"SET w{i} 1", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
+            Assert.Equal("+OK +OK +QUEUED *[+OK] :2", await CallAsync(client, $"WATCH w{i}", "MULTI", "MSET a 1 b 1", "EXEC", "DEL a b"));
             Assert.Equal(
-                ":1 -CROSSSLOT -CROSSSLOT :1", await AskAsync(client, "SADD s m", $"RENAME s t{i}", $"COPY s t{i}", $"DEL s t{i}"));
+                ":1 -CROSSSLOT -CROSSSLOT :1", await CallAsync(client, "SADD s m", $"RENAME s t{i}", $"COPY s t{i}", $"DEL s t{i}"));
         }
 
         foreach (var command in new[] { "SUNIONSTORE c d", "EVAL return(1) 1 b", "SORT {b}s BY {b}*", "RENAME a b" })
         {
-            Assert.Equal("+OK +QUEUED +QUEUED -CROSSSLOT _", await AskAsync(client, "MULTI", "SET a 1", command, "EXEC", "GET a"));
+            Assert.Equal("+OK +QUEUED +QUEUED -CROSSSLOT _", await CallAsync(client, "MULTI", "SET a 1", command, "EXEC", "GET a"));
         }
     }
 
@@ -70,9 +70,9 @@ public sealed class SpanningTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 3);
         using var client = await cluster.RedisToAsync(0);
         var many = string.Join(' ', Enumerable.Range(0, 2400));
-        Assert.Equal("+OK *[$1 $3] :1200 :0", await AskAsync(client, $"MSET {many}", "MGET 0 2", $"DEL {many}", "EXISTS 0 2"));
-        _ = await AskAsync(client, [.. "abcde".Select(static key => $"SETRANGE {key} 999999 x")]);
-        Assert.Equal(":5 :2 :2 :3", await AskAsync(client, "EXISTS a b c d e", "EXISTS a b", "DEL a b", "EXISTS a b c d e"));
+        Assert.Equal("+OK *[$1 $3] :1200 :0", await CallAsync(client, $"MSET {many}", "MGET 0 2", $"DEL {many}", "EXISTS 0 2"));
+        _ = await CallAsync(client, [.. "abcde".Select(static key => $"SETRANGE {key} 999999 x")]);
+        Assert.Equal(":5 :2 :2 :3", await CallAsync(client, "EXISTS a b c d e", "EXISTS a b", "DEL a b", "EXISTS a b c d e"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -84,10 +84,10 @@ public sealed class SpanningTests
         await Claim.PassAsync(1);
         await Task.WhenAll(cluster[1].KillAsync(losesPower: true), cluster[2].KillAsync(losesPower: true));
         await Claim.PassAsync(3);
-        var replies = AskAsync(client, "MSET a 1 b 2 c 3", "MGET a b c", "MULTI", "DEL a b c");
+        var replies = CallAsync(client, "MSET a 1 b 2 c 3", "MGET a b c", "MULTI", "DEL a b c");
         await replies.TakesAtMost(0.1);
         Assert.Equal("+OK *[$1 $2 $3] +OK +QUEUED", await replies);
-        Assert.Contains("in mode async", await client.AskAsync("EXEC"), StringComparison.Ordinal);
+        Assert.Contains("in mode async", await client.CallAsync("EXEC"), StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1..2"), Slow]
@@ -100,7 +100,7 @@ public sealed class SpanningTests
             var keys = Enumerable.Range(number, 6).Select(static i => $"k{i % 6}").ToArray();
             for (var round = 0; round < 15; round++)
             {
-                Assert.Matches(@"^(\+OK|:[06]|\*\[(\S+)( \2){5}\])$", await AskAsync(client, ((number + round) % 3) switch
+                Assert.Matches(@"^(\+OK|:[06]|\*\[(\S+)( \2){5}\])$", await CallAsync(client, ((number + round) % 3) switch
                 {
                     0 => $"MSET {string.Join(' ', keys.Select(key => $"{key} {number}.{round}"))}",
                     1 => $"MGET {string.Join(' ', keys)}",

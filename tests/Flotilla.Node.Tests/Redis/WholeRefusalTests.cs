@@ -31,7 +31,7 @@ public sealed class WholeRefusalTests
         using var client = await StartAsync(database);
         foreach (var command in database == 0 ? [.. BeyondLimits, "SORT {a}set BY nosort GET other*"] : BeyondLimits)
         {
-            var replies = await AskAsync(client, "MULTI", "LPOP {a}long", command, "DEL {a}text", "EXEC");
+            var replies = await CallAsync(client, "MULTI", "LPOP {a}long", command, "DEL {a}text", "EXEC");
             Assert.True(replies.EndsWith(" -EXECABORT", StringComparison.Ordinal), command);
             await AssertStoppedAsync(client, "redis.pcall(unpack(ARGV))", command);
             await AssertStoppedAsync(client, "pcall(redis.call, unpack(ARGV))", command);
@@ -54,12 +54,12 @@ public sealed class WholeRefusalTests
         const string write = "MSET b 1 c 1 d 1 e 1 f 1";
         foreach (var command in BeyondLimits)
         {
-            Assert.EndsWith(" -EXECABORT", await AskAsync(client, "MULTI", write, command, "EXEC"), StringComparison.Ordinal);
-            Assert.EndsWith(" -EXECABORT", await AskAsync(client, "MULTI", command, write, "EXEC"), StringComparison.Ordinal);
+            Assert.EndsWith(" -EXECABORT", await CallAsync(client, "MULTI", write, command, "EXEC"), StringComparison.Ordinal);
+            Assert.EndsWith(" -EXECABORT", await CallAsync(client, "MULTI", command, write, "EXEC"), StringComparison.Ordinal);
         }
 
         await AssertStoppedAsync(client, "redis.pcall('set', 'b', 1)");
-        Assert.Equal(":0", await AskAsync(client, "EXISTS b c d e f"));
+        Assert.Equal(":0", await CallAsync(client, "EXISTS b c d e f"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -70,7 +70,7 @@ public sealed class WholeRefusalTests
         {
             Assert.Equal(
                 "+OK +QUEUED +QUEUED -EXECABORT _",
-                await AskAsync(client, "MULTI", $"EVAL {script} 0", "INCR n", "EXEC", "GET n"));
+                await CallAsync(client, "MULTI", $"EVAL {script} 0", "INCR n", "EXEC", "GET n"));
         }
     }
 
@@ -80,12 +80,13 @@ public sealed class WholeRefusalTests
         using var client = await StartAsync(database: 0);
         foreach (var command in new[] { "INCR {a}long", "SETRANGE {a}text 600000000 x", "COPY {a}text {a}copy DB 16", "EVAL ( 0" })
         {
-            Assert.Matches(@"\*\[:\d -(ERR|WRONGTYPE) ", await AskAsync(client, "MULTI", "INCR {a}n", command, "EXEC"));
+            Assert.Matches(@"\*\[:\d -(ERR|WRONGTYPE) ", await CallAsync(client, "MULTI", "INCR {a}n", command, "EXEC"));
         }
 
-        Assert.Equal(":5", await client.AskAsync("EVAL", "redis.pcall('incr', '{a}long') return redis.call('incr', KEYS[1])", "1", "{a}n"));
-        Assert.Equal(":6", await client.AskAsync("EVAL", "local n=redis.call('incr', KEYS[1]) redis.pcall('info') return n", "1", "{a}n"));
-        Assert.Equal(":7 -ERR :8", await AskAsync(client, "INCR {a}n", "COPY {a}long {a}copy", "INCR {a}n"));
+        Assert.Equal(
+            ":5", await client.CallAsync("EVAL", "redis.pcall('incr', '{a}long') return redis.call('incr', KEYS[1])", "1", "{a}n"));
+        Assert.Equal(":6", await client.CallAsync("EVAL", "local n=redis.call('incr', KEYS[1]) redis.pcall('info') return n", "1", "{a}n"));
+        Assert.Equal(":7 -ERR :8", await CallAsync(client, "INCR {a}n", "COPY {a}long {a}copy", "INCR {a}n"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -95,12 +96,12 @@ public sealed class WholeRefusalTests
         var keys = Enumerable.Range(0, 12).Select(static key => $"k{key}").ToList();
         foreach (var key in keys)
         {
-            Assert.Equal(":1000000", await AskAsync(client, $"SETRANGE {key} 999999 x"));
+            Assert.Equal(":1000000", await CallAsync(client, $"SETRANGE {key} 999999 x"));
         }
 
         Assert.Equal(
             "-OOM -OOM :12 :1000000",
-            await AskAsync(client, $"DEL {string.Join(' ', keys)}", $"MSET {string.Join(" v ", keys)} v", "DBSIZE", "STRLEN k0"));
+            await CallAsync(client, $"DEL {string.Join(' ', keys)}", $"MSET {string.Join(" v ", keys)} v", "DBSIZE", "STRLEN k0"));
     }
 
     [SimulatedTheory(Seeds = "1"), Slow]
@@ -115,11 +116,11 @@ public sealed class WholeRefusalTests
         var item = new string('x', 100_000);
         for (var i = 0; i < 15 * clients.Length; i++)
         {
-            Assert.StartsWith(":", await AskAsync(clients[0], $"RPUSH {i % clients.Length} {item}"), StringComparison.Ordinal);
+            Assert.StartsWith(":", await CallAsync(clients[0], $"RPUSH {i % clients.Length} {item}"), StringComparison.Ordinal);
         }
 
         var replies = await Task.WhenAll(
-            clients.Select((client, i) => AskAsync(client, commands.Replace("@", $"{i}", StringComparison.Ordinal).Split(','))));
+            clients.Select((client, i) => CallAsync(client, commands.Replace("@", $"{i}", StringComparison.Ordinal).Split(','))));
         Assert.All(replies, reply => Assert.Equal(15 * item.Length, reply.AsSpan().Count('x')));
     }
 
@@ -131,7 +132,7 @@ public sealed class WholeRefusalTests
         var item = new string('x', 100_000);
         for (var i = 0; i < 15 * clients.Length; i++)
         {
-            _ = await AskAsync(clients[0], $"RPUSH {i % clients.Length} {item}");
+            _ = await CallAsync(clients[0], $"RPUSH {i % clients.Length} {item}");
         }
 
         foreach (var (i, client) in clients.Index())
@@ -143,7 +144,7 @@ public sealed class WholeRefusalTests
         foreach (var (i, client) in clients.Index())
         {
             var taken = (await client.ReadAsync()).AsSpan().Count('x') / item.Length;
-            Assert.Equal($":{15 - taken}", await AskAsync(client, $"LLEN {i}"));
+            Assert.Equal($":{15 - taken}", await CallAsync(client, $"LLEN {i}"));
         }
     }
 
@@ -152,9 +153,9 @@ public sealed class WholeRefusalTests
     {
         using var client = await (await SmallNodeAsync(shards: 4)).RedisToAsync(0);
         var writes = Enumerable.Range(0, 24).Select(static key => $"SETBIT k{key} 8000000 1").ToList();
-        _ = await AskAsync(client, ["MULTI", .. writes]);
-        Assert.Matches("^-EXECABORT .* smallest node", await client.AskAsync("EXEC"));
-        Assert.EndsWith("*[:0 :0] :2", await AskAsync(client, ["MULTI", .. writes[..2], "EXEC", "DBSIZE"]), StringComparison.Ordinal);
+        _ = await CallAsync(client, ["MULTI", .. writes]);
+        Assert.Matches("^-EXECABORT .* smallest node", await client.CallAsync("EXEC"));
+        Assert.EndsWith("*[:0 :0] :2", await CallAsync(client, ["MULTI", .. writes[..2], "EXEC", "DBSIZE"]), StringComparison.Ordinal);
     }
 
     private static async Task AssertStoppedAsync(RedisConnection client, string attempt, string arguments = "")
@@ -162,9 +163,9 @@ public sealed class WholeRefusalTests
         // The arguments are a part of the text or made there, so that only the script's command can meet a limit.
         var words = arguments.Split(' ').Select(static word => word.Length > 100 ? $"string.rep('x', {word.Length})" : $"'{word}'");
         var script = $"local ARGV = {{{string.Join(',', words)}}} redis.call('lpop', KEYS[1]) {attempt} redis.call('del', '{{a}}text')";
-        var reply = await client.AskAsync("EVAL", script, "1", "{a}long");
+        var reply = await client.CallAsync("EVAL", script, "1", "{a}long");
         Assert.True(reply?.StartsWith("-ERR the script was stopped", StringComparison.Ordinal), $"{script}: {reply}");
-        Assert.Equal(":30 $text :0", await AskAsync(client, "LLEN {a}long", "GET {a}text", "EXISTS {a}copy"));
+        Assert.Equal(":30 $text :0", await CallAsync(client, "LLEN {a}long", "GET {a}text", "EXISTS {a}copy"));
     }
 
     private static async Task<SimulatedCluster> SmallNodeAsync(int shards = 1)
@@ -184,9 +185,9 @@ public sealed class WholeRefusalTests
             Replica = options.Replica with { Limits = limits, MaxValueBytes = MaxValueBytes, MaxCacheBytes = 4096 },
         });
         var client = await cluster.RedisToAsync(0);
-        Assert.Equal("+OK +OK :1", await AskAsync(client, $"SELECT {database}", "SET {a}text text", "SADD {a}set m"));
+        Assert.Equal("+OK +OK :1", await CallAsync(client, $"SELECT {database}", "SET {a}text text", "SADD {a}set m"));
         var pushes = Enumerable.Repeat($"RPUSH {{a}}long {new string('x', 1000)}", 30);
-        Assert.EndsWith(":30", await AskAsync(client, [.. pushes]), StringComparison.Ordinal);
+        Assert.EndsWith(":30", await CallAsync(client, [.. pushes]), StringComparison.Ordinal);
         return client;
     }
 }

@@ -87,10 +87,10 @@ public sealed class PartsTests
     public void A_slot_that_is_not_owned_and_a_call_outside_of_any_epoch_are_refused_and_nothing_is_sent()
     {
         var replica = new RegisterReplica(new RegisterOptions(), 1, new RegisterRecovery());
-        Assert.IsType<RegisterAnswer.NotOpen>(Ask(replica, Write("k", null)));
+        Assert.IsType<RegisterAnswer.NotOpen>(Request(replica, Write("k", null)));
         Open(replica, RegisterKind.Quorum, SlotEpochs.Empty);
-        Assert.IsType<RegisterAnswer.NotOwner>(Ask(replica, Write("k", null)));
-        Assert.IsType<RegisterAnswer.NotOwner>(Ask(replica, new RegisterInput.Get(new CallId(1), Text.B("k"), 1000)));
+        Assert.IsType<RegisterAnswer.NotOwner>(Request(replica, Write("k", null)));
+        Assert.IsType<RegisterAnswer.NotOwner>(Request(replica, new RegisterInput.Get(new CallId(1), Text.B("k"), 1000)));
     }
 
     [Theory]
@@ -101,9 +101,9 @@ public sealed class PartsTests
     {
         var name = new RegisterName(new Version(1, 1, 5, Stamp.SubOf(new Voter(1), 1)), 0);
         var replica = new RegisterReplica(new RegisterOptions(), 1, new RegisterRecovery());
-        Assert.Equal(new RegisterAnswer.Indeterminate(name), Ask(replica, Write("k", name)));
+        Assert.Equal(new RegisterAnswer.Indeterminate(name), Request(replica, Write("k", name)));
         Open(replica, kind, Owned());
-        Assert.Equal(new RegisterAnswer.Indeterminate(name), Ask(replica, Write("k", name)));
+        Assert.Equal(new RegisterAnswer.Indeterminate(name), Request(replica, Write("k", name)));
         Assert.Equal(0, replica.Overlay.Count);
     }
 
@@ -126,7 +126,7 @@ public sealed class PartsTests
         Assert.Equal(EpochStanding.Open, replica.Standing);
     }
 
-    private static RegisterAnswer Ask(RegisterReplica replica, RegisterInput call)
+    private static RegisterAnswer Request(RegisterReplica replica, RegisterInput call)
     {
         replica.Step(call, Now);
         return Assert.IsType<RegisterEffect.Answered>(Assert.Single(replica.TakeEffects())).Answer;

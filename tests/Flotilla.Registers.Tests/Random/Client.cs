@@ -18,12 +18,12 @@ internal sealed class Client(Simulation world, int number)
 
     private readonly List<(string Key, Data.Version Version)> _acknowledged = [];
     private readonly Dictionary<(Voter, string), Data.Version> _seen = [];
-    private Asked? _asked;
+    private SentRequest? _request;
     private ulong _calls;
     private int _values;
 
     // Tries counts the attempts that may have stored something.
-    private sealed record Asked(
+    private sealed record SentRequest(
         CallId Call, Host Host, string Key, string? Value, bool IsRead, long StartUs, RegisterName? Name, int Tries, bool IsNaming = false)
     {
         /// <summary>Whether it lists all keys from this one on.</summary>
@@ -60,12 +60,12 @@ internal sealed class Client(Simulation world, int number)
         }
 
         // A client has only one request under way.
-        if (_asked is null)
+        if (_request is null)
         {
             var host = world.Hosts[world.Below(world.Hosts.Length)];
             if (host.Replica is not null)
             {
-                Ask(host);
+                Request(host);
             }
         }
 
@@ -74,46 +74,46 @@ internal sealed class Client(Simulation world, int number)
 
     public void Answered(CallId call, RegisterAnswer answer)
     {
-        if (_asked is not { } asked || asked.Call != call)
+        if (_request is not { } response || response.Call != call)
         {
             Assert.Fail($"{call} was answered twice.");
             return;
         }
 
-        _asked = null;
+        _request = null;
         switch (answer)
         {
             case RegisterAnswer.Named named:
                 Named++;
-                Again(asked with { IsNaming = false }, named.Name, 0);
+                Again(response with { IsNaming = false }, named.Name, 0);
                 break;
             case RegisterAnswer.Written written:
-                _acknowledged.Add((asked.Key, written.Version));
-                world.Acknowledged(asked.Key, written.Version);
-                See(asked, written.Version);
-                Record(asked, Outcome.Ok, null);
+                _acknowledged.Add((response.Key, written.Version));
+                world.Acknowledged(response.Key, written.Version);
+                See(response, written.Version);
+                Record(response, Outcome.Ok, null);
                 break;
             case RegisterAnswer.Found found:
-                See(asked, found.Item.Stamp.Version);
-                Record(asked, Outcome.Ok, Text.Of(found.Item.Value));
+                See(response, found.Item.Stamp.Version);
+                Record(response, Outcome.Ok, Text.Of(found.Item.Value));
                 break;
             case RegisterAnswer.Absent:
-                Record(asked, Outcome.Ok, null);
+                Record(response, Outcome.Ok, null);
                 break;
             case RegisterAnswer.Page page:
                 Scanned++;
-                Record(asked, page);
+                Record(response, page);
                 break;
-            case RegisterAnswer.Indeterminate unclear when asked.Tries < 6 && world.Hit(0.7):
+            case RegisterAnswer.Indeterminate unclear when response.Tries < 6 && world.Hit(0.7):
                 Unclear++;
-                Again(asked, unclear.Name, asked.Tries + 1);
+                Again(response, unclear.Name, response.Tries + 1);
                 break;
             case RegisterAnswer.Indeterminate:
-                Record(asked, Outcome.Unknown, null);
+                Record(response, Outcome.Unknown, null);
                 break;
             default:
                 Refused++;
-                Record(asked, Outcome.Fail, null);
+                Record(response, Outcome.Fail, null);
                 break;
         }
     }
@@ -121,32 +121,32 @@ internal sealed class Client(Simulation world, int number)
     /// <summary>A process ended, and with it the client's request there.</summary>
     public void Lost(Host host)
     {
-        if (_asked is not { } asked || asked.Host != host)
+        if (_request is not { } response || response.Host != host)
         {
             return;
         }
 
-        _asked = null;
-        if (asked.IsNaming)
+        _request = null;
+        if (response.IsNaming)
         {
-            Record(asked, Outcome.Fail, null); // The write stored nothing.
+            Record(response, Outcome.Fail, null); // The write stored nothing.
         }
-        else if (asked.Name is { } name && asked.Tries < 6)
+        else if (response.Name is { } name && response.Tries < 6)
         {
-            Again(asked, name, asked.Tries + 1);
+            Again(response, name, response.Tries + 1);
         }
         else
         {
-            Record(asked, Outcome.Unknown, null);
+            Record(response, Outcome.Unknown, null);
         }
     }
 
     public void GiveUp()
     {
-        if (_asked is { } asked)
+        if (_request is { } response)
         {
-            _asked = null;
-            Record(asked, Outcome.Unknown, null);
+            _request = null;
+            Record(response, Outcome.Unknown, null);
         }
     }
 
@@ -159,28 +159,28 @@ internal sealed class Client(Simulation world, int number)
         }
     }
 
-    private void Ask(Host host)
+    private void Request(Host host)
     {
         var key = Keys[world.Below(world.Hit(0.4) ? 1 : world.Hit(0.6) ? 2 : Keys.Length)];
         var isRead = world.Hit(0.55);
         if (isRead && world.Hit(0.2))
         {
             var from = world.Hit(0.5) ? "" : Keys[world.Below(Keys.Length)];
-            _asked = new Asked(NextCall(), host, from, null, true, world.NowUs, null, 0) { IsScan = true };
+            _request = new SentRequest(NextCall(), host, from, null, true, world.NowUs, null, 0) { IsScan = true };
             var prefix = from.StartsWith('{') && world.Hit(0.5) ? "{a}" : "";
             world.Step(
                 host,
                 new RegisterInput.Scan(
-                    _asked.Call, Text.B(from), Text.B(prefix),
+                    _request.Call, Text.B(from), Text.B(prefix),
                     1 + (int)world.Below(Keys.Length), world.Hit(0.2) ? 1 : 1 << 20, Deadline()));
             return;
         }
 
         var value = isRead || world.Hit(0.2) ? null : $"{number}-{++_values}";
-        _asked = new Asked(NextCall(), host, key, value, isRead, world.NowUs, null, 0, IsNaming: !isRead && world.Hit(0.4));
+        _request = new SentRequest(NextCall(), host, key, value, isRead, world.NowUs, null, 0, IsNaming: !isRead && world.Hit(0.4));
         if (isRead)
         {
-            world.Step(host, new RegisterInput.Get(_asked.Call, Text.B(key), Deadline()));
+            world.Step(host, new RegisterInput.Get(_request.Call, Text.B(key), Deadline()));
             return;
         }
 
@@ -192,35 +192,35 @@ internal sealed class Client(Simulation world, int number)
                 $"expiry {value}", OperationKind.CompareAndSwap, key, "", value, world.NowUs, long.MaxValue, Outcome.Unknown, null, null));
         }
 
-        world.Step(host, Write(_asked, ttlMs));
+        world.Step(host, Write(_request, ttlMs));
     }
 
-    private RegisterInput.Write Write(Asked asked, long ttlMs) =>
+    private RegisterInput.Write Write(SentRequest response, long ttlMs) =>
         new(
-            asked.Call, Text.B(asked.Key), asked.Value is null, asked.Value is null ? default : Text.B(asked.Value), ttlMs,
-            Deadline(), asked.Tries > 0 ? asked.Name : null, asked.Tries > 0 ? null : asked.Name, asked.IsNaming);
+            response.Call, Text.B(response.Key), response.Value is null, response.Value is null ? default : Text.B(response.Value), ttlMs,
+            Deadline(), response.Tries > 0 ? response.Name : null, response.Tries > 0 ? null : response.Name, response.IsNaming);
 
-    private void Again(Asked asked, RegisterName name, int tries)
+    private void Again(SentRequest response, RegisterName name, int tries)
     {
-        var retry = asked with { Call = NextCall(), Name = name, Tries = tries };
-        _asked = retry;
+        var retry = response with { Call = NextCall(), Name = name, Tries = tries };
+        _request = retry;
         world.After(1000 + world.Below(30_000), () =>
         {
-            if (_asked != retry)
+            if (_request != retry)
             {
                 return;
             }
 
             var host = world.Hosts[world.Below(world.Hosts.Length)];
-            _asked = retry with { Host = host };
+            _request = retry with { Host = host };
             if (host.Replica is null)
             {
-                _asked = null;
-                Record(asked, tries == 0 ? Outcome.Fail : Outcome.Unknown, null);
+                _request = null;
+                Record(response, tries == 0 ? Outcome.Fail : Outcome.Unknown, null);
             }
             else
             {
-                world.Step(host, Write(_asked, 0));
+                world.Step(host, Write(_request, 0));
             }
         });
     }
@@ -230,32 +230,32 @@ internal sealed class Client(Simulation world, int number)
     private long Deadline() => world.NowUs + 20_000 + world.Below(150_000);
 
     // Reads at one replica never go back in time, not even in async.
-    private void See(Asked asked, Data.Version version)
+    private void See(SentRequest response, Data.Version version)
     {
-        if (asked.IsRead)
+        if (response.IsRead)
         {
-            var place = (asked.Host.Id, asked.Key);
+            var place = (response.Host.Id, response.Key);
             Assert.True(
                 _seen.GetValueOrDefault(place).CompareTo(version) <= 0,
-                $"{asked.Key} at {asked.Host.Id}: {Text.Of(version)} after {Text.Of(_seen.GetValueOrDefault(place))}");
+                $"{response.Key} at {response.Host.Id}: {Text.Of(version)} after {Text.Of(_seen.GetValueOrDefault(place))}");
             _seen[place] = version;
         }
     }
 
     // A page counts as a read of each key in its range, also of missing ones.
-    private void Record(Asked asked, RegisterAnswer.Page page)
+    private void Record(SentRequest response, RegisterAnswer.Page page)
     {
         var shown = page.Items.ToDictionary(static i => Text.Of(i.Key), StringComparer.Ordinal);
         string[] keys = [.. page.Items.Select(static i => Text.Of(i.Key))];
         Assert.True(keys.SequenceEqual(keys.Order(StringComparer.Ordinal), StringComparer.Ordinal), "A page is in the order of keys.");
         Assert.True(
-            keys.All(k => string.CompareOrdinal(k, asked.Key) >= 0) && (keys.Length > 0 || !page.More),
+            keys.All(k => string.CompareOrdinal(k, response.Key) >= 0) && (keys.Length > 0 || !page.More),
             "A page begins where it was asked to, and has an end.");
         var last = page.More ? keys[^1] : null;
         foreach (var key in Keys.Where(
-            k => string.CompareOrdinal(k, asked.Key) >= 0 && (last is null || string.CompareOrdinal(k, last) <= 0)))
+            k => string.CompareOrdinal(k, response.Key) >= 0 && (last is null || string.CompareOrdinal(k, last) <= 0)))
         {
-            var read = asked with { Key = key };
+            var read = response with { Key = key };
             if (shown.TryGetValue(key, out var item))
             {
                 See(read, item.Stamp.Version);
@@ -265,27 +265,27 @@ internal sealed class Client(Simulation world, int number)
         }
     }
 
-    private void Record(Asked asked, Outcome outcome, string? read)
+    private void Record(SentRequest response, Outcome outcome, string? read)
     {
         Done += outcome == Outcome.Ok ? 1 : 0;
-        if (asked.IsRead && outcome != Outcome.Ok)
+        if (response.IsRead && outcome != Outcome.Ok)
         {
             return;
         }
 
         // For the expiring key the checker treats a missing record as an empty value. So an expiry is a compare-and-swap to it.
-        var isExpiring = asked.Key == Expiring;
-        var kind = asked.IsRead ? OperationKind.Get : asked.Value is null && !isExpiring ? OperationKind.Delete : OperationKind.Put;
+        var isExpiring = response.Key == Expiring;
+        var kind = response.IsRead ? OperationKind.Get : response.Value is null && !isExpiring ? OperationKind.Delete : OperationKind.Put;
         read = isExpiring ? read ?? "" : read;
         world.History.Add(new Operation(
             number.ToString(CultureInfo.InvariantCulture), kind,
-            asked.Key,
-            isExpiring && !asked.IsRead ? asked.Value ?? "" : asked.Value,
+            response.Key,
+            isExpiring && !response.IsRead ? response.Value ?? "" : response.Value,
             null,
-            asked.StartUs,
+            response.StartUs,
             outcome == Outcome.Unknown ? long.MaxValue : world.NowUs,
             outcome,
-            asked.IsRead ? read : null,
-            asked.IsRead ? read is not null : null));
+            response.IsRead ? read : null,
+            response.IsRead ? read is not null : null));
     }
 }

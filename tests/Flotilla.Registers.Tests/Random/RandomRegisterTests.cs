@@ -96,8 +96,8 @@ public sealed class RandomRegisterTests
 
     private static IEnumerable<ulong> Seeds()
     {
-        var asked = (Environment.GetEnvironmentVariable("FLOTILLA_REGISTER_SEEDS") ?? "16").Split("..");
-        var (from, to) = asked.Length == 1 ? (1UL, ulong.Parse(asked[0])) : (ulong.Parse(asked[0]), ulong.Parse(asked[1]));
+        var requested = (Environment.GetEnvironmentVariable("FLOTILLA_REGISTER_SEEDS") ?? "16").Split("..");
+        var (from, to) = requested.Length == 1 ? (1UL, ulong.Parse(requested[0])) : (ulong.Parse(requested[0]), ulong.Parse(requested[1]));
         for (var seed = from; seed <= to; seed++)
         {
             yield return seed;

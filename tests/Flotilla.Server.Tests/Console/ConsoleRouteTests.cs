@@ -130,7 +130,7 @@ public sealed class ConsoleRouteTests
         public IReadOnlyList<ProcessReport> All { get; } = [new(
             new NodeId("n1"), IsRouter: false, new NodeReport(new NodeSample(1, 1), [], [], []), 0)];
 
-        public void Ask()
+        public void Request()
         {
         }
 

@@ -79,7 +79,7 @@ public sealed class ReportTests
 
         public IReadOnlyList<ProcessReport> All => ++_checks < 3 ? [Of("n1", 20)] : [Of("n1", 20), Of("n2", 40)];
 
-        public void Ask() => _checks = 0;
+        public void Request() => _checks = 0;
 
         public void Forget() => Assert.Fail("nobody has looked at the page");
 

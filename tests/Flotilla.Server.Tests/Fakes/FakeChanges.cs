@@ -12,7 +12,7 @@ namespace Flotilla.Server.Tests.Fakes;
 /// <summary>Gives the same answer to every change, and records the requests.</summary>
 internal sealed class FakeChanges : IClusterChanges
 {
-    public ConcurrentQueue<string> Asked { get; } = new();
+    public ConcurrentQueue<string> Requested { get; } = new();
 
     public ChangeAnswer Answer { get; set; } = new(ChangeCode.Done, [new ShardProgress(new ShardId(1), ChangeCode.Done, "n4 votes")], null);
 
@@ -51,7 +51,7 @@ internal sealed class FakeChanges : IClusterChanges
 
     public ChangeAnswer PlanRemoval(NodeId node, ShardChoice shards, bool atOnce)
     {
-        Asked.Enqueue($"plan removal of {node} {Show(shards)}{(atOnce ? " at once" : "")}");
+        Requested.Enqueue($"plan removal of {node} {Show(shards)}{(atOnce ? " at once" : "")}");
         return Answer;
     }
 
@@ -64,13 +64,13 @@ internal sealed class FakeChanges : IClusterChanges
 
     public Task<ShardAnswer> AddShardAsync(ShardId shard, HostPort? address)
     {
-        Asked.Enqueue($"add shard {shard} at {address?.ToString() ?? "?"}");
+        Requested.Enqueue($"add shard {shard} at {address?.ToString() ?? "?"}");
         return Task.FromResult(Life);
     }
 
     public Task<ShardAnswer> RemoveShardAsync(ShardId shard, TimeSpan timeout)
     {
-        Asked.Enqueue($"remove shard {shard}");
+        Requested.Enqueue($"remove shard {shard}");
         return Task.FromResult(Life);
     }
 
@@ -78,7 +78,7 @@ internal sealed class FakeChanges : IClusterChanges
 
     private Task<ChangeAnswer> Note(string what)
     {
-        Asked.Enqueue(what);
+        Requested.Enqueue(what);
         return Task.FromResult(Answer);
     }
 }

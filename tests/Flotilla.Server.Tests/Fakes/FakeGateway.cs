@@ -15,7 +15,7 @@ namespace Flotilla.Server.Tests.Fakes;
 internal sealed class FakeGateway : IGateway
 {
     private readonly Lock _gate = new();
-    private readonly Notifier _asked = new();
+    private readonly Notifier _requested = new();
     private readonly SortedDictionary<string, Record> _records = new(StringComparer.Ordinal);
     private readonly Dictionary<string, (Command Command, CommandResult Result)> _kept = new(StringComparer.Ordinal);
     private ulong _index;
@@ -60,10 +60,10 @@ internal sealed class FakeGateway : IGateway
     }
 
     /// <summary>Waits until so many writes have arrived. Not for virtual time.</summary>
-    public Task WritesAsync(int count) => _asked.UntilAsync(() => Writes.Count == count, $"{count} writes have reached the gateway");
+    public Task WritesAsync(int count) => _requested.UntilAsync(() => Writes.Count == count, $"{count} writes have reached the gateway");
 
     /// <summary>Waits until so many reads have arrived. Not for virtual time.</summary>
-    public Task ReadsAsync(int count) => _asked.UntilAsync(() => Reads.Count == count, $"{count} reads have reached the gateway");
+    public Task ReadsAsync(int count) => _requested.UntilAsync(() => Reads.Count == count, $"{count} reads have reached the gateway");
 
     public static Answer Answered(ResultCode code, string? detail = null) =>
         new(CommandResult.Of(code), new ShardId(2), new NodeId("n2"), "127.0.0.1:8002", detail);
@@ -78,7 +78,7 @@ internal sealed class FakeGateway : IGateway
         Writes.Enqueue((command, options));
         LastCommand = command;
         LastOptions = options;
-        _asked.Notify();
+        _requested.Notify();
         return OnExecute?.Invoke(command, options) ?? new(Answered(ApplyOnce(command)));
     }
 
@@ -96,7 +96,7 @@ internal sealed class FakeGateway : IGateway
     public ValueTask<Answer> GetAsync(ReadOnlyMemory<byte> key, CallOptions options)
     {
         Reads.Enqueue(options);
-        _asked.Notify();
+        _requested.Notify();
         LastOptions = options;
         if (OnGet?.Invoke(options) is { } answer)
         {
@@ -115,7 +115,7 @@ internal sealed class FakeGateway : IGateway
     public ValueTask<ScanAnswer> ScanAsync(ScanRequest request, CallOptions options)
     {
         Reads.Enqueue(options);
-        _asked.Notify();
+        _requested.Notify();
         LastOptions = options;
         LastScan = request;
         if (OnScan?.Invoke(request) is { } answer)

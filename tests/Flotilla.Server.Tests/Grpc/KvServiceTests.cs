@@ -263,7 +263,7 @@ public sealed class KvServiceTests
             kv.Channel.UnaryAsync(
                 "/flotilla.v1.KV/AddNode", new AddNodeRequest { Id = id, Address = address }, AddNodeResponse.Parser, null, Token);
         await AddAsync("n4", "127.0.0.1:50054");
-        Assert.Equal("add n4 at 127.0.0.1:50054 hosted 30", Assert.Single(changes.Asked));
+        Assert.Equal("add n4 at 127.0.0.1:50054 hosted 30", Assert.Single(changes.Requested));
         Assert.Equal("bad_request", (await FailsAsync(() => AddAsync("", "127.0.0.1:50054"))).FlotillaCode);
         Assert.Equal("bad_request", (await FailsAsync(() => AddAsync("n4", "nowhere"))).FlotillaCode);
 

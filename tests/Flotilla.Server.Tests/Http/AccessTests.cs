@@ -43,7 +43,7 @@ public sealed class AccessTests : IDisposable
 
         Assert.Empty(door.Gateway.Writes);
         Assert.Empty(door.Gateway.Reads);
-        Assert.Empty(door.Changes.Asked);
+        Assert.Empty(door.Changes.Requested);
     }
 
     [Fact]
@@ -60,7 +60,7 @@ public sealed class AccessTests : IDisposable
         }
 
         Assert.Empty(door.Gateway.Writes);
-        Assert.Empty(door.Changes.Asked);
+        Assert.Empty(door.Changes.Requested);
         Assert.Equal(204, (await door.SendAsync("PUT", "/backup?bytes=7", headers: nightly)).Status);
         (await door.SendAsync("PUT", "/backup?bytes=-7", headers: nightly)).IsProblem(400, "bad_request");
         var hash = Convert.ToBase64String(_access.Users.All.Users[^1].Tokens[0].Hash.Span);
@@ -87,14 +87,14 @@ public sealed class AccessTests : IDisposable
     {
         var ann = Bearer(await _access.AddAsync("ann", "read a/"));
         await using var door = await StartAsync();
-        Assert.Equal((401, "Bearer"), await AskAsync("/kv/a/1"));
-        Assert.Equal((401, "Bearer"), await AskAsync("/kv/a/1", ("Authorization", "Basic YTpi")));
-        Assert.Equal((401, "Bearer error=\"invalid_token\""), await AskAsync("/kv/a/1", Bearer("ann.WRONG")));
-        Assert.Equal((403, "Bearer error=\"insufficient_scope\""), await AskAsync("/kv/b/1", ann));
-        Assert.Equal((403, "Bearer error=\"insufficient_scope\""), await AskAsync("/users", ann));
-        Assert.Equal((404, ""), await AskAsync("/kv/a/1", ann));
+        Assert.Equal((401, "Bearer"), await RequestAsync("/kv/a/1"));
+        Assert.Equal((401, "Bearer"), await RequestAsync("/kv/a/1", ("Authorization", "Basic YTpi")));
+        Assert.Equal((401, "Bearer error=\"invalid_token\""), await RequestAsync("/kv/a/1", Bearer("ann.WRONG")));
+        Assert.Equal((403, "Bearer error=\"insufficient_scope\""), await RequestAsync("/kv/b/1", ann));
+        Assert.Equal((403, "Bearer error=\"insufficient_scope\""), await RequestAsync("/users", ann));
+        Assert.Equal((404, ""), await RequestAsync("/kv/a/1", ann));
 
-        async Task<(int, string)> AskAsync(string target, params (string, string)[] headers)
+        async Task<(int, string)> RequestAsync(string target, params (string, string)[] headers)
         {
             var reply = await door.GetAsync(target, headers);
             return (reply.Status, reply.Message.Headers.WwwAuthenticate.ToString());

@@ -22,7 +22,7 @@ public sealed class BrowserTests
         (await door.SendAsync("GET", target, headers: [("Origin", "http://evil.example")])).IsProblem(403, "cross_site");
         (await door.SendAsync("GET", target, headers: [("Host", "evil.example")])).IsProblem(403, "cross_site");
         Assert.Empty(door.Gateway.Writes);
-        Assert.Empty(door.Changes.Asked);
+        Assert.Empty(door.Changes.Requested);
     }
 
     [Fact]

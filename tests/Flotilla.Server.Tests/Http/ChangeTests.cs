@@ -26,7 +26,7 @@ public sealed class ChangeTests
     [InlineData("PUT", "/config/quota", """{"prefix":"a/","maxBytes":9,"evict":true}""", "quota a/ 9 evicts")]
     [InlineData("DELETE", "/config/quota?prefix=a%2F", "", "quota a/ none")]
     [InlineData("POST", "/raft/renew-versions?waitSeconds=2", "above=7", "renew versions above 7 2")]
-    public async Task A_change_is_asked_for_in_the_query_or_in_a_form(string method, string target, string form, string asked)
+    public async Task A_change_is_asked_for_in_the_query_or_in_a_form(string method, string target, string form, string requested)
     {
         await using var door = await HttpFixture.StartAsync();
         var reply = await door.SendAsync(
@@ -35,7 +35,7 @@ public sealed class ChangeTests
             bytes: form.Length > 0 ? Encoding.UTF8.GetBytes(form) : null,
             headers: form.Length > 0 ? [("Content-Type", "application/x-www-form-urlencoded")] : []);
         Assert.Equal(200, reply.Status);
-        Assert.Equal(asked, Assert.Single(door.Changes.Asked));
+        Assert.Equal(requested, Assert.Single(door.Changes.Requested));
         Assert.True(reply.Json.GetProperty("done").GetBoolean());
         Assert.Equal("n4 votes", reply.Json.GetProperty("shards")[0].GetProperty("detail").GetString());
     }
@@ -51,7 +51,7 @@ public sealed class ChangeTests
     {
         await using var door = await HttpFixture.StartAsync();
         Assert.Equal(400, (await door.SendAsync("PUT", "/config/quota", bytes: Encoding.UTF8.GetBytes(body))).Status);
-        Assert.Empty(door.Changes.Asked);
+        Assert.Empty(door.Changes.Requested);
     }
 
     [Theory]
@@ -61,12 +61,12 @@ public sealed class ChangeTests
     [InlineData("/raft/leave", "nodeid=2", "remove 3-2 hosted 30")]
     [InlineData("/AddVoter/localhost:18022/2", "", "add 3-2 at localhost:18022 hosted 30")]
     [InlineData("/raft/transfer", "shard=3&nodeid=2", "transfer 3 to 3-2 30")]
-    public async Task A_process_of_one_shard_knows_the_nodes_of_shards_by_their_numbers(string target, string form, string asked)
+    public async Task A_process_of_one_shard_knows_the_nodes_of_shards_by_their_numbers(string target, string form, string requested)
     {
         await using var door = await HttpFixture.StartAsync(o => o with { Single = new ShardId(3) });
         var reply = await door.SendAsync(
             "POST", target, bytes: Encoding.UTF8.GetBytes(form), headers: [("Content-Type", "application/x-www-form-urlencoded")]);
-        Assert.Equal((200, asked), (reply.Status, Assert.Single(door.Changes.Asked)));
+        Assert.Equal((200, requested), (reply.Status, Assert.Single(door.Changes.Requested)));
     }
 
     [Theory]
@@ -79,12 +79,12 @@ public sealed class ChangeTests
     [InlineData("/config/mode", """{"mode":"quorum"}""", "mode Quorum of all 30")]
     [InlineData("/config/mode", """{"mode":"async","force":false}""", "mode Async of all 30")]
     [InlineData("/config/mode", """{"mode":"chain","shards":[2],"force":true}""", "force mode Chain of 2 30")]
-    public async Task A_mode_is_switched_for_all_shards_or_for_some(string target, string body, string asked)
+    public async Task A_mode_is_switched_for_all_shards_or_for_some(string target, string body, string requested)
     {
         await using var door = await HttpFixture.StartAsync();
         var reply = await door.SendAsync("PUT", target, bytes: Encoding.UTF8.GetBytes(body));
         Assert.Equal(200, reply.Status);
-        Assert.Equal(asked, Assert.Single(door.Changes.Asked));
+        Assert.Equal(requested, Assert.Single(door.Changes.Requested));
         Assert.True(reply.Json.GetProperty("done").GetBoolean());
     }
 
@@ -104,7 +104,7 @@ public sealed class ChangeTests
         await using var door = await HttpFixture.StartAsync();
         var reply = await door.SendAsync("PUT", "/config/ring", bytes: Encoding.UTF8.GetBytes(body));
         Assert.Contains("paused", reply.IsProblem(400, "bad_request"), StringComparison.Ordinal);
-        Assert.Empty(door.Changes.Asked);
+        Assert.Empty(door.Changes.Requested);
     }
 
     [Theory]
@@ -130,14 +130,14 @@ public sealed class ChangeTests
             "raft",
             (await door.SendAsync("PUT", "/config/mode" + query, bytes: Encoding.UTF8.GetBytes(body))).IsProblem(400, "bad_request"),
             StringComparison.Ordinal);
-        Assert.Empty(door.Changes.Asked);
+        Assert.Empty(door.Changes.Requested);
     }
 
     [Theory]
     [InlineData("GET", "/addshard?shardID=4&shardAddress=localhost:8041", "", "add shard 4 at localhost:8041")]
     [InlineData("POST", "/addshard", "shardID=4", "add shard 4 at ?")]
     [InlineData("GET", "/removeshard?shardID=4", "", "remove shard 4")]
-    public async Task A_shard_is_added_and_removed_with_an_answer_at_once(string method, string target, string form, string asked)
+    public async Task A_shard_is_added_and_removed_with_an_answer_at_once(string method, string target, string form, string requested)
     {
         await using var door = await HttpFixture.StartAsync();
         var reply = await door.SendAsync(
@@ -146,7 +146,7 @@ public sealed class ChangeTests
             bytes: form.Length > 0 ? Encoding.UTF8.GetBytes(form) : null,
             headers: form.Length > 0 ? [("Content-Type", "application/x-www-form-urlencoded")] : []);
         Assert.Equal(200, reply.Status);
-        Assert.Equal(asked, Assert.Single(door.Changes.Asked));
+        Assert.Equal(requested, Assert.Single(door.Changes.Requested));
         Assert.Equal("joining", reply.Json.GetProperty("state").GetString());
         door.Changes.Life = new(ChangeCode.Refused, new ShardId(4), null, default, "Shard 4 exists already.");
         Assert.Contains(
@@ -181,7 +181,7 @@ public sealed class ChangeTests
     {
         await using var door = await HttpFixture.StartAsync();
         Assert.Contains(why, (await door.SendAsync(method, target)).IsProblem(400, "bad_request"), StringComparison.Ordinal);
-        Assert.Empty(door.Changes.Asked);
+        Assert.Empty(door.Changes.Requested);
     }
 
     [Fact]

@@ -78,7 +78,7 @@ public sealed partial class ClientFaultTests : IDisposable
         {
             var head = Head("GET /watch", "Accept: */*");
             await client.Client.SendAsync(Encoding.ASCII.GetBytes(head), TestContext.Current.CancellationToken);
-            await watches.Asked.Task;
+            await watches.Requested.Task;
         }
 
         await AssertNoErrorAsync(door);
@@ -98,11 +98,11 @@ public sealed partial class ClientFaultTests : IDisposable
     /// <summary>Opens no watch, and ends as the real ones do when they are cancelled.</summary>
     private sealed class SlowWatches : IWatches
     {
-        public TaskCompletionSource Asked { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        public TaskCompletionSource Requested { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
         public async ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation)
         {
-            Asked.SetResult();
+            Requested.SetResult();
             await Task.Delay(Timeout.Infinite, cancellation).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             return new WatchOpening(WatchOutcome.NoQuorum, null, null);
         }

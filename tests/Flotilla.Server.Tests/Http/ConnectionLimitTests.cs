@@ -27,7 +27,7 @@ public sealed class ConnectionLimitTests
         await Task.Delay(UntilIdle, TestContext.Current.CancellationToken);
         Assert.Equal(200, (await door.GetAsync("/status")).Status);
         Assert.Equal("", await HttpFixture.ReadAsync(idle[0]));
-        await AskAsync(idle[1]);
+        await RequestAsync(idle[1]);
         Assert.StartsWith("HTTP/1.1 200", await HttpFixture.ReadAsync(idle[1], "\r\n\r\n"), StringComparison.Ordinal);
         idle.ForEach(static client => client.Dispose());
     }
@@ -42,14 +42,14 @@ public sealed class ConnectionLimitTests
         for (var i = 0; i < Places; i++)
         {
             busy.Add(await door.ConnectAsync());
-            await AskAsync(busy[i], "/kv/k");
+            await RequestAsync(busy[i], "/kv/k");
         }
 
         await door.Gateway.ReadsAsync(Places);
         using var told = await door.ConnectAsync();
         using var closed = await door.ConnectAsync();
         Assert.Equal("", await HttpFixture.ReadAsync(closed));
-        await AskAsync(told);
+        await RequestAsync(told);
         var refusal = await HttpFixture.ReadAsync(told);
         Assert.StartsWith("HTTP/1.1 429", refusal, StringComparison.Ordinal);
         Assert.Contains("no room for more connections", refusal, StringComparison.Ordinal);
@@ -62,7 +62,7 @@ public sealed class ConnectionLimitTests
         }
     }
 
-    private static async Task AskAsync(TcpClient client, string path = "/status") =>
+    private static async Task RequestAsync(TcpClient client, string path = "/status") =>
         await client.GetStream().WriteAsync(
             Encoding.ASCII.GetBytes($"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n"), TestContext.Current.CancellationToken);
 }

@@ -51,19 +51,20 @@ public sealed class ListTests
     [Fact]
     public async Task What_is_asked_reaches_the_gateway()
     {
-        var asked = new List<ScanRequest>();
+        var requested = new List<ScanRequest>();
         await using var door = await HttpFixture.StartAsync(o => o with { MaxPageBytes = 4321 }, new FakeGateway
         {
             OnScan = request =>
             {
-                asked.Add(request);
+                requested.Add(request);
                 return null;
             },
         });
         await door.GetAsync("/kv?prefix=a+b%2Bc&limit=7");
         await door.GetAsync("/kv?cursor=" + ListCursor.Encode(1, "from"u8));
-        Assert.Equal(("a b+c", "", 7, 4321), (Text(asked[0].Prefix), Text(asked[0].From), asked[0].Limit, asked[0].MaxBytes));
-        Assert.Equal(("f", "from", 100), (Text(asked[1].Prefix), Text(asked[1].From), asked[1].Limit));
+        Assert.Equal(
+            ("a b+c", "", 7, 4321), (Text(requested[0].Prefix), Text(requested[0].From), requested[0].Limit, requested[0].MaxBytes));
+        Assert.Equal(("f", "from", 100), (Text(requested[1].Prefix), Text(requested[1].From), requested[1].Limit));
 
         static string Text(ReadOnlyMemory<byte> bytes) => Encoding.UTF8.GetString(bytes.Span);
     }

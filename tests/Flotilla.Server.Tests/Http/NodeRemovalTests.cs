@@ -67,7 +67,7 @@ public sealed class NodeRemovalTests
     {
         _access.HasPages = false;
         Assert.Equal(ChangeCode.NeedsUpgrade, (await RemoveAsync(Dead)).Code);
-        Assert.Empty(_changes.Asked);
+        Assert.Empty(_changes.Requested);
     }
 
     private static ChangeAnswer Answer(ChangeCode code) => new(code, [new ShardProgress(new ShardId(1), code, null)], $"It is {code}.");

@@ -28,45 +28,45 @@ public sealed class OpenApiTests
     {
         await using (var door = await HttpFixture.StartAsync())
         {
-            await AskAllAsync(door);
-            await AskAllAsync(door, headers: ("If-None-Match", "*"));
-            await AskAllAsync(door, headers: ("If-Match", "\"9.9.9.9\""));
-            await AskAllAsync(door, headers: ("Grpc-Timeout", "soon"));
-            await AskAllAsync(door, headers: ("Sec-Fetch-Site", "cross-site"));
-            await AskAllAsync(door, key: new string('k', 5000));
-            await AskAllAsync(door, query: "&waitSeconds=x&node=n9");
+            await QueryAllAsync(door);
+            await QueryAllAsync(door, headers: ("If-None-Match", "*"));
+            await QueryAllAsync(door, headers: ("If-Match", "\"9.9.9.9\""));
+            await QueryAllAsync(door, headers: ("Grpc-Timeout", "soon"));
+            await QueryAllAsync(door, headers: ("Sec-Fetch-Site", "cross-site"));
+            await QueryAllAsync(door, key: new string('k', 5000));
+            await QueryAllAsync(door, query: "&waitSeconds=x&node=n9");
             foreach (var code in Enum.GetValues<ChangeCode>())
             {
                 door.Changes.Answer = new ChangeAnswer(code, [], null);
                 door.Changes.Life = new ShardAnswer(code, default, "active", default, null);
-                await AskAllAsync(door);
+                await QueryAllAsync(door);
             }
 
             var unconfirmed = new ShardProgress(default, ChangeCode.NotLeader, null) { IsInDoubt = true };
             door.Changes.Answer = new ChangeAnswer(unconfirmed.Code, [unconfirmed], null);
-            await AskAllAsync(door);
+            await QueryAllAsync(door);
 
             foreach (var code in Enum.GetValues<ResultCode>().Where(static code => code != ResultCode.Ok))
             {
                 door.Gateway.AnswerAll(() => Task.FromResult(FakeGateway.Answered(code)));
                 door.Gateway.OnScan = _ => new ScanAnswer(code, [], null, default, default, null, null);
-                await AskAllAsync(door, code);
+                await QueryAllAsync(door, code);
             }
         }
 
         await using (var door = await HttpFixture.StartAsync(gate: new FakeAccess().Gate()))
         {
-            await AskAllAsync(door);
+            await QueryAllAsync(door);
         }
 
         await using (var door = await HttpFixture.StartWaitingAsync(static () => "It waits."))
         {
-            await AskAllAsync(door);
+            await QueryAllAsync(door);
         }
 
         await using (var door = await HttpFixture.StartAsync(static o => o with { MaxInFlight = 0 }))
         {
-            await AskAllAsync(door);
+            await QueryAllAsync(door);
         }
 
         // 500 is a defect, which any route may have.
@@ -86,7 +86,7 @@ public sealed class OpenApiTests
         string.Join(' ', statuses.Distinct(StringComparer.Ordinal).Order(StringComparer.Ordinal));
 
     /// <summary>Asks every operation for something that makes sense, but for what is said here.</summary>
-    private async Task AskAllAsync(
+    private async Task QueryAllAsync(
         HttpFixture door, ResultCode result = default, string key = "a", string query = "", params (string Name, string Value)[] headers)
     {
         foreach (var (path, method, _) in OpenApi.Operations.Where(o => IsPossible(o.Path, o.Method, result)))

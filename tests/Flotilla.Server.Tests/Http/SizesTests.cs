@@ -16,15 +16,15 @@ public sealed class SizesTests
         var (access, reads) = (new FakeAccess(), new HeldReads());
         var (ann, ops) = (await access.AddAsync("ann", "read a/"), await access.AddAsync("ops", "operate"));
         await using var door = await HttpFixture.StartAsync(gate: access.Gate(AuthMode.On), bulkReads: reads);
-        var held = Task.WhenAll(Enumerable.Repeat(ann, 4).Select(AskAsync));
+        var held = Task.WhenAll(Enumerable.Repeat(ann, 4).Select(RequestAsync));
         await Claim.WithinAsync(0.01, () => reads.Count == 4, "four requests wait");
 
-        var (fifth, ofOperator) = (await AskAsync(ann), await AskAsync(ops));
+        var (fifth, ofOperator) = (await RequestAsync(ann), await RequestAsync(ops));
         reads.Released.SetResult();
         Assert.Equal((Problems.Overloaded.Status, 200), (fifth, ofOperator));
         Assert.All(await held, static status => Assert.Equal(200, status));
 
-        async Task<int> AskAsync(string token) => (await door.GetAsync("/sizes", ("Authorization", $"Bearer {token}"))).Status;
+        async Task<int> RequestAsync(string token) => (await door.GetAsync("/sizes", ("Authorization", $"Bearer {token}"))).Status;
     }
 
     /// <summary>The first four reads wait.</summary>

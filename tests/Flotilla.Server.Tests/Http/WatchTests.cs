@@ -24,7 +24,7 @@ public sealed class WatchTests
     {
         await using var watches = await FakeWatches.StartAsync();
         using var reader = await watches.ReadAsync("/watch?prefix=a%2F");
-        Assert.Equal(("a/", false, null), watches.Asked);
+        Assert.Equal(("a/", false, null), watches.Requested);
         Assert.Equal("retry: 500", await LineAsync(reader));
         Assert.Equal(["id: c0", "event: heartbeat", """data: {"cursor":"c0","leaderless":[2]}"""], await EventAsync(reader));
         watches.Tell(ShardEventKind.Put, "a/é\n", "line\r\nbreak");
@@ -144,7 +144,7 @@ public sealed class WatchTests
     {
         await using var watches = await FakeWatches.StartAsync();
         using var reader = await watches.ReadAsync(target, header);
-        Assert.Equal((bytes, isKey, from), watches.Asked);
+        Assert.Equal((bytes, isKey, from), watches.Requested);
     }
 
     [Theory]
@@ -295,7 +295,7 @@ public sealed class WatchTests
 
         public string Url => Door.Url;
 
-        public (string Bytes, bool IsKey, string? From) Asked { get; private set; }
+        public (string Bytes, bool IsKey, string? From) Requested { get; private set; }
 
         public int Waiting => _stream.Events.Count;
 
@@ -345,7 +345,7 @@ public sealed class WatchTests
 
         public ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation)
         {
-            Asked = (Encoding.UTF8.GetString(request.Filter.Bytes.Span), request.Filter.IsKey, request.From);
+            Requested = (Encoding.UTF8.GetString(request.Filter.Bytes.Span), request.Filter.IsKey, request.From);
             return ValueTask.FromResult(refuse ?? new WatchOpening(WatchOutcome.Open, _stream, null));
         }
 

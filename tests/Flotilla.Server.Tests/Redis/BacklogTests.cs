@@ -59,7 +59,7 @@ public sealed class BacklogTests : IAsyncDisposable
         await StartAsync(128, hasUsers: true);
         var ann = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "read a")}", "SUBSCRIBE news");
         var bob = await ConnectAsync($"AUTH {await _access.AddAsync("bob", "read a")}", "HELLO 3", "SUBSCRIBE news");
-        Assert.Equal("+OK", await bob.AskAsync("AUTH", (await _access.Users.AddTokenAsync("bob", null, Timeout)).Token!));
+        Assert.Equal("+OK", await bob.CallAsync("AUTH", (await _access.Users.AddTokenAsync("bob", null, Timeout)).Token!));
         await _access.Users.RevokeAsync("bob", exceptNewest: true, Timeout);
         await _access.Users.RemoveAsync("ann", Timeout);
         Assert.Null(await ann.ReadAsync());
@@ -73,7 +73,7 @@ public sealed class BacklogTests : IAsyncDisposable
         await StartAsync(128, hasUsers: true);
         var client = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "write a")}", "MULTI", "SET a 1");
         await _access.AddAsync("ann", "write b");
-        Assert.Contains("NOPERM", await client.AskAsync("EXEC"), StringComparison.Ordinal);
+        Assert.Contains("NOPERM", await client.CallAsync("EXEC"), StringComparison.Ordinal);
         Assert.Empty(_store.Writes);
     }
 
@@ -102,11 +102,11 @@ public sealed class BacklogTests : IAsyncDisposable
             await ConnectAsync($"SUBSCRIBE logs{i}");
         }
 
-        for (var round = 0; await publisher.AskAsync("PUBSUB", "CHANNELS", "logs*") != "*[]"; round++)
+        for (var round = 0; await publisher.CallAsync("PUBSUB", "CHANNELS", "logs*") != "*[]"; round++)
         {
             Assert.InRange(round, 0, 1000);
-            await publisher.AskAsync("PUBLISH", $"logs{round % 4}", Long[..(MiB / 2)]);
-            Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "prices", Long));
+            await publisher.CallAsync("PUBLISH", $"logs{round % 4}", Long[..(MiB / 2)]);
+            Assert.Equal(":1", await publisher.CallAsync("PUBLISH", "prices", Long));
             Assert.Equal($"*[$message $prices ${Long}]", await reader.ReadAsync());
         }
 
@@ -136,12 +136,12 @@ public sealed class BacklogTests : IAsyncDisposable
     {
         await StartAsync(1);
         var (greedy, other) = (await ConnectAsync(), await ConnectAsync());
-        for (var i = 0; await greedy.AskAsync("SUBSCRIBE", $"{i:0000}") is ['*', ..]; i++)
+        for (var i = 0; await greedy.CallAsync("SUBSCRIBE", $"{i:0000}") is ['*', ..]; i++)
         {
             Assert.InRange(i, 0, 2000);
         }
 
-        Assert.Equal("*[$subscribe $news :1]", await other.AskAsync("SUBSCRIBE", "news"));
+        Assert.Equal("*[$subscribe $news :1]", await other.CallAsync("SUBSCRIBE", "news"));
     }
 
     [Fact]
@@ -163,7 +163,7 @@ public sealed class BacklogTests : IAsyncDisposable
         await StartAsync(128);
         var subscriber = await ConnectAsync("SUBSCRIBE news");
         _server.Subscribers.Miss("messages of node n2 did not arrive", TimeSpan.FromDays(1));
-        Assert.Equal("*[$pong $]", await subscriber.AskAsync("PING"));
+        Assert.Equal("*[$pong $]", await subscriber.CallAsync("PING"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -187,7 +187,7 @@ public sealed class BacklogTests : IAsyncDisposable
                 return _server.Clients.Count == 1;
             },
             "the deaf client is closed");
-        Assert.Equal($"${Long}", await other.AskAsync("GETRANGE", "a", "0", "-1"));
+        Assert.Equal($"${Long}", await other.CallAsync("GETRANGE", "a", "0", "-1"));
     }
 
     [Fact]
@@ -272,7 +272,7 @@ public sealed class BacklogTests : IAsyncDisposable
         _clients.Add(client);
         foreach (var command in commands)
         {
-            Assert.NotEqual('-', (await client.AskAsync(command.Split(' ')))![0]);
+            Assert.NotEqual('-', (await client.CallAsync(command.Split(' ')))![0]);
         }
 
         return client;

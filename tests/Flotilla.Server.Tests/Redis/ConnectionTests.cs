@@ -46,7 +46,7 @@ public sealed class ConnectionTests : IAsyncDisposable
             Assert.Equal($"${i}{text}", await client.ReadAsync());
         }
 
-        Assert.Equal("+PONG", await client.AskAsync("PING"));
+        Assert.Equal("+PONG", await client.CallAsync("PING"));
         Assert.Equal(0, _memory.Held);
     }
 
@@ -61,10 +61,10 @@ public sealed class ConnectionTests : IAsyncDisposable
             while (_memory.Held < _memory.MaxBytes / 4)
             {
                 Assert.False(sending.IsCompleted);
-                Assert.Equal("+PONG", await other.AskAsync("PING"));
+                Assert.Equal("+PONG", await other.CallAsync("PING"));
             }
 
-            Assert.Equal("+PONG", await other.AskAsync("PING"));
+            Assert.Equal("+PONG", await other.CallAsync("PING"));
             Assert.InRange(_memory.Held, 0, (_memory.MaxBytes / 4) + (1 << 20));
         }
 
@@ -90,8 +90,8 @@ public sealed class ConnectionTests : IAsyncDisposable
         var text = new string('x', 1 << 20);
         _store.OnExecute = (command, options) =>
             command.Kind == CommandKind.Get ? new ValueTask<Answer>(_store.GetAsync(command.Key, options).AsTask()) : null;
-        Assert.Equal("+OK", await client.AskAsync("MSET", "long", text, "short", "s"));
-        Assert.Equal("+PONG", await client.AskAsync("PING")); // The command before it has returned its memory.
+        Assert.Equal("+OK", await client.CallAsync("MSET", "long", text, "short", "s"));
+        Assert.Equal("+PONG", await client.CallAsync("PING")); // The command before it has returned its memory.
         Assert.True(_memory.TryTake(_memory.MaxBytes));
         await client.WriteAsync("CLIENT REPLY SKIP\r\nGET long\r\n" + string.Concat(Enumerable.Repeat("GET short\r\nGET long\r\n", 10)));
         for (var i = 0; i < 20; i++)
@@ -99,7 +99,7 @@ public sealed class ConnectionTests : IAsyncDisposable
             Assert.Equal(i % 2 == 0 ? "$s" : $"${text}", await client.ReadAsync());
         }
 
-        Assert.Equal($"*[$s ${text} _ ${text} $s]", await client.AskAsync("MGET", "short", "long", "none", "long", "short"));
+        Assert.Equal($"*[$s ${text} _ ${text} $s]", await client.CallAsync("MGET", "short", "long", "none", "long", "short"));
     }
 
     [Fact]
@@ -116,7 +116,7 @@ public sealed class ConnectionTests : IAsyncDisposable
             return new(done);
         };
         using var client = await RedisConnection.OpenAsync(await StartAsync());
-        Assert.Equal($"${text}", await client.AskAsync("GETSET", "key", "new"));
+        Assert.Equal($"${text}", await client.CallAsync("GETSET", "key", "new"));
     }
 
     [Theory]
@@ -129,18 +129,18 @@ public sealed class ConnectionTests : IAsyncDisposable
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());
         var longest = $"{new string('p', 1000)}*{new string('a', 511)}";
-        Assert.StartsWith("-ERR a pattern may", await client.AskAsync([.. command.Split(' '), $"{longest}b"]), StringComparison.Ordinal);
-        Assert.StartsWith("*[", await client.AskAsync([.. command.Split(' '), longest]), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR a pattern may", await client.CallAsync([.. command.Split(' '), $"{longest}b"]), StringComparison.Ordinal);
+        Assert.StartsWith("*[", await client.CallAsync([.. command.Split(' '), longest]), StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task No_pattern_gets_into_the_log_of_an_earlier_release()
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());
-        Assert.Equal("+OK", await client.AskAsync("MULTI"));
-        Assert.Equal("+QUEUED", await client.AskAsync("HSCAN", "h", "0", "COUNT", "5"));
-        Assert.StartsWith("-ERR HSCAN with MATCH", await client.AskAsync("HSCAN", "h", "0", "MATCH", "*a"), StringComparison.Ordinal);
-        Assert.StartsWith("-EXECABORT ", await client.AskAsync("EXEC"), StringComparison.Ordinal);
+        Assert.Equal("+OK", await client.CallAsync("MULTI"));
+        Assert.Equal("+QUEUED", await client.CallAsync("HSCAN", "h", "0", "COUNT", "5"));
+        Assert.StartsWith("-ERR HSCAN with MATCH", await client.CallAsync("HSCAN", "h", "0", "MATCH", "*a"), StringComparison.Ordinal);
+        Assert.StartsWith("-EXECABORT ", await client.CallAsync("EXEC"), StringComparison.Ordinal);
         Assert.Empty(_store.Writes);
     }
 
@@ -155,8 +155,8 @@ public sealed class ConnectionTests : IAsyncDisposable
         var (text, part) = (new string('x', 20 << 20), new string('x', 1 << 20));
         foreach (var command in new[] { ["SET", "a", text, "GET"], Enumerable.Repeat(part, 20).Prepend("MSET").ToArray() })
         {
-            Assert.StartsWith("-ERR a value may have 1048576 bytes", await client.AskAsync(command), StringComparison.Ordinal);
-            Assert.Equal("+PONG", await client.AskAsync("PING"));
+            Assert.StartsWith("-ERR a value may have 1048576 bytes", await client.CallAsync(command), StringComparison.Ordinal);
+            Assert.Equal("+PONG", await client.CallAsync("PING"));
         }
 
         // Redis does not read this either.
@@ -171,15 +171,15 @@ public sealed class ConnectionTests : IAsyncDisposable
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());
         var (text, count) = (new string('x', 1 << 20), 0);
-        while (await client.AskAsync("SUBSCRIBE", $"{count}{text}") is ['*', ..])
+        while (await client.CallAsync("SUBSCRIBE", $"{count}{text}") is ['*', ..])
         {
             Assert.InRange(++count, 1, 20);
         }
 
-        Assert.StartsWith("-OOM ", await client.AskAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
-        _ = await client.AskAsync("UNSUBSCRIBE", $"0{text}");
-        Assert.EndsWith($" :{count}]", await client.AskAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
-        Assert.Equal("+RESET", await client.AskAsync("RESET"));
+        Assert.StartsWith("-OOM ", await client.CallAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
+        _ = await client.CallAsync("UNSUBSCRIBE", $"0{text}");
+        Assert.EndsWith($" :{count}]", await client.CallAsync("SUBSCRIBE", $"last{text}"), StringComparison.Ordinal);
+        Assert.Equal("+RESET", await client.CallAsync("RESET"));
         Assert.Equal(0, _server!.Subscribers.Subscribed.Held);
     }
 
@@ -188,11 +188,11 @@ public sealed class ConnectionTests : IAsyncDisposable
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());
         var text = new string('x', 4000);
-        Assert.Equal("+OK", await client.AskAsync(["WATCH", .. Enumerable.Range(0, 100).Select(i => $"{i}{text}")]));
+        Assert.Equal("+OK", await client.CallAsync(["WATCH", .. Enumerable.Range(0, 100).Select(i => $"{i}{text}")]));
         Assert.InRange(_memory.Held, 100 * text.Length, long.MaxValue);
-        Assert.Equal("+OK", await client.AskAsync("UNWATCH"));
-        Assert.Equal("+OK", await client.AskAsync("CLIENT", "SETNAME", text));
-        Assert.Equal($"${text[..1024]}", await client.AskAsync("CLIENT", "GETNAME"));
+        Assert.Equal("+OK", await client.CallAsync("UNWATCH"));
+        Assert.Equal("+OK", await client.CallAsync("CLIENT", "SETNAME", text));
+        Assert.Equal($"${text[..1024]}", await client.CallAsync("CLIENT", "GETNAME"));
         Assert.Equal(0, _memory.Held);
     }
 
@@ -212,16 +212,16 @@ public sealed class ConnectionTests : IAsyncDisposable
     {
         var port = await StartAsync(isTls: true);
         using var plain = await RedisConnection.OpenAsync(port);
-        Assert.StartsWith("-ERR This port speaks TLS only", await plain.AskAsync("SET", "a", "1"), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR This port speaks TLS only", await plain.CallAsync("SET", "a", "1"), StringComparison.Ordinal);
         Assert.Null(await plain.ReadAsync());
         Assert.Empty(_store.Writes);
 
         using var subscriber = await RedisConnection.OpenTlsAsync(port, _certificates);
         using var publisher = await RedisConnection.OpenTlsAsync(port, _certificates);
-        Assert.Equal("*[$subscribe $news :1]", await subscriber.AskAsync("SUBSCRIBE", "news"));
-        Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "news", "hello"));
+        Assert.Equal("*[$subscribe $news :1]", await subscriber.CallAsync("SUBSCRIBE", "news"));
+        Assert.Equal(":1", await publisher.CallAsync("PUBLISH", "news", "hello"));
         Assert.Equal("*[$message $news $hello]", await subscriber.ReadAsync());
-        Assert.Equal("*[$pong $]", await subscriber.AskAsync("PING"));
+        Assert.Equal("*[$pong $]", await subscriber.CallAsync("PING"));
     }
 
     [Fact]
@@ -230,7 +230,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         var port = await StartAsync();
         using var idle = await RedisConnection.OpenAsync(port);
         using var busy = await RedisConnection.OpenAsync(port);
-        Assert.Equal("+PONG", await idle.AskAsync("PING"));
+        Assert.Equal("+PONG", await idle.CallAsync("PING"));
         var written = new TaskCompletionSource<Answer>();
         _store.AnswerAll(() => written.Task);
         await busy.SendAsync("SET", "a", "1");
@@ -263,7 +263,7 @@ public sealed class ConnectionTests : IAsyncDisposable
             options with { IfFree = true }, NullLoggerFactory.Instance, TestContext.Current.CancellationToken);
         Assert.Null(_server.ClusterAddress);
         using var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        Assert.StartsWith("-LOADING ", await client.AskAsync("PING"), StringComparison.Ordinal);
+        Assert.StartsWith("-LOADING ", await client.CallAsync("PING"), StringComparison.Ordinal);
     }
 
     private async Task<int> StartAsync(bool isTls = false)

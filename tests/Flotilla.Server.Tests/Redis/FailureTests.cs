@@ -21,13 +21,13 @@ public sealed class FailureTests : RedisTest
     public async Task What_fails_between_WATCH_and_EXEC_makes_EXEC_fail(ResultCode code, string command, string error, string exec)
     {
         var client = await StartAsync();
-        Assert.Equal("+OK", await AskAsync(client, command == "GET a" ? "WATCH a" : "UNWATCH"));
+        Assert.Equal("+OK", await CallAsync(client, command == "GET a" ? "WATCH a" : "UNWATCH"));
         Store.OnGet = _ => new(FakeGateway.Answered(code));
-        Assert.Equal(error, await AskAsync(client, command));
+        Assert.Equal(error, await CallAsync(client, command));
         Store.OnGet = null;
-        Assert.Equal($"+OK +OK +QUEUED {exec}", await AskAsync(client, "WATCH {a}b", "MULTI", "SET a 1", "EXEC"));
+        Assert.Equal($"+OK +OK +QUEUED {exec}", await CallAsync(client, "WATCH {a}b", "MULTI", "SET a 1", "EXEC"));
         Assert.Empty(Store.Writes);
-        Assert.Equal("+OK +QUEUED *[+PONG]", await AskAsync(client, "MULTI", "PING", "EXEC"));
+        Assert.Equal("+OK +QUEUED *[+PONG]", await CallAsync(client, "MULTI", "PING", "EXEC"));
     }
 
     [Theory]
@@ -39,8 +39,8 @@ public sealed class FailureTests : RedisTest
     {
         var client = await StartAsync();
         Store.OnExecute = (_, _) => new(FakeGateway.Answered(code));
-        Assert.Equal($"+OK +OK +QUEUED {watched}", await AskAsync(client, "WATCH a", "MULTI", "SET a 1", "EXEC"));
-        Assert.Equal($"+OK +QUEUED {unwatched}", await AskAsync(client, "MULTI", "SET a 1", "EXEC"));
+        Assert.Equal($"+OK +OK +QUEUED {watched}", await CallAsync(client, "WATCH a", "MULTI", "SET a 1", "EXEC"));
+        Assert.Equal($"+OK +QUEUED {unwatched}", await CallAsync(client, "MULTI", "SET a 1", "EXEC"));
     }
 
     [Fact]
@@ -48,26 +48,26 @@ public sealed class FailureTests : RedisTest
     {
         var client = await StartAsync();
         var watch = "WATCH" + string.Concat(Enumerable.Repeat(" a", 1001));
-        Assert.Equal("-ERR +OK -EXECABORT", await AskAsync(client, watch, "MULTI", "EXEC"));
-        Assert.Equal("-ERR +OK +OK *[]", await AskAsync(client, watch, "UNWATCH", "MULTI", "EXEC"));
+        Assert.Equal("-ERR +OK -EXECABORT", await CallAsync(client, watch, "MULTI", "EXEC"));
+        Assert.Equal("-ERR +OK +OK *[]", await CallAsync(client, watch, "UNWATCH", "MULTI", "EXEC"));
     }
 
     [Fact]
     public async Task A_blocked_client_takes_no_place_of_a_request()
     {
         var waiter = await StartAsync(static options => options with { MaxInFlight = 1 });
-        var asked = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        Store.OnExecute = (_, _) => asked.TrySetResult() ? new(new TaskCompletionSource<Node.Answer>().Task) : null;
+        var requested = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        Store.OnExecute = (_, _) => requested.TrySetResult() ? new(new TaskCompletionSource<Node.Answer>().Task) : null;
         await waiter.SendAsync("BLPOP", "q", "0");
-        await asked.Task;
-        Assert.Equal("+OK", await AskAsync(await OpenAsync(), "SET a 1"));
+        await requested.Task;
+        Assert.Equal("+OK", await CallAsync(await OpenAsync(), "SET a 1"));
     }
 
     [Fact]
     public async Task Too_many_requests_never_refuse_MULTI()
     {
         var client = await StartAsync(static options => options with { MaxInFlight = 0 });
-        Assert.Equal("+PONG -TRYAGAIN +OK -TRYAGAIN -EXECABORT", await AskAsync(client, "PING", "WATCH a", "MULTI", "SET a 1", "EXEC"));
+        Assert.Equal("+PONG -TRYAGAIN +OK -TRYAGAIN -EXECABORT", await CallAsync(client, "PING", "WATCH a", "MULTI", "SET a 1", "EXEC"));
     }
 
     [Theory]
@@ -80,13 +80,13 @@ public sealed class FailureTests : RedisTest
     {
         var client = await StartAsync();
         Store.OnExecute = (command, _) => command.Kind == CommandKind.Increment ? null : new(FakeGateway.Answered(code, detail));
-        Assert.Equal(alone, await AskAsync(client, "SET a 1"));
-        Assert.Equal($"{alone} _", await AskAsync(client, "SET a 1", "GET b"));
-        Assert.Equal($"{first} :1 {alone}", await AskAsync(client, "SET a 1", "INCR n", "SET a 1"));
-        Assert.Equal($"{first} :2", await AskAsync(client, "RENAME a {a}b", "INCR n"));
+        Assert.Equal(alone, await CallAsync(client, "SET a 1"));
+        Assert.Equal($"{alone} _", await CallAsync(client, "SET a 1", "GET b"));
+        Assert.Equal($"{first} :1 {alone}", await CallAsync(client, "SET a 1", "INCR n", "SET a 1"));
+        Assert.Equal($"{first} :2", await CallAsync(client, "RENAME a {a}b", "INCR n"));
 
         // The rest of these pipelines may still be on its way.
-        Assert.Equal(first, await AskAsync(client, $"SET a {new string('x', 1400)}"));
+        Assert.Equal(first, await CallAsync(client, $"SET a {new string('x', 1400)}"));
         await client.WriteAsync("SET a 1\r\nINC");
         Assert.StartsWith(first, await client.ReadAsync(), StringComparison.Ordinal);
     }
@@ -100,7 +100,7 @@ public sealed class FailureTests : RedisTest
     {
         var client = await StartAsync();
         Store.OnExecute = (_, _) => new(FakeGateway.Answered(ResultCode.Overloaded, null) with { Result = CommandResult.Of(cause) });
-        Assert.Matches($"^-TRYAGAIN .*{words}", await client.AskAsync("SET", "a", "1"));
+        Assert.Matches($"^-TRYAGAIN .*{words}", await client.CallAsync("SET", "a", "1"));
     }
 
     [Fact]
@@ -115,13 +115,13 @@ public sealed class FailureTests : RedisTest
             Assert.StartsWith(reply, await client.ReadAsync(), StringComparison.Ordinal);
         }
 
-        Assert.Equal("-EXECABORT +OK", await AskAsync(client, "EXEC", "MULTI"));
+        Assert.Equal("-EXECABORT +OK", await CallAsync(client, "EXEC", "MULTI"));
         for (var i = 0; i < 10; i++)
         {
-            Assert.Equal("+QUEUED", await AskAsync(client, $"SET a {new string('x', 1000)}"));
+            Assert.Equal("+QUEUED", await CallAsync(client, $"SET a {new string('x', 1000)}"));
         }
 
-        Assert.Equal("-EXECABORT _", await AskAsync(client, "EXEC", "GET a"));
+        Assert.Equal("-EXECABORT _", await CallAsync(client, "EXEC", "GET a"));
     }
 
     [Theory]
@@ -144,22 +144,22 @@ public sealed class FailureTests : RedisTest
     {
         var (client, subscriber) = (await StartAsync(), await OpenAsync());
         Probes.CanServe = false;
-        Assert.Equal("-CLUSTERDOWN", await AskAsync(client, "PING"));
-        Assert.Equal("*[$subscribe $a :1] *[$pong $]", await AskAsync(subscriber, "SUBSCRIBE a", "PING"));
+        Assert.Equal("-CLUSTERDOWN", await CallAsync(client, "PING"));
+        Assert.Equal("*[$subscribe $a :1] *[$pong $]", await CallAsync(subscriber, "SUBSCRIBE a", "PING"));
         Probes.CanServe = true;
-        Assert.Equal("+PONG", await AskAsync(client, "PING"));
+        Assert.Equal("+PONG", await CallAsync(client, "PING"));
     }
 
     [Fact]
     public async Task A_node_that_loads_serves_what_Redis_serves_then()
     {
         var (client, subscriber) = (await StartAsync(isLoading: true), await OpenAsync());
-        Assert.Equal("*[$subscribe $news :1] -LOADING", await AskAsync(subscriber, "SUBSCRIBE news", "PING"));
-        Assert.Equal("-LOADING -LOADING -LOADING -LOADING", await AskAsync(client, "PING", "GET a", "DBSIZE", "WAIT 0 0"));
-        Assert.Equal("+OK +OK $a +OK", await AskAsync(client, "AUTH default x", "SELECT 0", "ECHO a", "CLIENT SETNAME me"));
-        Assert.Contains("loading:1", await client.AskAsync("INFO", "all"), StringComparison.Ordinal);
-        Assert.DoesNotContain("-LOADING", await AskAsync(client, "HELLO 2", "CONFIG GET *", "COMMAND", "TIME"), StringComparison.Ordinal);
-        Assert.Equal("+OK", await AskAsync(client, "WATCH a"));
+        Assert.Equal("*[$subscribe $news :1] -LOADING", await CallAsync(subscriber, "SUBSCRIBE news", "PING"));
+        Assert.Equal("-LOADING -LOADING -LOADING -LOADING", await CallAsync(client, "PING", "GET a", "DBSIZE", "WAIT 0 0"));
+        Assert.Equal("+OK +OK $a +OK", await CallAsync(client, "AUTH default x", "SELECT 0", "ECHO a", "CLIENT SETNAME me"));
+        Assert.Contains("loading:1", await client.CallAsync("INFO", "all"), StringComparison.Ordinal);
+        Assert.DoesNotContain("-LOADING", await CallAsync(client, "HELLO 2", "CONFIG GET *", "COMMAND", "TIME"), StringComparison.Ordinal);
+        Assert.Equal("+OK", await CallAsync(client, "WATCH a"));
 
         // The message waits, and the write behind it is still refused: a library repeats this pipeline.
         await client.WriteAsync("GET a\r\nPUBLISH news hello\r\nINCR n\r\n");
@@ -168,7 +168,7 @@ public sealed class FailureTests : RedisTest
         Assert.Equal(":1", await client.ReadAsync());
         Assert.StartsWith("-LOADING ", await client.ReadAsync(), StringComparison.Ordinal);
         Assert.Equal("*[$message $news $hello]", await subscriber.ReadAsync());
-        Assert.Equal("+OK +QUEUED _ :1", await AskAsync(client, "MULTI", "SET a 1", "EXEC", "INCR n"));
+        Assert.Equal("+OK +QUEUED _ :1", await CallAsync(client, "MULTI", "SET a 1", "EXEC", "INCR n"));
     }
 
     [SimulatedFact]
@@ -186,7 +186,7 @@ public sealed class FailureTests : RedisTest
             Assert.StartsWith("-NOAUTH ", await client.ReadAsync(), StringComparison.Ordinal);
             Assert.Equal(
                 "-NOAUTH -WRONGPASS -WRONGPASS +OK -NOPERM -NOPERM",
-                await AskAsync(client, "HELLO 3", "AUTH secret", $"AUTH bob {token}", $"AUTH ann {token}", "SET a 1", "CLIENT LIST"));
+                await CallAsync(client, "HELLO 3", "AUTH secret", $"AUTH bob {token}", $"AUTH ann {token}", "SET a 1", "CLIENT LIST"));
             await Claim.WithinAsync(0.01, () => lines.Count >= 6, "the lines are written");
         }
 

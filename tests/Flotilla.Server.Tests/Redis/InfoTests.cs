@@ -15,8 +15,8 @@ public sealed class InfoTests : RedisTest
         var client = await StartAsync(options => options with { MetricsScope = this });
         Assert.Equal(
             "+OK $x $x _ -ERR -ERR *[$x _]",
-            await AskAsync(client, "SET a x", "GET a", "GET a", "GET b", "INCR a", "NONSENSE", "MGET a b"));
-        var info = await client.AskAsync("INFO", "all");
+            await CallAsync(client, "SET a x", "GET a", "GET a", "GET b", "INCR a", "NONSENSE", "MGET a b"));
+        var info = await client.CallAsync("INFO", "all");
         HasAll(
             info!, "total_commands_processed:6\r", "keyspace_hits:3\r", "keyspace_misses:2\r", "total_connections_received:1\r",
             "cmdstat_get:calls=3,", "rejected_calls=0,failed_calls=1\r", "errorstat_ERR:count=2\r", "total_error_replies:2\r",
@@ -37,7 +37,7 @@ public sealed class InfoTests : RedisTest
     [InlineData("INFO nothing", "")]
     public async Task INFO_has_the_sections_that_were_asked_for(string command, string sections)
     {
-        var lines = (await AskAsync(await StartAsync(), command))[1..].Split("\r\n");
+        var lines = (await CallAsync(await StartAsync(), command))[1..].Split("\r\n");
         Assert.Equal(sections, string.Join(' ', lines.Where(static line => line.StartsWith('#')).Select(static line => line[2..])));
     }
 
@@ -45,12 +45,12 @@ public sealed class InfoTests : RedisTest
     public async Task As_many_clients_as_maxclients_stay_and_the_next_one_gets_an_error()
     {
         RedisConnection[] clients = [await StartAsync(static options => options with { MaxConnections = 2 }), await OpenAsync()];
-        Assert.Equal("*[$maxclients $2]", await AskAsync(clients[0], "CONFIG GET MAXCL*"));
-        Assert.Equal("+PONG", await AskAsync(clients[1], "PING"));
+        Assert.Equal("*[$maxclients $2]", await CallAsync(clients[0], "CONFIG GET MAXCL*"));
+        Assert.Equal("+PONG", await CallAsync(clients[1], "PING"));
         var extra = await OpenAsync();
         Assert.Equal("-ERR max number of clients reached", await extra.ReadAsync());
         Assert.Null(await extra.ReadAsync());
-        HasAll((await clients[1].AskAsync("INFO"))!, "maxclients:2\r", "rejected_connections:1\r");
+        HasAll((await clients[1].CallAsync("INFO"))!, "maxclients:2\r", "rejected_connections:1\r");
         Assert.Equal(0, Server.Connections.Replaced);
     }
 
@@ -58,18 +58,18 @@ public sealed class InfoTests : RedisTest
     public async Task CLIENT_LIST_and_KILL_apply_their_filters()
     {
         var (client, subscriber, other) = (await StartAsync(), await OpenAsync(), await OpenAsync());
-        _ = await subscriber.AskAsync("SUBSCRIBE", "news");
-        Assert.Equal(":3", await AskAsync(other, "CLIENT ID"));
+        _ = await subscriber.CallAsync("SUBSCRIBE", "news");
+        Assert.Equal(":3", await CallAsync(other, "CLIENT ID"));
         Assert.Equal("2", await IdsAsync("TYPE pubsub"));
-        HasAll(await AskAsync(client, "CLIENT LIST ID 2"), " flags=P db=0 sub=1 psub=0 ssub=0 multi=-1 cmd=subscribe user=default ");
+        HasAll(await CallAsync(client, "CLIENT LIST ID 2"), " flags=P db=0 sub=1 psub=0 ssub=0 multi=-1 cmd=subscribe user=default ");
         Assert.Equal("1 3", await IdsAsync("TYPE normal"));
         Assert.Equal("3", await IdsAsync("ID 3 9"));
-        Assert.Equal(":0 :0 :1", await AskAsync(client, "CLIENT KILL ID 1", "CLIENT KILL ID 3 TYPE pubsub", "CLIENT KILL TYPE normal"));
+        Assert.Equal(":0 :0 :1", await CallAsync(client, "CLIENT KILL ID 1", "CLIENT KILL ID 3 TYPE pubsub", "CLIENT KILL TYPE normal"));
         Assert.Null(await other.ReadAsync());
         Assert.Equal("1 2", await IdsAsync(""));
-        Assert.Equal(":2", await AskAsync(client, "CLIENT KILL USER default SKIPME no"));
+        Assert.Equal(":2", await CallAsync(client, "CLIENT KILL USER default SKIPME no"));
 
-        async Task<string> IdsAsync(string filter) => string.Join(' ', (await AskAsync(client, $"CLIENT LIST {filter}"))[1..]
+        async Task<string> IdsAsync(string filter) => string.Join(' ', (await CallAsync(client, $"CLIENT LIST {filter}"))[1..]
             .Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line => line.Split('=', ' ')[1]));
     }
 

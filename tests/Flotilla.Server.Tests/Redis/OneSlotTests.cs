@@ -39,7 +39,7 @@ public sealed class OneSlotTests : IAsyncLifetime
     public async Task A_write_is_one_request_even_if_its_outcome_is_unclear(string command)
     {
         _store.OnExecute = static (_, _) => new(FakeGateway.Answered(ResultCode.Indeterminate));
-        Assert.StartsWith("-UNCERTAIN ", await _client.AskAsync(command.Split(' ')), StringComparison.Ordinal);
+        Assert.StartsWith("-UNCERTAIN ", await _client.CallAsync(command.Split(' ')), StringComparison.Ordinal);
         Assert.Equal(CommandKind.RedisBatch, Assert.Single(_store.Writes).Command.Kind);
     }
 
@@ -63,8 +63,8 @@ public sealed class OneSlotTests : IAsyncLifetime
         _store.OnExecute = (command, _) =>
             command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(code)) : null;
         _store.OnScan = _ => new ScanAnswer(code, [], null, default, default, null, null);
-        Assert.Equal("+OK", await _client.AskAsync("MSET", "{t}a", "1", "{t}b", "2"));
-        Assert.Equal("*[$1 $2]", await _client.AskAsync("MGET", "{t}a", "{t}b"));
+        Assert.Equal("+OK", await _client.CallAsync("MSET", "{t}a", "1", "{t}b", "2"));
+        Assert.Equal("*[$1 $2]", await _client.CallAsync("MGET", "{t}a", "{t}b"));
     }
 
     [Fact]
@@ -73,7 +73,7 @@ public sealed class OneSlotTests : IAsyncLifetime
         _store.OnExecute = static (command, _) =>
             command.Kind == CommandKind.RedisBatch ? new ValueTask<Answer>(FakeGateway.Answered(ResultCode.TooLarge)) : null;
         _store.OnScan = static _ => new ScanAnswer(ResultCode.TooLarge, [], null, default, default, null, null);
-        Assert.StartsWith("-ERR ", await _client.AskAsync("MSET", "{t}a", "1", "{t}b", "2"), StringComparison.Ordinal);
-        Assert.Equal("*[_ _]", await _client.AskAsync("MGET", "{t}a", "{t}b"));
+        Assert.StartsWith("-ERR ", await _client.CallAsync("MSET", "{t}a", "1", "{t}b", "2"), StringComparison.Ordinal);
+        Assert.Equal("*[_ _]", await _client.CallAsync("MGET", "{t}a", "{t}b"));
     }
 }

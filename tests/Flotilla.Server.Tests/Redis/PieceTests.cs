@@ -14,7 +14,7 @@ public sealed class PieceTests : RedisTest
     public async Task Each_slot_gets_one_piece_and_then_what_has_not_run()
     {
         Answer(static _ => null, most: 2);
-        var replies = await AskAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a", "EXISTS b");
+        var replies = await CallAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a", "EXISTS b");
         Assert.Equal(":1 :1 :1 :1 :1 :1", replies);
         Assert.Equal(["incr strlen decr exists", "hlen exists", "decr exists"], _pieces);
     }
@@ -23,7 +23,7 @@ public sealed class PieceTests : RedisTest
     public async Task A_full_shard_still_deletes_and_reads()
     {
         Answer(static piece => piece.Contains("append", StringComparison.Ordinal) ? ResultCode.Overloaded : null);
-        Assert.Equal(":1 -OOM :1", await AskAsync(await StartAsync(), "HLEN a", "APPEND a x", "HDEL a f"));
+        Assert.Equal(":1 -OOM :1", await CallAsync(await StartAsync(), "HLEN a", "APPEND a x", "HDEL a f"));
         Assert.Equal(["hlen append hdel", "hlen hdel"], _pieces);
     }
 
@@ -33,7 +33,7 @@ public sealed class PieceTests : RedisTest
     public async Task A_command_that_is_refused_does_not_fail_its_neighbours(ResultCode code, string error)
     {
         Answer(piece => piece.Contains("hset", StringComparison.Ordinal) ? code : null);
-        Assert.Equal($":1 {error} :1", await AskAsync(await StartAsync(), "INCR a", "HSET a f v", "DECR a"));
+        Assert.Equal($":1 {error} :1", await CallAsync(await StartAsync(), "INCR a", "HSET a f v", "DECR a"));
         Assert.Equal(["incr hset decr", "incr", "hset", "decr"], _pieces);
     }
 
@@ -41,7 +41,7 @@ public sealed class PieceTests : RedisTest
     public async Task A_piece_whose_outcome_is_unclear_is_never_sent_again()
     {
         Answer(static _ => ResultCode.Indeterminate);
-        Assert.Equal("-UNAVAILABLE -UNCERTAIN -CLUSTERDOWN", await AskAsync(await StartAsync(), "GET a", "INCR a", "GET a"));
+        Assert.Equal("-UNAVAILABLE -UNCERTAIN -CLUSTERDOWN", await CallAsync(await StartAsync(), "GET a", "INCR a", "GET a"));
         Assert.Single(_pieces);
     }
 

@@ -59,7 +59,7 @@ public sealed class ReadAheadTests : RedisTest
         var sending = client.WriteAsync(string.Concat(Enumerable.Repeat(Set + "GET k\r\n", 600)));
         await Claim.ThroughoutAsync(1, () => _small.Held <= _small.MaxBytes * 2 / 3, "a third of the memory is free");
         Assert.False(sending.IsCompleted);
-        Assert.Equal("+OK", await (await OpenAsync()).AskAsync("SET", "other", new string('x', 500_000)));
+        Assert.Equal("+OK", await (await OpenAsync()).CallAsync("SET", "other", new string('x', 500_000)));
         client.Dispose();
         await Claim.WithinAsync(0.1, () => _small.Held == 0, "the memory is free");
     }
@@ -89,7 +89,7 @@ public sealed class ReadAheadTests : RedisTest
     public async Task Clients_that_are_idle_or_gone_or_read_nothing_keep_no_other_from_gathering()
     {
         var client = await StartAsync();
-        Assert.Equal("+OK", await client.AskAsync("SET", "long", new string('x', 1 << 20)));
+        Assert.Equal("+OK", await client.CallAsync("SET", "long", new string('x', 1 << 20)));
         for (var i = 0; i < 24; i++)
         {
             var other = await OpenAsync();

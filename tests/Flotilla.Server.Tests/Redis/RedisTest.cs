@@ -33,7 +33,7 @@ public abstract class RedisTest : IAsyncDisposable
     }
 
     /// <summary>Sends commands in one piece, and returns their replies with errors cut behind their first word.</summary>
-    private protected static async Task<string> AskAsync(RedisConnection client, params string[] commands)
+    private protected static async Task<string> CallAsync(RedisConnection client, params string[] commands)
     {
         await client.WriteAsync(string.Concat(commands.Select(static command => $"{command}\r\n")));
         var replies = new List<string?>();

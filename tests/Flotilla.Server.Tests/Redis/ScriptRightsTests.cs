@@ -24,8 +24,8 @@ public sealed class ScriptRightsTests : RedisTest
         Server.Serve(new Served(Store, access.Gate()));
 
         var client = await OpenAsync();
-        Assert.Equal("+OK -NOPERM -NOPERM", await AskAsync(client, $"AUTH {token}", "EVAL return 1 r1", "SCRIPT FLUSH"));
-        _ = await AskAsync(client, "SELECT 1", "EVAL return 0", "MULTI", "EVAL_RO return 0", "EXEC");
+        Assert.Equal("+OK -NOPERM -NOPERM", await CallAsync(client, $"AUTH {token}", "EVAL return 1 r1", "SCRIPT FLUSH"));
+        _ = await CallAsync(client, "SELECT 1", "EVAL return 0", "MULTI", "EVAL_RO return 0", "EXEC");
         var rights = Convert.ToHexString(ScriptRights.Of([(false, "r"u8.ToArray())]));
         Assert.Equal(
             [(BatchForm.Piece, rights), (BatchForm.Transaction, rights)],

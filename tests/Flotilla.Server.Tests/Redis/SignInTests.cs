@@ -25,34 +25,34 @@ public sealed class SignInTests
             NullLoggerFactory.Instance,
             TestContext.Current.CancellationToken);
         using var early = await RedisConnection.OpenAsync(server.Address!.Value.Port);
-        Assert.StartsWith("-LOADING ", await early.AskAsync("GET", "b/1"), StringComparison.Ordinal);
+        Assert.StartsWith("-LOADING ", await early.CallAsync("GET", "b/1"), StringComparison.Ordinal);
         server.Serve(new Served(store, access.Gate()));
 
         using var client = await RedisConnection.OpenAsync(server.Address!.Value.Port);
         foreach (var command in new[] { "GET b/1", "PING", "SUBSCRIBE news", "INFO", "FLUSHALL", "CLIENT LIST", "MULTI" })
         {
-            Assert.Equal("-NOAUTH Authentication required.", await client.AskAsync(command.Split(' ')));
+            Assert.Equal("-NOAUTH Authentication required.", await client.CallAsync(command.Split(' ')));
         }
 
-        Assert.StartsWith("-WRONGPASS ", await client.AskAsync("AUTH", "bob", token), StringComparison.Ordinal);
-        Assert.StartsWith("-WRONGPASS ", await client.AskAsync("AUTH", $"{token}x"), StringComparison.Ordinal);
+        Assert.StartsWith("-WRONGPASS ", await client.CallAsync("AUTH", "bob", token), StringComparison.Ordinal);
+        Assert.StartsWith("-WRONGPASS ", await client.CallAsync("AUTH", $"{token}x"), StringComparison.Ordinal);
         Assert.Empty(store.Writes);
-        Assert.Equal("+OK", await client.AskAsync("AUTH", "ann", token));
-        Assert.Equal("$ann", await client.AskAsync("ACL", "WHOAMI"));
-        Assert.Equal("$", await client.AskAsync("GET", "b/1"));
-        Assert.Equal("+OK", await client.AskAsync("SET", "a/1", "v"));
+        Assert.Equal("+OK", await client.CallAsync("AUTH", "ann", token));
+        Assert.Equal("$ann", await client.CallAsync("ACL", "WHOAMI"));
+        Assert.Equal("$", await client.CallAsync("GET", "b/1"));
+        Assert.Equal("+OK", await client.CallAsync("SET", "a/1", "v"));
         foreach (var command in new[] { "SORT a/1 BY c/*", "SORT_RO b/1 GET a/* GET b*->f", "SORT a/{1} STORE b/{1}", "MEMORY USAGE c" })
         {
-            Assert.StartsWith("-NOPERM ", await client.AskAsync(command.Split(' ')), StringComparison.Ordinal);
+            Assert.StartsWith("-NOPERM ", await client.CallAsync(command.Split(' ')), StringComparison.Ordinal);
         }
 
         foreach (var command in new[] { "SET b/1 v", "MSET a/1 v b/1 v", "APPEND b/1 v", "RENAME a/1 b/{a/1}", "KEYS c*", "CLIENT LIST" })
         {
-            Assert.Contains("NOPERM", await client.AskAsync(command.Split(' ')), StringComparison.Ordinal);
+            Assert.Contains("NOPERM", await client.CallAsync(command.Split(' ')), StringComparison.Ordinal);
         }
 
-        Assert.Equal("+RESET", await client.AskAsync("RESET"));
-        Assert.Equal("-NOAUTH Authentication required.", await client.AskAsync("GET", "b/1"));
+        Assert.Equal("+RESET", await client.CallAsync("RESET"));
+        Assert.Equal("-NOAUTH Authentication required.", await client.CallAsync("GET", "b/1"));
     }
 
     [Fact]
@@ -72,19 +72,19 @@ public sealed class SignInTests
             TestContext.Current.CancellationToken);
         server.Serve(new Served(store, access.Gate()));
         using var client = await RedisConnection.OpenAsync(server.Address!.Value.Port);
-        Assert.Equal("+OK", await client.AskAsync("AUTH", token));
-        Assert.Equal(["b/1", "b/2", "b/3", "d/1"], await client.AskWordsAsync("KEYS *"));
-        Assert.Equal(["b/1", "d/1"], await client.AskWordsAsync("KEYS *1"));
-        Assert.Equal(":4", await client.AskAsync("DBSIZE"));
-        Assert.Matches("^\\$[bd]/", await client.AskAsync("RANDOMKEY"));
+        Assert.Equal("+OK", await client.CallAsync("AUTH", token));
+        Assert.Equal(["b/1", "b/2", "b/3", "d/1"], await client.CallWordsAsync("KEYS *"));
+        Assert.Equal(["b/1", "d/1"], await client.CallWordsAsync("KEYS *1"));
+        Assert.Equal(":4", await client.CallAsync("DBSIZE"));
+        Assert.Matches("^\\$[bd]/", await client.CallAsync("RANDOMKEY"));
         var found = new List<string>();
         for (string[]? page = null; page is not ["0", ..]; found.AddRange(page[1..]))
         {
-            page = await client.AskWordsAsync($"SCAN {page?[0] ?? "0"} COUNT 2");
+            page = await client.CallWordsAsync($"SCAN {page?[0] ?? "0"} COUNT 2");
         }
 
         Assert.Equal(["b/1", "b/2", "b/3", "d/1"], found);
-        Assert.Equal("+OK", await client.AskAsync("FLUSHALL"));
+        Assert.Equal("+OK", await client.CallAsync("FLUSHALL"));
         var left = await store.ScanAsync(new ScanRequest(default, default, 10, 1000), default);
         Assert.Equal("a/1 c/1 d/1 e/1", string.Join(' ', left.Records.Select(static record => Encoding.UTF8.GetString(record.Key.Span))));
     }

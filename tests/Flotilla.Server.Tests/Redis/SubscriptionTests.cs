@@ -30,36 +30,36 @@ public sealed class SubscriptionTests : IAsyncLifetime
         using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         await subscriber.SendAsync("SUBSCRIBE", "news", "sport", "news");
         await ReadsAsync(subscriber, "*[$subscribe $news :1]", "*[$subscribe $sport :2]", "*[$subscribe $news :2]");
-        Assert.Equal("*[$psubscribe $n* :3]", await subscriber.AskAsync("PSUBSCRIBE", "n*"));
-        Assert.Equal(":2", await publisher.AskAsync("PUBLISH", "news", "1"));
-        Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "night", "2"));
-        Assert.Equal(":0", await publisher.AskAsync("PUBLISH", "other", "3"));
+        Assert.Equal("*[$psubscribe $n* :3]", await subscriber.CallAsync("PSUBSCRIBE", "n*"));
+        Assert.Equal(":2", await publisher.CallAsync("PUBLISH", "news", "1"));
+        Assert.Equal(":1", await publisher.CallAsync("PUBLISH", "night", "2"));
+        Assert.Equal(":0", await publisher.CallAsync("PUBLISH", "other", "3"));
         await ReadsAsync(subscriber, "*[$message $news $1]", "*[$pmessage $n* $news $1]", "*[$pmessage $n* $night $2]");
 
-        Assert.Equal("*[$unsubscribe $none :3]", await subscriber.AskAsync("UNSUBSCRIBE", "none"));
+        Assert.Equal("*[$unsubscribe $none :3]", await subscriber.CallAsync("UNSUBSCRIBE", "none"));
         await subscriber.SendAsync("UNSUBSCRIBE");
         await ReadsAsync(subscriber, "*[$unsubscribe $news :2]", "*[$unsubscribe $sport :1]");
-        Assert.Equal("*[$unsubscribe _ :1]", await subscriber.AskAsync("UNSUBSCRIBE"));
-        Assert.Equal("*[$punsubscribe $n* :0]", await subscriber.AskAsync("PUNSUBSCRIBE", "n*"));
-        Assert.Equal(":0", await publisher.AskAsync("PUBLISH", "news", "4"));
-        Assert.Equal("+PONG", await subscriber.AskAsync("PING"));
+        Assert.Equal("*[$unsubscribe _ :1]", await subscriber.CallAsync("UNSUBSCRIBE"));
+        Assert.Equal("*[$punsubscribe $n* :0]", await subscriber.CallAsync("PUNSUBSCRIBE", "n*"));
+        Assert.Equal(":0", await publisher.CallAsync("PUBLISH", "news", "4"));
+        Assert.Equal("+PONG", await subscriber.CallAsync("PING"));
     }
 
     [Fact]
     public async Task In_version_2_a_subscriber_may_send_few_commands()
     {
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        await subscriber.AskAsync("SUBSCRIBE", "news");
+        await subscriber.CallAsync("SUBSCRIBE", "news");
         Assert.Equal(
             "-ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context",
-            await subscriber.AskAsync("GET", "a"));
-        Assert.Equal("*[$pong $]", await subscriber.AskAsync("PING"));
-        Assert.Equal("*[$pong $hi]", await subscriber.AskAsync("PING", "hi"));
-        Assert.Equal("+RESET", await subscriber.AskAsync("RESET"));
-        Assert.Equal("+PONG", await subscriber.AskAsync("PING"));
-        Assert.Equal(":0", await subscriber.AskAsync("PUBLISH", "news", "1"));
-        await subscriber.AskAsync("SUBSCRIBE", "news");
-        Assert.Equal("+OK", await subscriber.AskAsync("QUIT"));
+            await subscriber.CallAsync("GET", "a"));
+        Assert.Equal("*[$pong $]", await subscriber.CallAsync("PING"));
+        Assert.Equal("*[$pong $hi]", await subscriber.CallAsync("PING", "hi"));
+        Assert.Equal("+RESET", await subscriber.CallAsync("RESET"));
+        Assert.Equal("+PONG", await subscriber.CallAsync("PING"));
+        Assert.Equal(":0", await subscriber.CallAsync("PUBLISH", "news", "1"));
+        await subscriber.CallAsync("SUBSCRIBE", "news");
+        Assert.Equal("+OK", await subscriber.CallAsync("QUIT"));
         Assert.Null(await subscriber.ReadAsync());
     }
 
@@ -67,11 +67,11 @@ public sealed class SubscriptionTests : IAsyncLifetime
     public async Task In_version_3_messages_are_pushes_between_the_replies_to_any_command()
     {
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
-        Assert.Equal(">[$subscribe $news :1]", await subscriber.AskAsync("SUBSCRIBE", "news"));
-        Assert.Equal("+PONG", await subscriber.AskAsync("PING"));
-        Assert.Equal(":1", await subscriber.AskAsync("PUBLISH", "news", "1"));
+        Assert.Equal(">[$subscribe $news :1]", await subscriber.CallAsync("SUBSCRIBE", "news"));
+        Assert.Equal("+PONG", await subscriber.CallAsync("PING"));
+        Assert.Equal(":1", await subscriber.CallAsync("PUBLISH", "news", "1"));
         Assert.Equal(">[$message $news $1]", await subscriber.ReadAsync());
-        Assert.Equal("$hi", await subscriber.AskAsync("ECHO", "hi"));
+        Assert.Equal("$hi", await subscriber.CallAsync("ECHO", "hi"));
     }
 
     [Fact]
@@ -80,10 +80,10 @@ public sealed class SubscriptionTests : IAsyncLifetime
         const int count = 1000;
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
         using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        await subscriber.AskAsync("SUBSCRIBE", "news");
+        await subscriber.CallAsync("SUBSCRIBE", "news");
         var text = new string('x', 500);
         var publishing = PublishAsync();
-        var asking = AskAsync();
+        var requesting = CallAsync();
         for (int messages = 0, replies = 0; messages + replies < 2 * count;)
         {
             var read = await subscriber.ReadAsync();
@@ -91,17 +91,17 @@ public sealed class SubscriptionTests : IAsyncLifetime
         }
 
         await publishing;
-        await asking;
+        await requesting;
 
         async Task PublishAsync()
         {
             for (var i = 0; i < count; i++)
             {
-                await publisher.AskAsync("PUBLISH", "news", $"{i}{text}");
+                await publisher.CallAsync("PUBLISH", "news", $"{i}{text}");
             }
         }
 
-        async Task AskAsync()
+        async Task CallAsync()
         {
             for (var i = 0; i < count; i++)
             {
@@ -115,16 +115,16 @@ public sealed class SubscriptionTests : IAsyncLifetime
     {
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         using var other = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        await subscriber.AskAsync("SUBSCRIBE", "news");
-        await subscriber.AskAsync("PSUBSCRIBE", "n*");
-        await other.AskAsync("PSUBSCRIBE", "n*");
+        await subscriber.CallAsync("SUBSCRIBE", "news");
+        await subscriber.CallAsync("PSUBSCRIBE", "n*");
+        await other.CallAsync("PSUBSCRIBE", "n*");
         using var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        Assert.Equal("*[$news]", await client.AskAsync("PUBSUB", "CHANNELS"));
-        Assert.Equal("*[]", await client.AskAsync("PUBSUB", "CHANNELS", "x*"));
-        Assert.Equal("*[$news :1 $none :0]", await client.AskAsync("PUBSUB", "NUMSUB", "news", "none"));
-        Assert.Equal(":1", await client.AskAsync("PUBSUB", "NUMPAT"));
+        Assert.Equal("*[$news]", await client.CallAsync("PUBSUB", "CHANNELS"));
+        Assert.Equal("*[]", await client.CallAsync("PUBSUB", "CHANNELS", "x*"));
+        Assert.Equal("*[$news :1 $none :0]", await client.CallAsync("PUBSUB", "NUMSUB", "news", "none"));
+        Assert.Equal(":1", await client.CallAsync("PUBSUB", "NUMPAT"));
         subscriber.Dispose();
-        for (var i = 0; await client.AskAsync("PUBSUB", "CHANNELS") != "*[]"; i++)
+        for (var i = 0; await client.CallAsync("PUBSUB", "CHANNELS") != "*[]"; i++)
         {
             Assert.True(i < 1_000_000, "a client that has left is still a subscriber");
         }
@@ -134,12 +134,12 @@ public sealed class SubscriptionTests : IAsyncLifetime
     public async Task Subscribing_has_no_place_in_a_transaction()
     {
         using var client = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        await client.AskAsync("MULTI");
-        Assert.Equal("-ERR SUBSCRIBE inside MULTI is not allowed", await client.AskAsync("SUBSCRIBE", "news"));
-        Assert.StartsWith("-EXECABORT", await client.AskAsync("EXEC"), StringComparison.Ordinal);
-        await client.AskAsync("MULTI");
-        Assert.Equal("+QUEUED", await client.AskAsync("PUBLISH", "news", "1"));
-        Assert.Equal("*[:0]", await client.AskAsync("EXEC"));
+        await client.CallAsync("MULTI");
+        Assert.Equal("-ERR SUBSCRIBE inside MULTI is not allowed", await client.CallAsync("SUBSCRIBE", "news"));
+        Assert.StartsWith("-EXECABORT", await client.CallAsync("EXEC"), StringComparison.Ordinal);
+        await client.CallAsync("MULTI");
+        Assert.Equal("+QUEUED", await client.CallAsync("PUBLISH", "news", "1"));
+        Assert.Equal("*[:0]", await client.CallAsync("EXEC"));
     }
 
     [Fact]
@@ -148,19 +148,19 @@ public sealed class SubscriptionTests : IAsyncLifetime
         using var slow = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        await slow.AskAsync("SUBSCRIBE", "news");
-        await subscriber.AskAsync("SUBSCRIBE", "news");
+        await slow.CallAsync("SUBSCRIBE", "news");
+        await subscriber.CallAsync("SUBSCRIBE", "news");
         var text = new string('x', 1 << 20);
-        for (var i = 0; await publisher.AskAsync("PUBSUB", "NUMSUB", "news") == "*[$news :2]"; i++)
+        for (var i = 0; await publisher.CallAsync("PUBSUB", "NUMSUB", "news") == "*[$news :2]"; i++)
         {
             Assert.True(i < 100, "the messages that wait have no limit");
-            await publisher.AskAsync("PUBLISH", "news", text);
+            await publisher.CallAsync("PUBLISH", "news", text);
             Assert.Equal($"*[$message $news ${text}]", await subscriber.ReadAsync());
         }
 
-        var refusal = await publisher.AskAsync("PUBLISH", "news", text + "x");
+        var refusal = await publisher.CallAsync("PUBLISH", "news", text + "x");
         Assert.StartsWith("-ERR a channel may have 4096 bytes", refusal, StringComparison.Ordinal);
-        Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "news", "last"));
+        Assert.Equal(":1", await publisher.CallAsync("PUBLISH", "news", "last"));
         Assert.Equal("*[$message $news $last]", await subscriber.ReadAsync());
         while (await slow.ReadAsync() is not null)
         {
@@ -173,12 +173,12 @@ public sealed class SubscriptionTests : IAsyncLifetime
     {
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
         using var other = await RedisConnection.OpenAsync(_server.Address!.Value.Port, protocol: 3);
-        await other.AskAsync("SUBSCRIBE", "__Booksleeve_MasterChanged");
-        await subscriber.AskAsync("SUBSCRIBE", "__Booksleeve_MasterChanged");
-        await subscriber.AskAsync("SUBSCRIBE", "news");
+        await other.CallAsync("SUBSCRIBE", "__Booksleeve_MasterChanged");
+        await subscriber.CallAsync("SUBSCRIBE", "__Booksleeve_MasterChanged");
+        await subscriber.CallAsync("SUBSCRIBE", "news");
         _server.Subscribers.Miss("node n2 is not connected");
         Assert.Null(await subscriber.ReadAsync());
-        Assert.Equal("+PONG", await other.AskAsync("PING"));
+        Assert.Equal("+PONG", await other.CallAsync("PING"));
     }
 
     [Fact]
@@ -188,18 +188,18 @@ public sealed class SubscriptionTests : IAsyncLifetime
         var token = await access.AddAsync("app", "read a");
         _server.Serve(new Served(new FakeGateway(), access.Gate()));
         using var stranger = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        Assert.StartsWith("-NOAUTH", await stranger.AskAsync("SUBSCRIBE", "news"), StringComparison.Ordinal);
+        Assert.StartsWith("-NOAUTH", await stranger.CallAsync("SUBSCRIBE", "news"), StringComparison.Ordinal);
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         using var publisher = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
-        Assert.Equal("+OK", await subscriber.AskAsync("AUTH", token));
-        await subscriber.AskAsync("SUBSCRIBE", "news");
+        Assert.Equal("+OK", await subscriber.CallAsync("AUTH", token));
+        await subscriber.CallAsync("SUBSCRIBE", "news");
         var other = await access.AddAsync("other", "read b");
-        Assert.Equal("+OK", await publisher.AskAsync("AUTH", other));
-        Assert.Equal(":1", await publisher.AskAsync("PUBLISH", "news", "1"));
+        Assert.Equal("+OK", await publisher.CallAsync("AUTH", other));
+        Assert.Equal(":1", await publisher.CallAsync("PUBLISH", "news", "1"));
         Assert.Equal("*[$message $news $1]", await subscriber.ReadAsync());
 
         await access.Users.RemoveAsync("app", FakeAccess.Timeout);
-        await publisher.AskAsync("PUBLISH", "news", "2");
+        await publisher.CallAsync("PUBLISH", "news", "2");
         Assert.Null(await subscriber.ReadAsync());
     }
 

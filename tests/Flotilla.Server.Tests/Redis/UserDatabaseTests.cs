@@ -26,15 +26,15 @@ public sealed class UserDatabaseTests : RedisTest
         await StartAsync(static options => options with { ListenAsCluster = options.Listen }, isLoading: true);
         Server.Serve(new Served(Store, access.Gate()));
         using var sharded = await RedisConnection.OpenAsync(Server.ClusterAddress!.Value.Port);
-        Assert.Equal("+OK", await sharded.AskAsync("AUTH", token));
-        Assert.StartsWith("-ERR user ann has the database shop", await sharded.AskAsync("GET", "a"), StringComparison.Ordinal);
+        Assert.Equal("+OK", await sharded.CallAsync("AUTH", token));
+        Assert.StartsWith("-ERR user ann has the database shop", await sharded.CallAsync("GET", "a"), StringComparison.Ordinal);
 
         var client = await OpenAsync();
-        Assert.Equal("+OK :1", await AskAsync(client, $"AUTH {token}", "DBSIZE"));
+        Assert.Equal("+OK :1", await CallAsync(client, $"AUTH {token}", "DBSIZE"));
         await SetAsync("0");
-        Assert.Equal("+OK *[$a]", await AskAsync(await OpenAsync(), $"AUTH {token}", "KEYS *"));
-        Assert.Equal("*[$c] +OK *[]", await AskAsync(client, "KEYS *", "FLUSHALL", "KEYS *"));
-        Assert.Equal("+OK *[$b] -NOPERM", await AskAsync(client, "SELECT 1", "KEYS *", "FLUSHDB"));
+        Assert.Equal("+OK *[$a]", await CallAsync(await OpenAsync(), $"AUTH {token}", "KEYS *"));
+        Assert.Equal("*[$c] +OK *[]", await CallAsync(client, "KEYS *", "FLUSHALL", "KEYS *"));
+        Assert.Equal("+OK *[$b] -NOPERM", await CallAsync(client, "SELECT 1", "KEYS *", "FLUSHDB"));
 
         Task SetAsync(string? database) => access.Users.SetAsync(
             "ann", [Right.Parse("read", out _)!, Right.Parse("write {redis:shop}", out _)!], FakeAccess.Timeout, database);

@@ -30,17 +30,17 @@ public sealed class UserLimitTests : RedisTest
     public async Task Commands_beyond_a_limit_are_refused(string rights, string commands, string replies, AuthMode mode = AuthMode.On)
     {
         await ServeAsync(mode);
-        Assert.Equal(replies, await AskAsync(await SignInAsync("ann", rights.Split(',')), commands.Split(',')));
+        Assert.Equal(replies, await CallAsync(await SignInAsync("ann", rights.Split(',')), commands.Split(',')));
     }
 
     [Fact]
     public async Task Listings_leave_out_the_channels_of_others()
     {
         await ServeAsync();
-        _ = await AskAsync(await SignInAsync("bob"), "SUBSCRIBE a/1", "SUBSCRIBE b", "PSUBSCRIBE a/*", "PSUBSCRIBE b*");
+        _ = await CallAsync(await SignInAsync("bob"), "SUBSCRIBE a/1", "SUBSCRIBE b", "PSUBSCRIBE a/*", "PSUBSCRIBE b*");
         var ann = await SignInAsync("ann", "channels a/");
-        Assert.Equal("*[$a/1] :1", await AskAsync(ann, "PUBSUB CHANNELS", "PUBSUB NUMPAT"));
-        Assert.Matches("a/1.+:1.+b.+:0", await AskAsync(ann, "PUBSUB NUMSUB a/1 b"));
+        Assert.Equal("*[$a/1] :1", await CallAsync(ann, "PUBSUB CHANNELS", "PUBSUB NUMPAT"));
+        Assert.Matches("a/1.+:1.+b.+:0", await CallAsync(ann, "PUBSUB NUMSUB a/1 b"));
     }
 
     [Theory, InlineData("SUBSCRIBE b"), InlineData("PSUBSCRIBE *")]
@@ -48,15 +48,15 @@ public sealed class UserLimitTests : RedisTest
     {
         await ServeAsync();
         var (within, beyond, queued) = (await SignInAsync("ann"), await SignInAsync("ann"), await SignInAsync("ann"));
-        _ = await AskAsync(within, "PSUBSCRIBE a/*");
-        _ = await AskAsync(beyond, subscribe);
-        _ = await AskAsync(queued, "MULTI", "PUBLISH b x");
+        _ = await CallAsync(within, "PSUBSCRIBE a/*");
+        _ = await CallAsync(beyond, subscribe);
+        _ = await CallAsync(queued, "MULTI", "PUBLISH b x");
 
         _ = await _access.AddAsync("ann", "channels a/");
-        _ = await AskAsync(await SignInAsync("bob"), "PUBLISH b secret", "PUBLISH a/1 hello");
+        _ = await CallAsync(await SignInAsync("bob"), "PUBLISH b secret", "PUBLISH a/1 hello");
         Assert.Contains("hello", await within.ReadAsync(), StringComparison.Ordinal);
         Assert.Null(await beyond.ReadAsync());
-        Assert.Equal($"*[-{UserLimits.ChangedSinceMulti}]", await queued.AskAsync("EXEC"));
+        Assert.Equal($"*[-{UserLimits.ChangedSinceMulti}]", await queued.CallAsync("EXEC"));
     }
 
     [Fact]
@@ -70,7 +70,7 @@ public sealed class UserLimitTests : RedisTest
             return new(FakeGateway.Answered(ResultCode.Overloaded));
         };
         await ServeAsync();
-        _ = await AskAsync(await SignInAsync("ann", "write", "channels a/"), "SELECT 1", "EVAL return 0");
+        _ = await CallAsync(await SignInAsync("ann", "write", "channels a/"), "SELECT 1", "EVAL return 0");
         Assert.Equal(ScriptRights.Of([(true, [])], ["a/"u8.ToArray()]), head.Rights.ToArray());
     }
 
@@ -83,7 +83,7 @@ public sealed class UserLimitTests : RedisTest
     private async Task<RedisConnection> SignInAsync(string name, params string[] rights)
     {
         var client = await OpenAsync();
-        Assert.Equal("+OK", await client.AskAsync("AUTH", await _access.AddAsync(name, rights)));
+        Assert.Equal("+OK", await client.CallAsync("AUTH", await _access.AddAsync(name, rights)));
         return client;
     }
 }

@@ -61,7 +61,7 @@ public sealed class AnswersTests
             }
 
             Begin($"the store answers {code}");
-            await AskAllAsync(door, kv);
+            await QueryAllAsync(door, kv);
         }
 
         foreach (var gateway in new[] { door.Gateway, kv.Gateway })
@@ -71,10 +71,10 @@ public sealed class AnswersTests
         }
 
         Begin("the store throws");
-        await AskAllAsync(door, kv);
+        await QueryAllAsync(door, kv);
     }
 
-    private async Task AskAllAsync(HttpFixture door, KvFixture kv)
+    private async Task QueryAllAsync(HttpFixture door, KvFixture kv)
     {
         await HttpAsync(door, "GET", "/kv/a");
         await HttpAsync(door, "PUT", "/kv/a", """{"value":"v"}""");

@@ -243,11 +243,11 @@ internal sealed class RandomEpochs
                 Fleet.Kill(node);
                 Mend(node);
                 break;
-            case < 63 when node is { Replica: { } replica, Registers.Asked.Count: 0 }:
+            case < 63 when node is { Replica: { } replica, Registers.Requested.Count: 0 }:
                 node.Registers.Keep(replica.Registers.TakeRegisterCheckpoint());
                 break;
             case < 66 when node.Replica is { } replica:
-                replica.Saves.AskForSnapshot();
+                replica.Saves.RequestSnapshot();
                 break;
             case < 70 when node.Replica is { } replica:
                 replica.Registers.WishForLog();
@@ -312,27 +312,28 @@ internal sealed class RandomEpochs
     private sealed class Client(RandomEpochs world, int number)
     {
         private (
-            FleetNode Node, int Generation, RequestId Id, string Key, Command? Write, long StartUs, RegisterName? Name, int Tries)? _asked;
+            FleetNode Node, int Generation, RequestId Id, string Key, Command? Write, long StartUs, RegisterName? Name,
+            int Tries)? _requested;
         private int _values;
 
-        public bool IsIdle => _asked is null;
+        public bool IsIdle => _requested is null;
 
         private Fleet Fleet => world.Fleet;
 
         public void Step(bool begins)
         {
-            if (_asked is not { } asked)
+            if (_requested is not { } requested)
             {
                 if (begins)
                 {
                     Begin();
                 }
             }
-            else if (Fleet.Answers.TryGetValue(asked.Id, out var result))
+            else if (Fleet.Answers.TryGetValue(requested.Id, out var result))
             {
                 Answered(result);
             }
-            else if (asked.Node.Replica is null || asked.Node.Generation != asked.Generation)
+            else if (requested.Node.Replica is null || requested.Node.Generation != requested.Generation)
             {
                 Record(Outcome.Unknown, default);
             }
@@ -350,38 +351,38 @@ internal sealed class RandomEpochs
             var deadline = 20 + world._random.Below(1500);
             if (world._random.Chance(0.5))
             {
-                _asked = (node, node.Generation, default, key, null, Fleet.NowMicroseconds, null, 0);
-                _asked = _asked.Value with { Id = Fleet.Get(node, key, stale: false, deadline) };
+                _requested = (node, node.Generation, default, key, null, Fleet.NowMicroseconds, null, 0);
+                _requested = _requested.Value with { Id = Fleet.Get(node, key, stale: false, deadline) };
                 return;
             }
 
             Command write = world._random.Chance(0.2)
                 ? Command.Delete(B(key))
                 : Command.Put(B(key), B(string.Create(CultureInfo.InvariantCulture, $"{number}-{++_values}")));
-            Ask(node, key, write, deadline, Fleet.NowMicroseconds, null, 0);
+            Request(node, key, write, deadline, Fleet.NowMicroseconds, null, 0);
         }
 
-        private void Ask(FleetNode node, string key, Command write, double deadline, long start, RegisterName? attempt, int tries)
+        private void Request(FleetNode node, string key, Command write, double deadline, long start, RegisterName? attempt, int tries)
         {
             var command = attempt is { } named ? write with { WriteIdentity = new WriteIdentity.SameWrite(named) } : write;
-            _asked = (node, node.Generation, Fleet.Execute(node, command, deadline), key, write, start, attempt, tries);
+            _requested = (node, node.Generation, Fleet.Execute(node, command, deadline), key, write, start, attempt, tries);
         }
 
         private void Answered(CommandResult result)
         {
-            var asked = _asked!.Value;
-            if (asked.Write is null)
+            var requested = _requested!.Value;
+            if (requested.Write is null)
             {
                 Record(result.Code is ResultCode.Ok or ResultCode.NotFound ? Outcome.Ok : Outcome.Fail, result);
                 return;
             }
 
-            var attempt = (result.Reason as Reason.Unclear)?.Name ?? asked.Name;
+            var attempt = (result.Reason as Reason.Unclear)?.Name ?? requested.Name;
             var isUnclear = result.Code == ResultCode.Indeterminate
-                || (asked.Name is not null && result.Code is not (ResultCode.Ok or ResultCode.InOtherMode));
+                || (requested.Name is not null && result.Code is not (ResultCode.Ok or ResultCode.InOtherMode));
             if (isUnclear
                 && attempt is { } named
-                && asked.Tries < 5
+                && requested.Tries < 5
                 && result.Code is ResultCode.Indeterminate or ResultCode.NotLeader or ResultCode.NoQuorum)
             {
                 var node = Fleet.Nodes[world._random.Below(Fleet.Nodes.Length)];
@@ -389,35 +390,36 @@ internal sealed class RandomEpochs
                     && attempt is not null
                     && (result.Code != ResultCode.Indeterminate || result.Reason is Reason.Unclear))
                 {
-                    Ask(node, asked.Key, asked.Write.Value, 20 + world._random.Below(400), asked.StartUs, attempt, asked.Tries + 1);
+                    Request(node, requested.Key, requested.Write.Value, 20 + world._random.Below(400), requested.StartUs, attempt,
+                        requested.Tries + 1);
                     return;
                 }
             }
 
-            world.Settled += asked.Name is not null && result.Code == ResultCode.InOtherMode ? 1 : 0;
+            world.Settled += requested.Name is not null && result.Code == ResultCode.InOtherMode ? 1 : 0;
             Record(isUnclear ? Outcome.Unknown : result.Code is ResultCode.Ok or ResultCode.NotFound ? Outcome.Ok : Outcome.Fail, result);
         }
 
         private void Record(Outcome outcome, CommandResult result)
         {
-            var asked = _asked!.Value;
-            _asked = null;
-            if (asked.Write is null && outcome != Outcome.Ok)
+            var requested = _requested!.Value;
+            _requested = null;
+            if (requested.Write is null && outcome != Outcome.Ok)
             {
                 return;
             }
 
             world.Done += outcome == Outcome.Ok ? 1 : 0;
-            var kind = asked.Write is not { } write ? OperationKind.Get
+            var kind = requested.Write is not { } write ? OperationKind.Get
                 : write.Kind == CommandKind.Delete ? OperationKind.Delete
                 : OperationKind.Put;
             var isThere = result.Code == ResultCode.Ok;
             world.History.Add(new Operation(
                 number.ToString(CultureInfo.InvariantCulture), kind,
-                asked.Key,
-                kind == OperationKind.Put ? Text(asked.Write!.Value.Value) : null,
+                requested.Key,
+                kind == OperationKind.Put ? Text(requested.Write!.Value.Value) : null,
                 null,
-                asked.StartUs, outcome == Outcome.Unknown ? long.MaxValue : world.Fleet.NowMicroseconds, outcome,
+                requested.StartUs, outcome == Outcome.Unknown ? long.MaxValue : world.Fleet.NowMicroseconds, outcome,
                 kind == OperationKind.Get && isThere ? Text(result.Value) : null,
                 kind == OperationKind.Get ? isThere : null));
         }

@@ -24,7 +24,7 @@ internal sealed class Fleet
 
     private readonly PriorityQueue<Action, (long At, long Order)> _events = new();
     private readonly Dictionary<LogIndex, ulong> _digests = [];
-    private readonly HashSet<RequestId> _asked = [];
+    private readonly HashSet<RequestId> _requested = [];
     private readonly Dictionary<ulong, SnapshotFileOf> _files = [];
     private readonly ReplicaOptions _options;
     private readonly bool _model;
@@ -157,7 +157,7 @@ internal sealed class Fleet
     public RequestId NextId()
     {
         var id = new RequestId(++_lastRequest);
-        _asked.Add(id);
+        _requested.Add(id);
         return id;
     }
 
@@ -219,14 +219,14 @@ internal sealed class Fleet
 
         foreach (var (id, result) in output.Replies)
         {
-            Assert.True(_asked.Remove(id), $"Request {id} was answered twice or never made.");
+            Assert.True(_requested.Remove(id), $"Request {id} was answered twice or never made.");
             Answers.Add(id, result);
             Answered.Add(id);
         }
 
         foreach (var (id, page) in output.Pages)
         {
-            Assert.True(_asked.Remove(id), $"Request {id} was answered twice or never made.");
+            Assert.True(_requested.Remove(id), $"Request {id} was answered twice or never made.");
             Pages.Add(id, page);
             Answered.Add(id);
         }
@@ -280,7 +280,7 @@ internal sealed class Fleet
         switch (effect)
         {
             case Effect.Persist persist:
-                node.Asked.Enqueue(persist);
+                node.Requested.Enqueue(persist);
                 After(SyncMicroseconds, () => Sync(node, generation));
                 break;
             case Effect.Send send when send.After.Value <= node.Durable:
@@ -324,7 +324,7 @@ internal sealed class Fleet
         var generation = node.Generation;
         if (output.RegisterPersist is { } persist)
         {
-            node.Registers.Asked.Enqueue(persist);
+            node.Registers.Requested.Enqueue(persist);
             After(SyncMicroseconds, () => SyncRegisters(node, generation));
         }
 
@@ -343,7 +343,7 @@ internal sealed class Fleet
 
     private void SyncRegisters(FleetNode node, int generation)
     {
-        if (node.Replica is null || node.Generation != generation || node.Registers.Asked.Count == 0 || node.DiskHangs)
+        if (node.Replica is null || node.Generation != generation || node.Registers.Requested.Count == 0 || node.DiskHangs)
         {
             return;
         }
@@ -426,12 +426,12 @@ internal sealed class Fleet
 
     private void Sync(FleetNode node, int generation)
     {
-        if (node.Replica is null || node.Generation != generation || node.Asked.Count == 0 || node.DiskHangs)
+        if (node.Replica is null || node.Generation != generation || node.Requested.Count == 0 || node.DiskHangs)
         {
             return;
         }
 
-        var persist = node.Asked.Dequeue();
+        var persist = node.Requested.Dequeue();
         node.Store(persist);
         node.Replica.Persisted(persist.Sequence, Clock(node));
         foreach (var send in node.Held.Where(s => s.After.Value <= node.Durable).ToArray())

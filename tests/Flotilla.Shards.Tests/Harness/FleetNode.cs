@@ -69,7 +69,7 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
 
     public ulong Durable { get; private set; }
 
-    public Queue<Effect.Persist> Asked { get; } = new();
+    public Queue<Effect.Persist> Requested { get; } = new();
 
     public List<Effect.Send> Held { get; } = [];
 
@@ -106,7 +106,7 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
     public RaftRecovery Recovery()
     {
         Durable = 0;
-        Asked.Clear();
+        Requested.Clear();
         Held.Clear();
         var starts = new List<(LogIndex First, Term Term)>();
         foreach (var entry in Log)

@@ -11,7 +11,7 @@ internal sealed class RegisterDiskOf
     private readonly List<(PersistNumber Number, IReadOnlyList<RegisterRecord> Records)> _records = [];
     private RegisterCheckpoint? _checkpoint;
 
-    public Queue<RegisterEffect.Persist> Asked { get; } = new();
+    public Queue<RegisterEffect.Persist> Requested { get; } = new();
 
     public List<RegisterSend> Held { get; } = [];
 
@@ -23,7 +23,7 @@ internal sealed class RegisterDiskOf
     /// <summary>Completes the oldest write, after encoding and decoding it.</summary>
     public PersistNumber Store()
     {
-        var persist = Asked.Dequeue();
+        var persist = Requested.Dequeue();
         _records.Add((persist.Number, RegisterRecordCodec.Decode(RegisterRecordCodec.Encode(persist.Records))));
         Durable = persist.Number.Value;
         Kept++;
@@ -48,7 +48,7 @@ internal sealed class RegisterDiskOf
     /// <summary>What a new process reads from the disk.</summary>
     public RegisterRecovery Recovery()
     {
-        Asked.Clear();
+        Requested.Clear();
         Held.Clear();
         Durable = 0;
         var recovery = _checkpoint is { } checkpoint

@@ -76,9 +76,9 @@ public sealed class ChainModeTests
         for (var i = 1; i < 20; i++)
         {
             // Writes do not wait for the broken link, as the leader sends around it.
-            var asked = fleet.Now;
+            var requested = fleet.Now;
             Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B($"k{i}"), B("v")), deadlineMs: 200)).Code);
-            Assert.True(fleet.Now.MsSince(asked) < 10);
+            Assert.True(fleet.Now.MsSince(requested) < 10);
         }
 
         Assert.DoesNotContain((chain[2], chain[3]), carried.Keys);
@@ -250,7 +250,7 @@ public sealed class ChainModeTests
         }
 
         var leader = fleet.Leader;
-        leader.Replica!.Saves.AskForSnapshot();
+        leader.Replica!.Saves.RequestSnapshot();
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("v")))).Code);
         fleet.Until(() => leader.Base.Index > LogIndex.Zero);
         fleet.Start(away);

@@ -247,7 +247,7 @@ public sealed class SyncModeTests
         Fleet.Isolate(far);
         fleet.Run(3000);
         var leader = fleet.Leader;
-        leader.Replica!.Saves.AskForSnapshot();
+        leader.Replica!.Saves.RequestSnapshot();
         fleet.Execute(leader, Command.Put(B("k"), B("v")));
         fleet.Until(() => leader.Snapshot is not null);
         Fleet.Kill(leader);

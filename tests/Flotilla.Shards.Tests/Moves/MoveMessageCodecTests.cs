@@ -29,9 +29,9 @@ public sealed class MoveMessageCodecTests
             new MoveMessage.Over(Id, From, new LogIndex(76)),
             new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 3, [1, UInt128.MaxValue]),
             new MoveMessage.Answer(Id, From, TargetState.Busy, default, 0, null),
-            new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 3, null) { AsksForPause = true },
+            new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 3, null) { RequestsPause = true },
             new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 0, [0]) { Clock = new ShardClock(1_700_000_000_000, -5000) },
-            new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 0, [0]) { Clock = new ShardClock(7, 5), AsksForPause = true },
+            new MoveMessage.Answer(Id, From, TargetState.Staging, Attempt, 0, [0]) { Clock = new ShardClock(7, 5), RequestsPause = true },
         ];
     }
 

@@ -22,8 +22,8 @@ public sealed class RandomMoveTests
     [Trait("Hazard", "54")]
     public void Whatever_happens_a_slot_has_one_owner_who_has_all_that_was_acknowledged_and_nothing_twice()
     {
-        var asked = (Environment.GetEnvironmentVariable("FLOTILLA_MOVE_SEEDS") ?? "20").Split("..");
-        var (from, to) = asked.Length == 1 ? (1UL, ulong.Parse(asked[0])) : (ulong.Parse(asked[0]), ulong.Parse(asked[1]));
+        var requested = (Environment.GetEnvironmentVariable("FLOTILLA_MOVE_SEEDS") ?? "20").Split("..");
+        var (from, to) = requested.Length == 1 ? (1UL, ulong.Parse(requested[0])) : (ulong.Parse(requested[0]), ulong.Parse(requested[1]));
         var (accepts, aborts, done, unclear) = (0, 0, 0L, 0L);
 
         // If chance has aborted no move, further seeds run.

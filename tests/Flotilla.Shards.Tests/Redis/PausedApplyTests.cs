@@ -113,7 +113,7 @@ public sealed class PausedApplyTests
         Gather(fleet, Enumerable.Repeat(Transaction(20), 30));
         fleet.Until(() => node.Replica!.IsPaused);
         var paused = node.Replica!.LastApplied.Next;
-        node.Replica.Saves.AskForSnapshot();
+        node.Replica.Saves.RequestSnapshot();
         Assert.Null(node.Replica.Backups.TakeBackup());
         fleet.Until(() => node.SnapshotsTaken > 0);
         Assert.Equal(paused, node.Replica.LastApplied);
@@ -171,7 +171,7 @@ public sealed class PausedApplyTests
         static RequestId Commit(Fleet fleet, Command command)
         {
             var (node, id) = (fleet.Leader, fleet.Execute(fleet.Leader, command));
-            while (node.Asked.TryDequeue(out var persist))
+            while (node.Requested.TryDequeue(out var persist))
             {
                 node.Replica!.Persisted(persist.Sequence, fleet.Clock(node));
             }

@@ -11,7 +11,7 @@ namespace Flotilla.Simulation.Faults;
 /// </summary>
 internal sealed class ChangeStrikes
 {
-    private const long AskEveryUs = 4_000;
+    private const long RequestIntervalUs = 4_000;
     private const int Asks = 200;
     private readonly World _world;
     private readonly Chance _chance;
@@ -37,7 +37,7 @@ internal sealed class ChangeStrikes
             _operator.ChangeOfMind();
         }
 
-        AskAgain(Asks / 4);
+        Retry(Asks / 4);
     }
 
     private void Changed(HostedReplica hosted, Configuration configuration)
@@ -49,7 +49,7 @@ internal sealed class ChangeStrikes
 
         _left--;
         _operator.ChangeOfMind();
-        AskAgain(Asks);
+        Retry(Asks);
         var node = hosted.Node;
         var boot = node.Boot;
         if (_chance.Hit(0.6))
@@ -80,12 +80,12 @@ internal sealed class ChangeStrikes
         _world.Network.CutFor(_chance.Between(100_000, 2_000_000), node.Number, cut);
     }
 
-    private void AskAgain(int times) => _world.Scheduler.After(AskEveryUs, () =>
+    private void Retry(int times) => _world.Scheduler.After(RequestIntervalUs, () =>
     {
         if (!_stopped() && times > 0)
         {
-            _operator.Ask();
-            AskAgain(times - 1);
+            _operator.Request();
+            Retry(times - 1);
         }
     });
 }

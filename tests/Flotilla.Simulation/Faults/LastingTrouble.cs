@@ -23,7 +23,7 @@ internal sealed class LastingTrouble
     private const long LengthUs = SettleUs + WatchUs;
     private const long SettleUs = 4_000_000;
     private const long WatchUs = 4_000_000;
-    private const long AskEveryUs = 150_000;
+    private const long RequestIntervalUs = 150_000;
     private const long ServeUs = 1_000_000;
     private const long AwayUs = 1_500_000;
     private const int MaxInstalled = 2;
@@ -33,9 +33,9 @@ internal sealed class LastingTrouble
     private readonly Action _over;
     private readonly HashSet<ShardId> _ledFromStalledDisks = [];
     private Action _mend = () => { };
-    private long _lastAskUs;
+    private long _lastRequestUs;
     private bool _ended;
-    private int _asked;
+    private int _requested;
 
     private LastingTrouble(World world, Workload.Workload workload, Chance chance, Action over)
     {
@@ -62,7 +62,7 @@ internal sealed class LastingTrouble
         var victim = Nemesis.Leading(_world, _chance) is { } leader && _chance.Hit(0.6) ? leader : _chance.Pick(_world.Nodes);
         _world.Say(victim, $"is in lasting trouble: {what}");
         begin(victim);
-        _lastAskUs = _world.Scheduler.NowUs + LengthUs - ServeUs;
+        _lastRequestUs = _world.Scheduler.NowUs + LengthUs - ServeUs;
         _world.Scheduler.After(SettleUs, Watch);
         _world.Scheduler.After(LengthUs, End);
     }
@@ -186,13 +186,13 @@ internal sealed class LastingTrouble
     {
         foreach (var shard in _world.Shards)
         {
-            AskNow(shard.Shard, _world.NewestTerm(shard.Shard));
+            RequestNow(shard.Shard, _world.NewestTerm(shard.Shard));
         }
     }
 
-    private void AskNow(ShardId shard, Term newest)
+    private void RequestNow(ShardId shard, Term newest)
     {
-        if (_world.Scheduler.NowUs >= _lastAskUs)
+        if (_world.Scheduler.NowUs >= _lastRequestUs)
         {
             return;
         }
@@ -222,10 +222,10 @@ internal sealed class LastingTrouble
         }
 
         var key = _workload.Keys.Final.First(f => f.Shard == shard).Key;
-        _asked++;
+        _requested++;
         var startUs = _world.Scheduler.NowUs;
         var request = !_workload.Resting && _chance.Hit(0.7)
-            ? new ClientRequest(0, OperationKind.Put, key, $"asked-{shard}-{_asked}", 0, null, default, true, 0, startUs)
+            ? new ClientRequest(0, OperationKind.Put, key, $"asked-{shard}-{_requested}", 0, null, default, true, 0, startUs)
             : new ClientRequest(0, OperationKind.Get, key, null, 0, null, default, true, 0, startUs);
         var ended = false;
         Try();
@@ -238,7 +238,7 @@ internal sealed class LastingTrouble
                     + "though a majority is sound");
             }
         });
-        _world.Scheduler.After(AskEveryUs, () => AskNow(shard, newest));
+        _world.Scheduler.After(RequestIntervalUs, () => RequestNow(shard, newest));
 
         // In some runs the log accepts few bytes at a time. Requests that are refused for that are retried.
         void Try() => _workload.Clients[0].Try(
@@ -259,7 +259,7 @@ internal sealed class LastingTrouble
         _ended = true;
         Cut((_, _) => false);
         _mend();
-        _world.Counts["asked in lasting trouble"] = _world.Counts.GetValueOrDefault("asked in lasting trouble") + _asked;
+        _world.Counts["asked in lasting trouble"] = _world.Counts.GetValueOrDefault("asked in lasting trouble") + _requested;
         _world.AnswersGetLost = true;
         _workload.Resting = false;
         _world.Transcript.Line("the lasting trouble is over");

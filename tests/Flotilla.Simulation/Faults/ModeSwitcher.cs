@@ -53,7 +53,7 @@ public sealed class ModeSwitcher
     public void Want(ShardId shard, ShardMode mode, bool force = false, Action? done = null)
     {
         _wishes[shard] = new Wish(mode, force, _world.Meaning!.Of(shard).Ownership.Mode, done);
-        Ask(shard, _wishes[shard]);
+        Request(shard, _wishes[shard]);
     }
 
     private void Next() => _world.Scheduler.After(_chance.Exponential(_everyUs), () =>
@@ -93,7 +93,7 @@ public sealed class ModeSwitcher
         }
     }
 
-    private void Ask(ShardId shard, Wish wish)
+    private void Request(ShardId shard, Wish wish)
     {
         if (_wishes.GetValueOrDefault(shard) != wish)
         {
@@ -128,7 +128,7 @@ public sealed class ModeSwitcher
             });
         }
 
-        _world.Scheduler.After(_chance.Between(20_000, 400_000), () => Ask(shard, wish));
+        _world.Scheduler.After(_chance.Between(20_000, 400_000), () => Request(shard, wish));
     }
 
     private void Done(ShardId shard, Wish wish)

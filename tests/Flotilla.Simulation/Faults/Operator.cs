@@ -80,7 +80,7 @@ public sealed class Operator
     }
 
     /// <summary>Requests the next changes from the leaders.</summary>
-    public void Ask()
+    public void Request()
     {
         foreach (var shard in _world.Shards)
         {
@@ -94,7 +94,7 @@ public sealed class Operator
 
     private void Check() => _world.Scheduler.After(_chance.Between(50_000, 500_000), () =>
     {
-        Ask();
+        Request();
         foreach (var node in _world.Nodes.Where(n => n.Wiped))
         {
             if (_world.Shards.All(s =>

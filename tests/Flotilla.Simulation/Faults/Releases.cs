@@ -28,7 +28,7 @@ public sealed class Releases(World world, Chance chance) : Invariant
         _isFinishing = true;
         world.Transcript.Line("the upgrade is to be finished");
         Upgrade();
-        Ask();
+        Request();
     });
 
     /// <summary>The time of faults is over: every node runs the later release.</summary>
@@ -115,7 +115,7 @@ public sealed class Releases(World world, Chance chance) : Invariant
         }
     });
 
-    private void Ask() => world.Scheduler.After(chance.Between(50_000, 1_000_000), () =>
+    private void Request() => world.Scheduler.After(chance.Between(50_000, 1_000_000), () =>
     {
         foreach (var shard in world.Shards.ToArray())
         {
@@ -145,7 +145,7 @@ public sealed class Releases(World world, Chance chance) : Invariant
         }
         else
         {
-            Ask();
+            Request();
         }
     });
 

@@ -10,7 +10,7 @@ namespace Flotilla.Simulation.Faults;
 internal static class Restore
 {
     private const int Seconds = 6;
-    private const long AskEveryUs = 50_000;
+    private const long RequestIntervalUs = 50_000;
 
     /// <summary>Runs the new cluster.</summary>
     /// <param name="seed">The seed of the run.</param>
@@ -39,13 +39,13 @@ internal static class Restore
         }
 
         workload.Begin();
-        Ask();
+        Request();
         world.Scheduler.After(chance.Between(200_000, 1_500_000), FailLeader);
         world.Scheduler.RunUntil(beginUs + (Seconds * 1_000_000L));
         lost.Count(workload.Resting ? "restore without a leader" : "restore");
         lost.Counts["versions after a restore"] = lost.Counts.GetValueOrDefault("versions after a restore") + lost.History.Versions - held;
 
-        void Ask()
+        void Request()
         {
             var leaders = world.Shards.Select(shard => world.LeaderOf(shard.Shard)).ToList();
             if (leaders.TrueForAll(leader => leader?.Replica.Renewal.Id == id))
@@ -59,7 +59,7 @@ internal static class Restore
                 leader.Node.Post(leader, (replica, _) => replica.Moves.Propose(new ShardLogEntry.Renew(0, id)));
             }
 
-            world.Scheduler.After(AskEveryUs, Ask);
+            world.Scheduler.After(RequestIntervalUs, Request);
         }
 
         void FailLeader()

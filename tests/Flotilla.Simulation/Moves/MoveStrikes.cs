@@ -123,8 +123,8 @@ public sealed class MoveStrikes
                 break;
             case 9 when ends.Count > 1:
                 // The two leaders reach each other, but with enough nodes the target's leader can't commit its decisions.
-                var (deciding, asking) = step is ShardLogEntry.Freeze ? (ends[1].Node, ends[0].Node) : (ends[0].Node, ends[1].Node);
-                Cut(deciding, _world.Nodes.Where(n => n != deciding && n != asking));
+                var (deciding, requesting) = step is ShardLogEntry.Freeze ? (ends[1].Node, ends[0].Node) : (ends[0].Node, ends[1].Node);
+                Cut(deciding, _world.Nodes.Where(n => n != deciding && n != requesting));
                 break;
             case 10:
                 node.Post(victim, (replica, clock) => replica.TransferLeadership(default, clock));
@@ -135,7 +135,7 @@ public sealed class MoveStrikes
                     .Select(n => World.ReplicaOn(n, victim.Genesis.Shard))
                     .OfType<HostedReplica>())
                 {
-                    replica.Node.Post(replica, (r, _) => r.Saves.AskForSnapshot());
+                    replica.Node.Post(replica, (r, _) => r.Saves.RequestSnapshot());
                 }
 
                 break;

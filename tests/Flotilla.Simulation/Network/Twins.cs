@@ -16,7 +16,7 @@ public sealed class Twins(World world, SimulatedNode first, SimulatedNode second
     private const long AnswerUs = 500_000;
 
     private readonly Dictionary<SimulatedNode, SimulatedNode> _streams = [];
-    private readonly HashSet<SimulatedNode> _asking = [];
+    private readonly HashSet<SimulatedNode> _requesting = [];
 
     /// <summary>The process that runs from the copy.</summary>
     public SimulatedNode Second => second;
@@ -39,8 +39,8 @@ public sealed class Twins(World world, SimulatedNode first, SimulatedNode second
             case Newcomer.LetIn:
                 _streams[peer] = sender;
                 return true;
-            case Newcomer.AskTheOther when _asking.Add(peer):
-                Ask(peer, stands, sender);
+            case Newcomer.CheckTheOther when _requesting.Add(peer):
+                Request(peer, stands, sender);
                 return false;
             default:
                 return false;
@@ -49,7 +49,7 @@ public sealed class Twins(World world, SimulatedNode first, SimulatedNode second
 
     private SimulatedNode StreamOf(SimulatedNode peer) => _streams.GetValueOrDefault(peer, first);
 
-    private void Ask(SimulatedNode peer, SimulatedNode stands, SimulatedNode newcomer)
+    private void Request(SimulatedNode peer, SimulatedNode stands, SimulatedNode newcomer)
     {
         var answered = false;
         world.Network.Send(peer.Number, stands.Number, () =>
@@ -61,7 +61,7 @@ public sealed class Twins(World world, SimulatedNode first, SimulatedNode second
         });
         world.Scheduler.After(AnswerUs, () =>
         {
-            _asking.Remove(peer);
+            _requesting.Remove(peer);
             if (world.Twins != this)
             {
                 return;

@@ -25,7 +25,7 @@ public sealed class GatewayProcess : ITargets
     private readonly Workload _workload;
     private readonly Chance _chance;
     private readonly int _number;
-    private readonly Asking _asking;
+    private readonly Requester _requester;
     private readonly KnownCluster _known;
     private readonly Targets _targets;
     private SessionBook _book = null!;
@@ -41,7 +41,7 @@ public sealed class GatewayProcess : ITargets
         _workload = workload;
         _chance = chance;
         _number = number;
-        _asking = new Asking(world, workload, chance.Fork());
+        _requester = new Requester(world, workload, chance.Fork());
         _known = new KnownCluster(world, workload, chance.Fork(), number);
         _targets = new Targets(_known);
         Renew();
@@ -81,9 +81,9 @@ public sealed class GatewayProcess : ITargets
     }
 
     /// <inheritdoc/>
-    public Target Choose(in Ask ask, NodeId hint, int attempt)
+    public Target Choose(in ReplicaRequest request, NodeId hint, int attempt)
     {
-        var target = _targets.Choose(in ask, hint, attempt);
+        var target = _targets.Choose(in request, hint, attempt);
         return _first is null ? target : new Target(Location.There, target.Route, _first.Id) { AnyReplica = true, IsOpen = target.IsOpen };
     }
 
@@ -94,8 +94,8 @@ public sealed class GatewayProcess : ITargets
         Action<Outcome?, int> done)
     {
         LookAfterHome();
-        var ask = new Ask(command, default, Stale: false, Forward: true, Now.PlusMs(timeout.TotalMilliseconds));
-        ClientCall call = command.Kind == CommandKind.Get ? new ReadCall(this, in ask) : new WriteCall(book, in ask, isRetry);
+        var request = new ReplicaRequest(command, default, Stale: false, Forward: true, Now.PlusMs(timeout.TotalMilliseconds));
+        ClientCall call = command.Kind == CommandKind.Get ? new ReadCall(this, in request) : new WriteCall(book, in request, isRetry);
         _first = first;
         var step = call.Next(Now);
         _first = null;
@@ -141,8 +141,8 @@ public sealed class GatewayProcess : ITargets
 
         switch (step)
         {
-            case Step.Ask:
-                Ask(errand);
+            case Step.Send:
+                Request(errand);
                 break;
             case Step.Wait:
                 // Sometimes the gateway is woken early, perhaps without any news.
@@ -161,19 +161,20 @@ public sealed class GatewayProcess : ITargets
         }
     }
 
-    private void Ask(Errand errand)
+    private void Request(Errand errand)
     {
-        var (target, ask) = (errand.Call.Target, errand.Call.Attempt);
+        var (target, request) = (errand.Call.Target, errand.Call.Attempt);
         var number = ++errand.Attempts;
         var isHere = target.Location == Location.Here;
         var what =
-            $"{ask.Command.Kind} {Keys.Text(ask.Command.Key)} {Keys.Short(Keys.Text(ask.Command.Value))} {ask.Command.WriteIdentity}";
-        if (!isHere && ask.Command is { WriteIdentity: WriteIdentity.ByRegister { Name: null }, FitsRegisters: true })
+            $"{request.Command.Kind} {Keys.Text(request.Command.Key)} {Keys.Short(Keys.Text(request.Command.Value))} "
+            + $"{request.Command.WriteIdentity}";
+        if (!isHere && request.Command is { WriteIdentity: WriteIdentity.ByRegister { Name: null }, FitsRegisters: true })
         {
             throw new SimulationException($"g{_number} sends {what} without a name, so it cannot send the same write again (hazard 50)");
         }
 
-        if (ask.Command.WriteIdentity is WriteIdentity.InSession { Origin.Value: 0 } name)
+        if (request.Command.WriteIdentity is WriteIdentity.InSession { Origin.Value: 0 } name)
         {
             var named = (Name: (name.Session, name.Sequence), target.Route!.Shard);
             errand.Named = errand.Named.Name != named.Name || errand.Named == named
@@ -181,20 +182,21 @@ public sealed class GatewayProcess : ITargets
                 : throw new SimulationException($"g{_number} sends {what} of shard {errand.Named.Shard} to {named.Shard} (hazard 37)");
         }
 
-        errand.Story?.Tried(in ask, errand.Call is WriteCall { IsInDoubt: true });
-        _asking.Ask($"g{_number}", what, target.Route!.Shard, isHere ? _known.Home! : _world.NodeOf(target.Node), ask, isHere, outcome =>
+        errand.Story?.Tried(in request, errand.Call is WriteCall { IsInDoubt: true });
+        _requester.Request(
+            $"g{_number}", what, target.Route!.Shard, isHere ? _known.Home! : _world.NodeOf(target.Node), request, isHere, outcome =>
         {
             if (outcome is { } told)
             {
-                errand.Story?.Told(in told, ask.Command.WriteIdentity is WriteIdentity.NameWanted);
+                errand.Story?.Told(in told, request.Command.WriteIdentity is WriteIdentity.NameWanted);
             }
 
             Answered(errand, number, outcome);
         });
 
         // A connection may break at any time, and its request continues.
-        var breaks = isHere || ask.Command.WriteIdentity is null || !_world.AnswersGetLost || _workload.Stopping ? 0
-            : Keys.IsMoving(_world, Keys.Text(ask.Command.Key)) ? 0.5
+        var breaks = isHere || request.Command.WriteIdentity is null || !_world.AnswersGetLost || _workload.Stopping ? 0
+            : Keys.IsMoving(_world, Keys.Text(request.Command.Key)) ? 0.5
             : 0.25;
         if (_chance.Hit(breaks))
         {

@@ -18,7 +18,7 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
     private const int LeapsOfLife = 14;
     private const long ShortestLifeMs = 1_200_000;
 
-    private readonly Asking _asking = new(world, workload, chance.Fork());
+    private readonly Requester _requester = new(world, workload, chance.Fork());
     private readonly List<Deed> _deeds = [];
     private int _count;
 
@@ -77,7 +77,7 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
         }
         else
         {
-            AskLeader(deed.Shard, deed.Command, outcome => Answered(deed, outcome));
+            QueryLeader(deed.Shard, deed.Command, outcome => Answered(deed, outcome));
         }
     }
 
@@ -110,7 +110,7 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
     private void OpenSession()
     {
         var shard = chance.Pick(workload.Keys.Final).Shard;
-        AskLeader(shard, Command.OpenSession(), outcome =>
+        QueryLeader(shard, Command.OpenSession(), outcome =>
         {
             if (outcome is { Code: ResultCode.Ok } opened)
             {
@@ -131,7 +131,7 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
         var key = Keys.Bytes($"{{{neighbour}}}brief {++_count}");
         var ttlMs = chance.Hit(0.5) ? chance.Between(500, 20_000) : chance.Between(20_000, 100_000_000);
         var before = LogTimeOf(shard);
-        AskLeader(shard, Command.Put(key, key, ttlMs), outcome =>
+        QueryLeader(shard, Command.Put(key, key, ttlMs), outcome =>
         {
             if (outcome is not { Code: ResultCode.Ok })
             {
@@ -142,15 +142,16 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
             var written = LogTimeOf(shard);
             world.Scheduler.After(chance.Between(100_000, 15_000_000), () =>
             {
-                var asked = LogTimeOf(shard);
-                AskLeader(shard, Command.Get(key), found =>
+                var requested = LogTimeOf(shard);
+                QueryLeader(shard, Command.Get(key), found =>
                 {
                     var isThere = found?.Code == ResultCode.Ok;
-                    if ((isThere && asked >= written + ttlMs) || (found?.Code == ResultCode.NotFound && LogTimeOf(shard) < before + ttlMs))
+                    if ((isThere && requested >= written + ttlMs)
+                        || (found?.Code == ResultCode.NotFound && LogTimeOf(shard) < before + ttlMs))
                     {
                         var what = isThere ? "is still there" : "has gone";
                         throw new SimulationException(
-                            $"a record for {ttlMs} ms, written at {before} to {written}, {what} at {asked} (hazard 8)");
+                            $"a record for {ttlMs} ms, written at {before} to {written}, {what} at {requested} (hazard 8)");
                     }
 
                     world.Count(isThere ? "record not yet expired" : "record expired");
@@ -163,12 +164,12 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
     // The highest that any replica has applied, also before it stopped.
     private long LogTimeOf(ShardId shard) => world.Nodes.Max(node => World.ReplicaOn(node, shard)?.Replica?.LogTimeMs ?? 0);
 
-    private void AskLeader(ShardId shard, Command command, Action<Outcome?> answered)
+    private void QueryLeader(ShardId shard, Command command, Action<Outcome?> answered)
     {
         var node = world.LeaderOf(shard)?.Node ?? chance.Pick(world.Nodes);
-        var ask = new Ask(command, shard, Stale: false, Forward: false, default);
+        var request = new ReplicaRequest(command, shard, Stale: false, Forward: false, default);
         var isOver = false;
-        _asking.Ask("repeater", $"{command.Kind} {command.WriteIdentity}", shard, node, ask, isHere: false, outcome =>
+        _requester.Request("repeater", $"{command.Kind} {command.WriteIdentity}", shard, node, request, isHere: false, outcome =>
         {
             if (!isOver)
             {

@@ -18,7 +18,7 @@ internal sealed class SimulatedScanner
     private readonly World _world;
     private readonly Workload _workload;
     private readonly Chance _chance;
-    private readonly Asking _asking;
+    private readonly Requester _requester;
     private readonly Routes _routes;
     private readonly string _name;
     private readonly double _pauseUs;
@@ -29,7 +29,7 @@ internal sealed class SimulatedScanner
         _world = world;
         _workload = workload;
         _chance = chance;
-        _asking = new Asking(world, workload, chance.Fork());
+        _requester = new Requester(world, workload, chance.Fork());
         _routes = new Routes(world, chance.Fork(), number);
         _name = $"s{number}";
         _pauseUs = chance.Between(200_000, 3_000_000);
@@ -55,11 +55,11 @@ internal sealed class SimulatedScanner
             request,
             _world.Scheduler.NowUs,
             [.. _workload.Filled.Where(f => f.Key.StartsWith(prefix, StringComparison.Ordinal))]);
-        Ask(page);
+        SendRequest(page);
     }
 
     // Asks all owners at once. When all have answered, asks again for the missing slots.
-    private void Ask(Page page)
+    private void SendRequest(Page page)
     {
         var owners = _routes.OwnersOf(page.Missing);
         var open = owners.Count;
@@ -67,7 +67,7 @@ internal sealed class SimulatedScanner
         {
             var waits = true;
             var node = _workload.LeaderHint(shard) is { } leader && _chance.Hit(0.8) ? leader : _chance.Pick(_world.Nodes);
-            _asking.Scan(_name, shard, node, page.Request, answer =>
+            _requester.Scan(_name, shard, node, page.Request, answer =>
             {
                 if (waits)
                 {
@@ -106,7 +106,7 @@ internal sealed class SimulatedScanner
         else if (_world.Scheduler.NowUs - page.StartUs < GiveUpUs)
         {
             page.Rounds++;
-            _world.Scheduler.After(_chance.Between(2_000, 20_000), () => Ask(page));
+            _world.Scheduler.After(_chance.Between(2_000, 20_000), () => SendRequest(page));
         }
         else
         {

@@ -18,9 +18,9 @@ internal sealed class WriteStory(World world, ClientRequest request)
     public bool HasRetried { get; private set; }
 
     /// <summary>An attempt begins.</summary>
-    public void Tried(in Ask ask, bool isRetry)
+    public void Tried(in ReplicaRequest replicaRequest, bool isRetry)
     {
-        var once = ask.Command.WriteIdentity;
+        var once = replicaRequest.Command.WriteIdentity;
         if (_result is not null && !Equals(NameOf(once), NameOf(_once)))
         {
             throw new SimulationException($"{request} was executed as {_once}, and is tried again as {once} (hazard 36)");

@@ -31,14 +31,14 @@ internal sealed class RealRedis : IAsyncDisposable
         var reply = "";
         foreach (var command in commands)
         {
-            reply = await AskAsync(command.Split(' '));
+            reply = await CallAsync(command.Split(' '));
         }
 
         return reply;
     }
 
     /// <summary>Runs Lua, in which <c>r</c> calls Redis. Its strings may have any bytes.</summary>
-    public Task LuaAsync(string script) => AskAsync("EVAL", $"local r = redis.call {script}", "0");
+    public Task LuaAsync(string script) => CallAsync("EVAL", $"local r = redis.call {script}", "0");
 
     public Task FillAsync(int keys) => LuaAsync($"for i = 1, {keys} do r('SET', 'key' .. i, i) end");
 
@@ -51,9 +51,9 @@ internal sealed class RealRedis : IAsyncDisposable
         Directory.Delete(_folder, recursive: true);
     }
 
-    private async Task<string> AskAsync(params string[] command)
+    private async Task<string> CallAsync(params string[] command)
     {
-        var reply = await _connection.AskAsync(command);
+        var reply = await _connection.CallAsync(command);
         Assert.False(reply is null or ['-', ..], $"{command[0]}: {reply}");
         return reply;
     }

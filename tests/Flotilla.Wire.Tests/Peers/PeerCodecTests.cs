@@ -38,8 +38,8 @@ public sealed class PeerCodecTests
     [Fact]
     public void A_question_to_join_and_its_answer_come_back_as_they_were_sent_and_nonsense_is_refused()
     {
-        var ask = new JoinAsk(1, new NodeId("d"), new Incarnation(7));
-        Assert.Equal(ask, JoinCodec.FromProto(Proto.JoinRequest.Parser.ParseFrom(JoinCodec.ToProto(ask).ToByteArray())));
+        var request = new JoinRequestMessage(1, new NodeId("d"), new Incarnation(7));
+        Assert.Equal(request, JoinCodec.FromProto(Proto.JoinRequest.Parser.ParseFrom(JoinCodec.ToProto(request).ToByteArray())));
         ClusterMember[] members = [new(new NodeId("a"), "h:1"), new(new NodeId("b"), "h:2")];
         var answer = new JoinAnswer(5, members, 3, 2, 9, [new(new NodeId("c"), "h:3")]) { Ring = 2 };
         var proto = JoinCodec.ToProto(answer);
@@ -50,7 +50,7 @@ public sealed class PeerCodecTests
         Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.JoinReply(proto) { Replicas = 0 }));
         Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.JoinReply(proto) { ClusterId = 0 }));
 
-        var told = JoinCodec.ToProto(new AdoptAsk(2, new NodeId("d"), new NodeId("a"), answer));
+        var told = JoinCodec.ToProto(new AdoptRequestMessage(2, new NodeId("d"), new NodeId("a"), answer));
         var read = JoinCodec.FromProto(Proto.AdoptRequest.Parser.ParseFrom(told.ToByteArray()));
         Assert.Equal(
             (2u, new NodeId("d"), new NodeId("a"), FrameText.Of(answer)),

@@ -64,7 +64,7 @@ public sealed class TlsTests : IDisposable
         await using var listener = await ListenAsync(_certificates.NodeCredentials());
         using var channel = ChannelTo(
             listener, node is null ? _certificates.Client() : _certificates.NodeCredentials("node:" + node));
-        Assert.Equal($"True {expected} ", await AskAsync(channel));
+        Assert.Equal($"True {expected} ", await RequestAsync(channel));
     }
 
     [Fact]
@@ -76,7 +76,7 @@ public sealed class TlsTests : IDisposable
         foreach (var (listener, credentials, isTls) in new[] { (old, both, false), (turned, null, false), (turned, both, true) })
         {
             using var channel = ChannelTo(listener, credentials);
-            Assert.StartsWith($"{isTls} ", await AskAsync(channel), StringComparison.Ordinal);
+            Assert.StartsWith($"{isTls} ", await RequestAsync(channel), StringComparison.Ordinal);
             await using var duplex = await channel.OpenDuplexAsync(Echo, Timeout, Token);
             duplex.Write(new Replica { CommitIndex = 7 });
             await duplex.FlushAsync(Token);
@@ -91,7 +91,7 @@ public sealed class TlsTests : IDisposable
         using var others = new TestCertificates();
         await using var listener = await ListenAsync(others.NodeCredentials());
         using var channel = ChannelTo(listener, _certificates.NodeCredentials(alsoPlain: true));
-        var call = await Assert.ThrowsAsync<RpcException>(() => AskAsync(channel));
+        var call = await Assert.ThrowsAsync<RpcException>(() => RequestAsync(channel));
         var stream = await Assert.ThrowsAsync<RpcException>(() => channel.OpenDuplexAsync(Echo, Timeout, Token));
         Assert.Contains("not from the CA that is trusted here", stream.Message, StringComparison.Ordinal);
         Assert.EndsWith(stream.Message[stream.Message.IndexOf(": it", StringComparison.Ordinal)..], call.Message, StringComparison.Ordinal);
@@ -131,7 +131,7 @@ public sealed class TlsTests : IDisposable
         var folder = others.Node("node:n9", "localhost");
         File.Copy(Path.Combine(_certificates.Node("node:n8"), "ca.crt"), Path.Combine(folder, "ca.crt"), overwrite: true);
         using var channel = ChannelTo(listener, Credentials.FromFolder(folder, alsoPlain: false));
-        Assert.StartsWith("True  it is not from the CA", await AskAsync(channel), StringComparison.Ordinal);
+        Assert.StartsWith("True  it is not from the CA", await RequestAsync(channel), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -146,7 +146,7 @@ public sealed class TlsTests : IDisposable
         {
             await using var listener = await ListenAsync(Credentials.FromFolder(server, alsoPlain: false));
             using var channel = ChannelTo(listener, Credentials.FromFolder(caller, alsoPlain: false));
-            Assert.Equal($"True {name} ", await AskAsync(channel));
+            Assert.Equal($"True {name} ", await RequestAsync(channel));
         }
     }
 
@@ -202,7 +202,7 @@ public sealed class TlsTests : IDisposable
         foreach (var credentials in new[] { null, _certificates.NodeCredentials("node:n2") })
         {
             using var channel = ChannelTo(listener, credentials);
-            await Assert.ThrowsAsync<RpcException>(() => AskAsync(channel));
+            await Assert.ThrowsAsync<RpcException>(() => RequestAsync(channel));
             await using var stream = await channel.OpenDuplexAsync(Echo, Timeout, Token);
             Assert.False(await stream.WaitToReadAsync(Token));
         }
@@ -260,7 +260,7 @@ public sealed class TlsTests : IDisposable
         }, Token);
     }
 
-    private static async Task<string> AskAsync(RpcChannel channel) =>
+    private static async Task<string> RequestAsync(RpcChannel channel) =>
         (await channel.UnaryAsync(Who, new GetRequest(), GetResponse.Parser, Timeout, Token)).Value.ToStringUtf8();
 
     private async Task<string> SerialAsync(RpcListener listener)

@@ -39,7 +39,7 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
     /// </summary>
     public async Task<Outcome?> CatchUpAsync()
     {
-        var read = new Ask(default, route.Shard, Stale: false, Forward: false, deadline)
+        var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: false, deadline)
         {
             Page = ScanRequest.Nothing, // A read that meets an expired record needs the leader, and room in the log.
         };

@@ -66,7 +66,7 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
             static route => new Keepers(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], default))];
         foreach (var step in Rounds)
         {
-            shards = await Task.WhenAll(shards.Select(shard => AskAsync(shard, step, id)));
+            shards = await Task.WhenAll(shards.Select(shard => RequestAsync(shard, step, id)));
             if (Array.Find(shards, static shard => shard.Nodes.Count == 0) is { } failed)
             {
                 return new(
@@ -81,18 +81,18 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
     }
 
     /// <summary>Returns the replicas at which a step has succeeded in time.</summary>
-    private async Task<Keepers> AskAsync(Keepers shard, ChangeKind step, ulong id)
+    private async Task<Keepers> RequestAsync(Keepers shard, ChangeKind step, ulong id)
     {
-        Task<ViewReply>[] asked = [.. shard.Nodes.Select(node => node == cluster.Self && here is not null
+        Task<ViewReply>[] requested = [.. shard.Nodes.Select(node => node == cluster.Self && here is not null
             ? here.StepAsync(shard.Route.Shard, step, id)
-            : peers.AskAsync(node, shard.Route, step, id))];
+            : peers.RequestAsync(node, shard.Route, step, id))];
         var failure = new ViewReply(ChangeCode.Unreachable, "none of its voters answers");
-        await foreach (var reply in Waits.Each(asked))
+        await foreach (var reply in Waits.Each(requested))
         {
             if (reply.Code == ChangeCode.Done)
             {
-                await Waits.All(asked).Within(Grace).Quietly();
-                return new(shard.Route, await SuccessfulAsync(shard.Nodes, asked), reply);
+                await Waits.All(requested).Within(Grace).Quietly();
+                return new(shard.Route, await SuccessfulAsync(shard.Nodes, requested), reply);
             }
 
             failure = reply.Code == ChangeCode.Unreachable ? failure : reply;
@@ -101,10 +101,10 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
         return new(shard.Route, [], failure);
     }
 
-    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<ViewReply>[] asked)
+    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<ViewReply>[] requested)
     {
         var successful = new List<NodeId>();
-        foreach (var (node, reply) in nodes.Zip(asked))
+        foreach (var (node, reply) in nodes.Zip(requested))
         {
             if (reply.IsCompleted && (await reply).Code == ChangeCode.Done)
             {

@@ -30,7 +30,7 @@ internal sealed class ViewPeers(ClusterState cluster, PeerTransport transport)
     }
 
     /// <summary>Asks another node, once.</summary>
-    public async Task<ViewReply> AskAsync(NodeId node, ShardRoute route, ChangeKind step, ulong id)
+    public async Task<ViewReply> RequestAsync(NodeId node, ShardRoute route, ChangeKind step, ulong id)
     {
         if (transport.LinkOf(node)?.Session is not { } session || !session.Remote.Release.Reads(FormatLevel.Transactions))
         {
@@ -52,7 +52,7 @@ internal sealed class ViewPeers(ClusterState cluster, PeerTransport transport)
         {
             foreach (var node in cluster.Nodes.Keys.Where(node => node != cluster.Self).Order())
             {
-                _ = AskAsync(node, any, news, id);
+                _ = RequestAsync(node, any, news, id);
             }
         }
     }

@@ -330,7 +330,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 return Outages.RefusalFor(route);
             }
 
-            var read = new Ask(default, route.Shard, Stale: false, Forward: true, run.Deadline) { Page = ScanRequest.Nothing };
+            var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: true, run.Deadline) { Page = ScanRequest.Nothing };
             var call = new ReadCall(book.Targets, in read);
             await runner.RunAsync(call);
             if (call.Outcome.Code != ResultCode.Ok)
@@ -364,7 +364,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private async Task<Outcome> PrepareAsync(ShardRoute route, TransactionStep step, Instant deadline)
     {
         deadline = Instant.Min(deadline, NodeClock.Now.PlusMs(step.Attempt.TimeoutMs));
-        var call = new StepCall(book.Targets, new Ask(step.ToCommand(), route.Shard, Stale: false, Forward: true, deadline));
+        var call = new StepCall(book.Targets, new ReplicaRequest(step.ToCommand(), route.Shard, Stale: false, Forward: true, deadline));
         await runner.RunAsync(call);
         return call.Outcome;
     }
@@ -382,7 +382,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             Results = division.Results,
             Overwritten = plan.ValuesOf(run.Overwritten, share: 0),
         };
-        var call = new WriteCall(book, new Ask(step.ToCommand(), default, Stale: false, run.Options.Forward, run.Deadline), run.IsInDoubt);
+        var call = new WriteCall(
+            book, new ReplicaRequest(step.ToCommand(), default, Stale: false, run.Options.Forward, run.Deadline), run.IsInDoubt);
         await runner.RunAsync(call);
 
         var result = call.Outcome.Result;

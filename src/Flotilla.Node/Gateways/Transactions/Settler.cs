@@ -27,7 +27,7 @@ internal sealed class Settler(ITargets targets, CallRunner runner)
     {
         var deadline = NodeClock.Now.PlusMs(TransactionAttempt.MaxTimeoutMs);
         var call = new StepCall(
-            targets, new Ask(settlement.ToCommand(), shard.Shard, Stale: false, Forward: true, deadline) { AsOpen = false });
+            targets, new ReplicaRequest(settlement.ToCommand(), shard.Shard, Stale: false, Forward: true, deadline) { AsOpen = false });
         await runner.RunAsync(call);
         return call.Outcome.Result;
     }

@@ -18,7 +18,8 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// <item>If that keeps failing, the keys are pinned meanwhile. Only progress rests on that.</item>
 /// </list>
 /// </remarks>
-internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Outcome>> read, CallRunner runner, Coordinator coordinator)
+internal sealed class TogetherRead(
+    ClusterState cluster, Func<ReplicaRequest, ValueTask<Outcome>> read, CallRunner runner, Coordinator coordinator)
 {
     private const int TriesWithoutPins = 2;
     private const double MaxPauseMs = 20;
@@ -53,7 +54,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
             _table = table;
             var owned = sorted.GroupBy(key => table.Of(key.Span)).ToArray();
             (ShardRoute, IReadOnlyList<ReadOnlyMemory<byte>>)[] shares = [.. owned.Select(static share => (share.Key!, share.ToArray()))];
-            var how = new Ask(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
+            var how = new ReplicaRequest(default, default, options.Stale, options.Forward || shares.Length > 1, deadline);
             var locking = changes > TriesWithoutPins ? Locking.InOrder : Locking.AtOnce;
             var answer = Array.Exists(owned, static share => share.Key is null) ? Unknown
                 : changes < TriesWithoutPins ? await TryAsync(shares, how, maxBytes)
@@ -90,7 +91,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
 
     // Compares one more round with the last one. If the keys were pinned since that, a further round will agree.
     private async Task<ScanAnswer> TryAsync(
-        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes, bool arePinned = false)
+        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest how, int maxBytes, bool arePinned = false)
     {
         var first = _last;
         (var answer, _last) = await RoundAsync(shares, how, maxBytes);
@@ -110,7 +111,7 @@ internal sealed class TogetherRead(ClusterState cluster, Func<Ask, ValueTask<Out
     }
 
     private async Task<(ScanAnswer Answer, List<ScanPage> Pages)> RoundAsync(
-        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, Ask how, int maxBytes)
+        (ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)[] shares, ReplicaRequest how, int maxBytes)
     {
         var outcomes = await Task.WhenAll(shares.Select(share => read(how with
         {

@@ -39,7 +39,7 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
             _nextCheck = NodeClock.Now.PlusMs(Wheel.TickMs / 2.0);
             foreach (var hosted in replicas.Host.Replicas.Where(static hosted => hosted.HasTransactions))
             {
-                Ask(hosted);
+                Request(hosted);
             }
         }
 
@@ -47,7 +47,7 @@ internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, 
     }
 
     // Followers are asked too, so that a new leader knows how old the parts are.
-    private void Ask(HostedReplica hosted) => hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
+    private void Request(HostedReplica hosted) => hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) =>
     {
         var (parts, decisions) = replica.Overdue(clock.Now);
         if (parts.Length + decisions.Length > 0)

@@ -108,7 +108,7 @@ internal sealed class WatchServer
         // Reading keys together needs the log's state. So the read is refused if the shard is in a register mode, even if this
         // replica has not applied that yet.
         var together = new ScanRequest(default, default, Limit: 1, MaxBytes: 1) { Keys = [new byte[1]] };
-        var read = new Ask(default, route.Shard, Stale: false, Forward: false, deadline) { Page = together };
+        var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: false, deadline) { Page = together };
         var outcome = await Attempts.LocalAsync(local, read, route.Leader.Leader);
 
         var (log, applied) = local.Feed.Now;
@@ -127,16 +127,16 @@ internal sealed class WatchServer
     private static async ValueTask<WatchReply> FreezeAsync(HostedReplica local, WatchPull pull, Instant deadline)
     {
         // The move was accepted. If the replica no longer knows it, its slots were frozen, and the move has been closed since.
-        var asked = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var requested = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
         if (!local.Loop.Inbox.Post(LoopInput.ForAct(local, (replica, _) =>
-            asked.TrySetResult(replica.Ownership.HasFrozen(pull.Move) ?? pull.Move <= replica.LastApplied))))
+            requested.TrySetResult(replica.Ownership.HasFrozen(pull.Move) ?? pull.Move <= replica.LastApplied))))
         {
             return WatchReply.Of(PullCode.NotServed);
         }
 
         try
         {
-            if (!await asked.Task.Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))))
+            if (!await requested.Task.Within(TimeSpan.FromMilliseconds(Math.Max(1, deadline.MsSince(NodeClock.Now)))))
             {
                 return WatchReply.Of(PullCode.Behind);
             }

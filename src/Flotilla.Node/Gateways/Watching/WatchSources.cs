@@ -20,7 +20,7 @@ internal interface IWatchSources
     /// <param name="forward">Ask other nodes too.</param>
     /// <param name="deadline">When to stop; never for an open watch.</param>
     /// <param name="cancellation">Stops at once.</param>
-    ValueTask<WatchReply> AskAsync(
+    ValueTask<WatchReply> RequestAsync(
         ShardRoute route, WatchPull pull, int waitMs, bool forward, Instant deadline, CancellationToken cancellation);
 }
 
@@ -42,7 +42,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     private static readonly Task<WatchReply> Nobody = Task.FromResult(WatchReply.Of(PullCode.NotServed));
 
     /// <inheritdoc/>
-    public async ValueTask<WatchReply> AskAsync(
+    public async ValueTask<WatchReply> RequestAsync(
         ShardRoute route,
         WatchPull pull,
         int waitMs,
@@ -61,13 +61,13 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
             var candidates = Candidates(route, forward);
             foreach (var node in candidates)
             {
-                var asking = AskAsync(node, route, pull, waitMs, cancellation);
-                if (asking == Nobody)
+                var requesting = RequestAsync(node, route, pull, waitMs, cancellation);
+                if (requesting == Nobody)
                 {
                     continue;
                 }
 
-                var reply = await asking;
+                var reply = await requesting;
                 cancellation.ThrowIfCancellationRequested();
                 if (reply.Code is PullCode.Ok or PullCode.NotYet or PullCode.InRegisters)
                 {
@@ -142,12 +142,12 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     }
 
     /// <summary>Asks one replica. Returns <see cref="Nobody"/> if it can't be reached.</summary>
-    private Task<WatchReply> AskAsync(NodeId node, ShardRoute route, WatchPull pull, int waitMs, CancellationToken cancellation) =>
+    private Task<WatchReply> RequestAsync(NodeId node, ShardRoute route, WatchPull pull, int waitMs, CancellationToken cancellation) =>
         node == cluster.Self
             ? route.Hosted is { } local && here is not null ? here.AnswerAsync(route, local, pull, waitMs, cancellation) : Nobody
-            : cluster.IsAlive(node) && transport.LinkOf(node)?.Session is { } session ? AskAsync(session, route, pull, waitMs) : Nobody;
+            : cluster.IsAlive(node) && transport.LinkOf(node)?.Session is { } session ? RequestAsync(session, route, pull, waitMs) : Nobody;
 
-    private static async Task<WatchReply> AskAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
+    private static async Task<WatchReply> RequestAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {
         // Any replica may answer, so a change of leader does not make the answer unclear.
         var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(waitMs));

@@ -261,7 +261,7 @@ internal sealed class WatchStream : IWatchStream
             while (true)
             {
                 var pull = new WatchPull(PullKind.Events, task.At, _request.Filter, _batchBytes);
-                var reply = await _sources.AskAsync(task.Route, pull, WaitMs, _request.Forward, Instant.Never, _stop.Token);
+                var reply = await _sources.RequestAsync(task.Route, pull, WaitMs, _request.Forward, Instant.Never, _stop.Token);
                 if (reply.Code == PullCode.InRegisters)
                 {
                     await PassAsync(task, new Batch(task.Route, [], 0, 0, reply.Reached));
@@ -345,7 +345,7 @@ internal sealed class WatchStream : IWatchStream
                 }
 
                 var pull = new WatchPull(PullKind.Freeze, source.At, default, 1, came.Move);
-                var reply = await _sources.AskAsync(source.Route, pull, FreezeWaitMs, _request.Forward, Instant.Never, _stop.Token);
+                var reply = await _sources.RequestAsync(source.Route, pull, FreezeWaitMs, _request.Forward, Instant.Never, _stop.Token);
                 if (reply.Code == PullCode.Ok)
                 {
                     return;

@@ -182,7 +182,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
     private Task<WatchReply[]> EndsAsync(IReadOnlyList<ShardRoute> routes, bool forward, Instant deadline, CancellationToken cancellation)
     {
         var pull = new WatchPull(PullKind.End, default, default, 1);
-        return Task.WhenAll(routes.Select(route => sources.AskAsync(
+        return Task.WhenAll(routes.Select(route => sources.RequestAsync(
             route, pull, (int)Math.Clamp(deadline.MsSince(NodeClock.Now), 1, 1000), forward, deadline, cancellation).AsTask()));
     }
 
@@ -270,7 +270,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         var arrivals = new List<ShardEvent>();
         while (true)
         {
-            var reply = await sources.AskAsync(route, pull, 1, forward, deadline, cancellation);
+            var reply = await sources.RequestAsync(route, pull, 1, forward, deadline, cancellation);
             if (reply.Code == PullCode.InRegisters)
             {
                 return (PullCode.Ok, arrivals); // No event was lost. The stream will report the mode at once.

@@ -24,7 +24,7 @@ internal sealed class AccessHandover(ClusterState cluster, ChangeServer changes)
             { View.Role: Role.Leader } local)
         {
             // Each time it takes over a part of the pages.
-            await changes.AskAsync(local, new ShardChange(ChangeKind.ConfirmAccess, default), Period);
+            await changes.RequestAsync(local, new ShardChange(ChangeKind.ConfirmAccess, default), Period);
             return Pause;
         }
 

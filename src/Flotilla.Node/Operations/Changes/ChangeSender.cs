@@ -16,7 +16,7 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
     private static readonly TimeSpan ResponseTimeout = TimeSpan.FromSeconds(1);
 
     /// <summary>Asks another node, whether it leads or not. Null without an answer.</summary>
-    public async Task<ChangeReply?> AskNodeAsync(ShardRoute route, NodeId node, ShardChange change)
+    public async Task<ChangeReply?> QueryNodeAsync(ShardRoute route, NodeId node, ShardChange change)
     {
         if (transport.LinkOf(node)?.Session is not { } session)
         {
@@ -30,14 +30,14 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
     }
 
     /// <summary>Asks the shard's leader, once.</summary>
-    public async Task<(Asked Asked, string? Detail)> AskAsync(ShardRoute route, ShardChange change)
+    public async Task<(ChangeResponse Response, string? Detail)> RequestAsync(ShardRoute route, ShardChange change)
     {
         var leader = route.Leader.Leader;
         if (leader == cluster.Self && here is not null && route.Hosted is { } local)
         {
-            var (reply, words) = await here.AskAsync(local, change, ResponseTimeout);
+            var (reply, words) = await here.RequestAsync(local, change, ResponseTimeout);
             return (
-                new Asked(reply.Code, reply.Incarnation, reply.Index, leader, reply.AccessVersion)
+                new ChangeResponse(reply.Code, reply.Incarnation, reply.Index, leader, reply.AccessVersion)
                 {
                     IsUnclear = reply.Code == ChangeCode.NotLeader && words is not null,
                 },
@@ -47,7 +47,7 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
         if (transport.LinkOf(leader)?.Session is not { } session)
         {
             return (
-                new Asked(ChangeCode.NotLeader),
+                new ChangeResponse(ChangeCode.NotLeader),
                 leader.IsNone
                     ? cluster.WithMissing("it has no leader at this moment", route)
                     : $"its leader {leader} can't be reached from here");
@@ -57,14 +57,14 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
         {
             // The leader's release may not even know this request.
             return (
-                new Asked(ChangeCode.Unreachable),
+                new ChangeResponse(ChangeCode.Unreachable),
                 $"its leader {leader} {session.Remote.Release.RefusalAt(change.Level)}");
         }
 
         if (change.Kind == ChangeKind.SetRing && !session.Remote.Release.Reads(FormatLevel.Ring))
         {
             return (
-                new Asked(ChangeCode.Refused),
+                new ChangeResponse(ChangeCode.Refused),
                 $"its leader {leader} runs release {session.Remote.Release.Name}, "
                 + "which knows one ring only: finish the upgrade first (flotilla upgrade)");
         }
@@ -72,14 +72,14 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
         if (change.Kind is ChangeKind.SetAccess or ChangeKind.ConfirmAccess && !session.Remote.Release.Reads(FormatLevel.Access))
         {
             return (
-                new Asked(ChangeCode.NeedsUpgrade),
+                new ChangeResponse(ChangeCode.NeedsUpgrade),
                 $"its leader {leader} runs release {session.Remote.Release.Name}, "
                 + "which knows no users: finish the upgrade first (flotilla upgrade)");
         }
 
         if (change.Kind == ChangeKind.RenewVersions && !session.Remote.Release.Reads(FormatLevel.Renewal))
         {
-            return (new Asked(ChangeCode.NeedsUpgrade), $"its leader {leader} runs release {session.Remote.Release.Name}");
+            return (new ChangeResponse(ChangeCode.NeedsUpgrade), $"its leader {leader} runs release {session.Remote.Release.Name}");
         }
 
         var call = new AwaitedReply(route, anyReplica: false, NodeClock.Now.PlusMs(ResponseTimeout.TotalMilliseconds));
@@ -87,19 +87,19 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
         var (outcome, answered) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && answered.Change is { } said
             ? (
-                new Asked(said.Code, said.Incarnation, said.Index, leader, said.AccessVersion)
+                new ChangeResponse(said.Code, said.Incarnation, said.Index, leader, said.AccessVersion)
                 {
                     IsUnclear = said.Code == ChangeCode.NotLeader && answered.Detail is not null,
                 },
                 answered.Detail)
             : (
-                new Asked(ChangeCode.NotLeader, Leader: leader) { IsUnclear = outcome != ForwardOutcome.NotSent },
+                new ChangeResponse(ChangeCode.NotLeader, Leader: leader) { IsUnclear = outcome != ForwardOutcome.NotSent },
                 outcome == ForwardOutcome.Answered ? null : $"its leader {leader} did not answer");
     }
 }
 
 /// <summary>The answer of a leader, and its name.</summary>
-internal sealed record Asked(
+internal sealed record ChangeResponse(
     ChangeCode Code, Incarnation Incarnation = default, LogIndex Index = default, NodeId Leader = default, ulong AccessVersion = 0)
 {
     /// <summary>The request was sent, and may have been executed, although the answer says otherwise or is missing.</summary>

@@ -69,7 +69,7 @@ internal sealed class ChangeServer(
         else if (cluster.Table.OfAny(shard) is { } route)
         {
             answer = route.Hosted is { } local
-                ? await AskAsync(local, change, TimeSpan.FromMilliseconds(request.TimeoutMs))
+                ? await RequestAsync(local, change, TimeSpan.FromMilliseconds(request.TimeoutMs))
                 : (NotLeader, null);
             leader = route.Leader.Leader;
         }
@@ -84,7 +84,7 @@ internal sealed class ChangeServer(
     }
 
     /// <summary>Executes a command at the local replica. Answers after <paramref name="timeout"/> at the latest.</summary>
-    public async Task<(ChangeReply Reply, string? Detail)> AskAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
+    public async Task<(ChangeReply Reply, string? Detail)> RequestAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
     {
         if (change.Kind == ChangeKind.ConfirmAccess)
         {
@@ -133,12 +133,12 @@ internal sealed class ChangeServer(
             ChangeKind.SetMode when (change.Mode, replica.Ownership.State) is (ShardMode.Raft, ShardState.Joining)
                 && ShardLife.ModeToTake(gossip.View) is not null =>
                 (new ChangeReply(ChangeCode.UnderWay), "it still joins, and until then it has the mode of the other shards"),
-            ChangeKind.SetMode => ModeChange.Ask(replica, change.Mode, change.Force, clock),
+            ChangeKind.SetMode => ModeChange.Request(replica, change.Mode, change.Force, clock),
             ChangeKind.Transfer => Transfer(replica, change.Node, clock),
             ChangeKind.RenewEpoch => Renew(replica, change.Index),
             ChangeKind.RaiseLevel => Raise(replica, change.Level, clock),
-            ChangeKind.SetRing => RingChange.Ask(replica, key, change, gossip.View, local.News.Meter.Describe()),
-            ChangeKind.RenewVersions => VersionRenewal.Ask(replica, change),
+            ChangeKind.SetRing => RingChange.Request(replica, key, change, gossip.View, local.News.Meter.Describe()),
+            ChangeKind.RenewVersions => VersionRenewal.Request(replica, change),
             ChangeKind.SetAccess => AccessChange.Replace(replica, key, change, cluster.Access, gossip),
             ChangeKind.FollowQuotas => QuotaChange.Follow(replica, change.Index.Value, cluster),
             ChangeKind.NoteReads => QuotaChange.NoteReads(replica, change.Reads),
@@ -434,7 +434,7 @@ internal sealed class ChangeServer(
 
         if (upTo == LogIndex.Zero)
         {
-            replica.Saves.AskForSnapshot();
+            replica.Saves.RequestSnapshot();
         }
 
         return (new ChangeReply(ChangeCode.UnderWay, Index: wanted), $"a snapshot of everything up to entry {wanted} is being written");

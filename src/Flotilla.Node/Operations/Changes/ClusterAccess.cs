@@ -50,7 +50,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
                 $"A change of users and rights takes {change.Length} bytes, and may take {AccessPages.MaxChangeBytes}: make it in parts.");
         }
 
-        var asking = new ShardChange(ChangeKind.SetAccess, default) { AccessVersion = version, Access = change };
+        var requesting = new ShardChange(ChangeKind.SetAccess, default) { AccessVersion = version, Access = change };
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
         if (!await IsKnownAsync(version, Instant.Min(deadline, NodeClock.Now.PlusMs(PeriodMs))))
         {
@@ -60,35 +60,35 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
         var mayBeWritten = false;
         for (var pollMs = FirstPollMs; ; pollMs = Math.Min(pollMs * 1.5, MaxPollMs))
         {
-            var (asked, detail) = await AskKeeperAsync(asking);
-            switch (asked.Code)
+            var (response, detail) = await QueryKeeperAsync(requesting);
+            switch (response.Code)
             {
                 case ChangeCode.Done:
                     return await IsKnownAsync(AccessPages.VersionAfter(version, change), deadline)
                         ? new ChangeAnswer(ChangeCode.Done, [], null)
                         : new ChangeAnswer(ChangeCode.UnderWay, [], "The change is committed, and this process has not heard of it yet.");
-                case ChangeCode.UnderWay when asked.AccessVersion > version && mayBeWritten:
+                case ChangeCode.UnderWay when response.AccessVersion > version && mayBeWritten:
                     return new ChangeAnswer(
                         ChangeCode.UnderWay, [],
-                        $"The users and rights were changed again, up to version {asked.AccessVersion}: read them to see whether this "
+                        $"The users and rights were changed again, up to version {response.AccessVersion}: read them to see whether this "
                             + "change was among those.");
-                case ChangeCode.UnderWay when asked.AccessVersion > version:
+                case ChangeCode.UnderWay when response.AccessVersion > version:
                 case ChangeCode.Refused:
                     // Whoever reads the document again now finds the change that came first.
-                    await IsKnownAsync(asked.AccessVersion, deadline);
-                    return Outdated(asked.AccessVersion, version);
+                    await IsKnownAsync(response.AccessVersion, deadline);
+                    return Outdated(response.AccessVersion, version);
                 case ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady:
                     break;
                 default:
-                    return new ChangeAnswer(asked.Code, [], detail);
+                    return new ChangeAnswer(response.Code, [], detail);
             }
 
-            mayBeWritten |= asked.Code == ChangeCode.UnderWay || asked.IsUnclear;
+            mayBeWritten |= response.Code == ChangeCode.UnderWay || response.IsUnclear;
             if (NodeClock.Now >= deadline)
             {
                 return mayBeWritten
                     ? new ChangeAnswer(ChangeCode.UnderWay, [], "The shard that keeps the users has not confirmed the change in time.")
-                    : new ChangeAnswer(asked.Code, [], detail);
+                    : new ChangeAnswer(response.Code, [], detail);
             }
 
             await Machine.Current.Delay(TimeSpan.FromMilliseconds(pollMs));
@@ -117,26 +117,26 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
     /// <summary>Whether the version here was the newest one when this was called.</summary>
     public async Task<bool> ConfirmAsync(Instant deadline)
     {
-        var (asked, _) = await AskKeeperAsync(new ShardChange(ChangeKind.ConfirmAccess, default));
-        if (asked.Code is not (ChangeCode.Done or ChangeCode.NeedsUpgrade))
+        var (response, _) = await QueryKeeperAsync(new ShardChange(ChangeKind.ConfirmAccess, default));
+        if (response.Code is not (ChangeCode.Done or ChangeCode.NeedsUpgrade))
         {
             return false;
         }
 
-        if (asked.AccessVersion == 0)
+        if (response.AccessVersion == 0)
         {
             // A leader of an earlier release has no version either: the log takes none before all its members can read it.
             cluster.Access.LearnOfNone();
         }
 
-        return await IsKnownAsync(asked.AccessVersion, deadline);
+        return await IsKnownAsync(response.AccessVersion, deadline);
     }
 
-    private async Task<(Asked Asked, string? Detail)> AskKeeperAsync(ShardChange change) =>
+    private async Task<(ChangeResponse Response, string? Detail)> QueryKeeperAsync(ShardChange change) =>
         cluster.Access.Keeper is { } keeper
             && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group) is { } route
-            ? await changes.AskAsync(route, change)
-            : (new Asked(ChangeCode.NotReady), "This process has not learned yet which shard keeps the users and rights.");
+            ? await changes.RequestAsync(route, change)
+            : (new ChangeResponse(ChangeCode.NotReady), "This process has not learned yet which shard keeps the users and rights.");
 
     private async Task<bool> IsKnownAsync(ulong version, Instant deadline)
     {

@@ -146,7 +146,7 @@ internal sealed class ClusterChanges(
         {
             // The request names the data directory. If the node is added with a new directory meanwhile, that one stays.
             var (seen, detail) = await FollowAsync(
-                route, new ShardChange(ChangeKind.Inspect, node), deadline, static asked => asked.Code == ChangeCode.UnderWay);
+                route, new ShardChange(ChangeKind.Inspect, node), deadline, static response => response.Code == ChangeCode.UnderWay);
             if (seen.Code != ChangeCode.UnderWay)
             {
                 return (seen, detail ?? $"{node} is no member");
@@ -167,7 +167,7 @@ internal sealed class ClusterChanges(
                     route,
                     change with { Incarnation = seen.Incarnation },
                     deadline,
-                    asked => earlier.Length == 0 && asked.Code == ChangeCode.UnderWay)
+                    response => earlier.Length == 0 && response.Code == ChangeCode.UnderWay)
                 : (seen with { Code = ChangeCode.MembershipIsTaken }, $"another data directory has the seat of {node}");
         });
 
@@ -184,7 +184,7 @@ internal sealed class ClusterChanges(
         ForEachAsync(ShardChoice.One(shard), timeout, async (route, deadline) =>
         {
             // If an answer is lost and no node is named, the next leader must not be asked: it would hand over again.
-            bool MayHandOver(Asked asked) => asked.Code == ChangeCode.UnderWay || (node.IsNone && asked.IsUnclear);
+            bool MayHandOver(ChangeResponse response) => response.Code == ChangeCode.UnderWay || (node.IsNone && response.IsUnclear);
             var (reply, detail) = await FollowAsync(route, new ShardChange(ChangeKind.Transfer, node), deadline, MayHandOver);
             if (!MayHandOver(reply))
             {
@@ -204,7 +204,7 @@ internal sealed class ClusterChanges(
                 await PauseAsync(info.Superseded, MaxPollMs, deadline);
                 if (route.Leader.Leader == before && node != before)
                 {
-                    (reply, detail) = await _sender.AskAsync(route, new ShardChange(ChangeKind.Transfer, node));
+                    (reply, detail) = await _sender.RequestAsync(route, new ShardChange(ChangeKind.Transfer, node));
                 }
             }
 
@@ -216,7 +216,7 @@ internal sealed class ClusterChanges(
         ForEachAsync(shards with { HostedOnly = false }, timeout, async (route, deadline) =>
         {
             var (reply, detail) = await FollowAsync(
-                route, new ShardChange(ChangeKind.Snapshot, default), deadline, static asked => asked.Code == ChangeCode.UnderWay);
+                route, new ShardChange(ChangeKind.Snapshot, default), deadline, static response => response.Code == ChangeCode.UnderWay);
             return reply.Code == ChangeCode.UnderWay
                 ? await FollowAsync(route, new ShardChange(ChangeKind.Snapshot, default, Index: reply.Index), deadline)
                 : (reply, detail);
@@ -227,7 +227,7 @@ internal sealed class ClusterChanges(
         ForEachAsync(ShardChoice.One(shard), timeout, async (route, _) =>
         {
             var progress = await _recovery.RunAsync(route, confirmed, plan, timeout);
-            return (new Asked(progress.Code) { Plan = progress.Plan, IsUnclear = progress.IsInDoubt }, progress.Detail);
+            return (new ChangeResponse(progress.Code) { Plan = progress.Plan, IsUnclear = progress.IsInDoubt }, progress.Detail);
         });
 
     /// <inheritdoc/>
@@ -267,11 +267,11 @@ internal sealed class ClusterChanges(
         return ForEachAsync(ShardChoice.All, timeout, async (route, deadline) =>
         {
             // The request to resume moves is sent only once, because another operator may pause them while this one waits for the slots.
-            var (asked, detail) = await FollowAsync(
-                route, change, deadline, static asked => asked.Index > LogIndex.Zero);
-            return asked.Code == ChangeCode.UnderWay && asked.Index > LogIndex.Zero
+            var (response, detail) = await FollowAsync(
+                route, change, deadline, static response => response.Index > LogIndex.Zero);
+            return response.Code == ChangeCode.UnderWay && response.Index > LogIndex.Zero
                 ? await FollowAsync(route, change with { IsPaused = null }, deadline)
-                : (asked, detail);
+                : (response, detail);
         });
     }
 
@@ -299,7 +299,7 @@ internal sealed class ClusterChanges(
         var change = new ShardChange(ChangeKind.FollowQuotas, default, Index: new LogIndex(cluster.Quotas().Version));
         return await ForEachAsync(ShardChoice.All, timeout, async (route, deadline) => await FollowAsync(route, change, deadline) switch
         {
-            ({ Code: ChangeCode.Refused }, _) when quota is null => (new Asked(ChangeCode.Done), null),
+            ({ Code: ChangeCode.Refused }, _) when quota is null => (new ChangeResponse(ChangeCode.Done), null),
             var other => other,
         });
     }
@@ -328,29 +328,29 @@ internal sealed class ClusterChanges(
                 : new ShardAnswer(ChangeCode.Unknown, shard, null, default, $"There is no shard {shard}.");
         }
 
-        var (asked, detail) = await FollowAsync(
+        var (response, detail) = await FollowAsync(
             route,
             new ShardChange(ChangeKind.RetireShard, default),
             NodeClock.Now.PlusMs(timeout.TotalMilliseconds),
             static a => a.Code == ChangeCode.UnderWay);
-        return asked.Code is ChangeCode.UnderWay or ChangeCode.Done
-            ? new ShardAnswer(ChangeCode.Done, shard, asked.Code == ChangeCode.Done ? "retired" : "leaving", default, detail)
-            : new ShardAnswer(asked.Code, shard, null, default, $"Shard {shard}: {detail ?? asked.Code.ToString()}.")
+        return response.Code is ChangeCode.UnderWay or ChangeCode.Done
+            ? new ShardAnswer(ChangeCode.Done, shard, response.Code == ChangeCode.Done ? "retired" : "leaving", default, detail)
+            : new ShardAnswer(response.Code, shard, null, default, $"Shard {shard}: {detail ?? response.Code.ToString()}.")
             {
-                IsInDoubt = asked.IsInDoubt,
+                IsInDoubt = response.IsInDoubt,
             };
     }
 
     /// <summary>Asks a shard's leader, once, to end a register epoch and begin a new one.</summary>
     public Task RenewEpochAsync(ShardId shard, RegisterEpoch epoch) =>
         cluster.Table.Of(shard) is { } route
-            ? _sender.AskAsync(route, new ShardChange(ChangeKind.RenewEpoch, default, Index: new LogIndex(epoch.Value)))
+            ? _sender.RequestAsync(route, new ShardChange(ChangeKind.RenewEpoch, default, Index: new LogIndex(epoch.Value)))
             : Task.CompletedTask;
 
     private async Task<ChangeAnswer> ForEachAsync(
         ShardChoice choice,
         TimeSpan timeout,
-        Func<ShardRoute, Instant, Task<(Asked Asked, string? Detail)>> what)
+        Func<ShardRoute, Instant, Task<(ChangeResponse Response, string? Detail)>> what)
     {
         var routes = RoutesOf(choice);
         if (routes.Length == 0)
@@ -404,7 +404,8 @@ internal sealed class ClusterChanges(
             : [.. all];
     }
 
-    private static async Task<ShardProgress[]> ChangeAsync(ShardRoute[] routes, Func<ShardRoute, Task<(Asked Asked, string? Detail)>> what)
+    private static async Task<ShardProgress[]> ChangeAsync(
+        ShardRoute[] routes, Func<ShardRoute, Task<(ChangeResponse Response, string? Detail)>> what)
     {
         var progress = new ShardProgress[routes.Length];
         var taken = -1;
@@ -412,8 +413,9 @@ internal sealed class ClusterChanges(
         {
             for (int i; (i = Interlocked.Increment(ref taken)) < routes.Length;)
             {
-                var (asked, detail) = await what(routes[i]);
-                progress[i] = new ShardProgress(routes[i].Shard, asked.Code, detail) { Plan = asked.Plan, IsInDoubt = asked.IsInDoubt };
+                var (response, detail) = await what(routes[i]);
+                progress[i] =
+                    new ShardProgress(routes[i].Shard, response.Code, detail) { Plan = response.Plan, IsInDoubt = response.IsInDoubt };
             }
         })));
         return progress;
@@ -423,11 +425,11 @@ internal sealed class ClusterChanges(
     /// Repeats a request to the shard's leader until the change is done or refused for good, <paramref name="enough"/> returns
     /// true, or the deadline passes.
     /// </summary>
-    private async Task<(Asked Asked, string? Detail)> FollowAsync(
+    private async Task<(ChangeResponse Response, string? Detail)> FollowAsync(
         ShardRoute route,
         ShardChange change,
         Instant deadline,
-        Func<Asked, bool>? enough = null)
+        Func<ChangeResponse, bool>? enough = null)
     {
         var pollMs = PollMs;
         Instant? refusedSince = null;
@@ -435,10 +437,10 @@ internal sealed class ClusterChanges(
         while (true)
         {
             var info = route.Leader;
-            var (asked, detail) = await _sender.AskAsync(route, change);
+            var (response, detail) = await _sender.RequestAsync(route, change);
             var now = NodeClock.Now;
-            mayHaveBegun |= MayHaveBegun(change.Kind, asked);
-            switch (asked.Code)
+            mayHaveBegun |= MayHaveBegun(change.Kind, response);
+            switch (response.Code)
             {
                 case ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady:
                     refusedSince = null;
@@ -447,31 +449,31 @@ internal sealed class ClusterChanges(
                     refusedSince ??= now;
                     break;
                 default:
-                    return (asked, detail);
+                    return (response, detail);
             }
 
-            if (enough?.Invoke(asked) == true
+            if (enough?.Invoke(response) == true
                 || now >= deadline
                 || (refusedSince is { } since && now.MsSince(since) >= RefusalTimeoutMs))
             {
-                var isOpen = asked.Code is ChangeCode.NotLeader or ChangeCode.NotReady;
-                return (asked with { IsUnclear = isOpen && mayHaveBegun }, detail ?? (asked.Code == ChangeCode.NotLeader
+                var isOpen = response.Code is ChangeCode.NotLeader or ChangeCode.NotReady;
+                return (response with { IsUnclear = isOpen && mayHaveBegun }, detail ?? (response.Code == ChangeCode.NotLeader
                     ? $"no leader of it could be asked; its voters are {string.Join(", ", route.Voters)}"
                     : null));
             }
 
             // A new leader is asked at once. Otherwise the pauses become longer.
-            var news = asked.Code == ChangeCode.NotLeader ? info.Superseded : Machine.Current.Delay(Timeout.Infinite);
+            var news = response.Code == ChangeCode.NotLeader ? info.Superseded : Machine.Current.Delay(Timeout.Infinite);
             await PauseAsync(news, pollMs, deadline);
             pollMs = Math.Min(pollMs * 1.5, change.Kind == ChangeKind.SetMode ? SwitchPollMs : MaxPollMs);
         }
     }
 
-    private static bool MayHaveBegun(ChangeKind kind, Asked asked) => (kind, asked.Code) switch
+    private static bool MayHaveBegun(ChangeKind kind, ChangeResponse response) => (kind, response.Code) switch
     {
         (ChangeKind.Inspect, _) => false,
         (ChangeKind.RetireShard, ChangeCode.NotReady) => true, // The leader also answers so while its entry is not committed.
-        _ => asked.Code == ChangeCode.UnderWay || asked.IsUnclear,
+        _ => response.Code == ChangeCode.UnderWay || response.IsUnclear,
     };
 
     private static async Task PauseAsync(Task news, double ms, Instant deadline)

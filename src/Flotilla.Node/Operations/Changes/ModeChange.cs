@@ -12,7 +12,7 @@ namespace Flotilla.Node.Operations.Changes;
 internal static class ModeChange
 {
     /// <summary>Asks the leader to switch, and says how far it is.</summary>
-    public static (ChangeReply Reply, string? Detail) Ask(Replica replica, ShardMode mode, bool force, ClockReading clock)
+    public static (ChangeReply Reply, string? Detail) Request(Replica replica, ShardMode mode, bool force, ClockReading clock)
     {
         if (!replica.Ownership.Allows(mode))
         {

@@ -115,7 +115,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             return new ShardProgress(route.Shard, ChangeCode.UnderWay, words) { Plan = present };
         }
 
-        var (reply, detail) = await AskAsync(route, best.Node, new ShardChange(ChangeKind.Recover, best.Node));
+        var (reply, detail) = await RequestAsync(route, best.Node, new ShardChange(ChangeKind.Recover, best.Node));
         while (reply.Code == ChangeCode.UnderWay && route.Leader.Leader != best.Node && NodeClock.Now < deadline)
         {
             await Machine.Current.Delay(TimeSpan.FromMilliseconds(PollMs));
@@ -175,7 +175,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
 
     private async Task<List<Survivor>> SurveyAsync(ShardRoute route)
     {
-        var asked = cluster.Nodes.Keys.Select(async node =>
+        var requested = cluster.Nodes.Keys.Select(async node =>
         {
             if (node != cluster.Self
                 && !(route.Members.Contains(node) ? await transport.MayRunAsync(node) : transport.LinkOf(node)?.Session is not null))
@@ -183,19 +183,19 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
                 return null;
             }
 
-            var (reply, detail) = await AskAsync(route, node, new ShardChange(ChangeKind.Survey, default));
+            var (reply, detail) = await RequestAsync(route, node, new ShardChange(ChangeKind.Survey, default));
             var lacksOldMajority = reply.Code == ChangeCode.UnderWay;
             return new Survivor(node, lacksOldMajority ? reply with { Code = ChangeCode.Done } : reply, detail, lacksOldMajority);
         });
-        return [.. (await Task.WhenAll(asked)).OfType<Survivor>()];
+        return [.. (await Task.WhenAll(requested)).OfType<Survivor>()];
     }
 
-    private async Task<(ChangeReply Reply, string? Detail)> AskAsync(ShardRoute route, NodeId node, ShardChange change)
+    private async Task<(ChangeReply Reply, string? Detail)> RequestAsync(ShardRoute route, NodeId node, ShardChange change)
     {
         var nobody = (new ChangeReply(ChangeCode.Unreachable), $"node {node} did not answer");
         if (node == cluster.Self)
         {
-            return here is not null && route.Hosted is { } local ? await here.AskAsync(local, change, ResponseTimeout) : nobody;
+            return here is not null && route.Hosted is { } local ? await here.RequestAsync(local, change, ResponseTimeout) : nobody;
         }
 
         if (transport.LinkOf(node)?.Session is not { } session || session.Remote.Release == Release.BeforeLevels)

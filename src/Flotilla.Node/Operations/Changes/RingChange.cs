@@ -19,7 +19,7 @@ internal static class RingChange
     /// <param name="change">The operator's change.</param>
     /// <param name="view">The present and the intended owners of slots.</param>
     /// <param name="transfers">The progress of the shard's moves, to end a sentence with.</param>
-    public static (ChangeReply Reply, string? Detail) Ask(
+    public static (ChangeReply Reply, string? Detail) Request(
         Replica replica, ShardKey key, ShardChange change, OwnershipView view, string transfers)
     {
         var ownership = replica.Ownership;

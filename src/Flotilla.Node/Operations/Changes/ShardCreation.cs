@@ -32,12 +32,12 @@ internal sealed class ShardCreation(
             {
                 // Only this node: if the answer is lost, another node might be chosen, and the shard would exist twice.
                 var again = NodeClock.Now.PlusMs(Timeout.TotalMilliseconds);
-                answer = await AskAsync(shard, node);
+                answer = await RequestAsync(shard, node);
                 while (answer.Code == ChangeCode.Unreachable && node != cluster.Self && NodeClock.Now < again)
                 {
                     // The first stream to a new node ends if both sides have dialled.
                     await Machine.Current.Delay(PollMs);
-                    var next = await AskAsync(shard, node);
+                    var next = await RequestAsync(shard, node);
                     answer = next.Code == ChangeCode.Done || next.IsInDoubt ? next : answer;
                 }
 
@@ -145,7 +145,7 @@ internal sealed class ShardCreation(
         return code == ChangeCode.Done ? (visit.Node, null) : (default, Refused(shard, code, $"Node {visit.Node}: {detail}."));
     }
 
-    private async Task<ShardAnswer> AskAsync(ShardId shard, NodeId node)
+    private async Task<ShardAnswer> RequestAsync(ShardId shard, NodeId node)
     {
         if (IsHere(node))
         {

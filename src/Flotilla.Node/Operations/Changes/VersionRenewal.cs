@@ -10,7 +10,7 @@ namespace Flotilla.Node.Operations.Changes;
 internal static class VersionRenewal
 {
     /// <summary>Proposes the renewal until it is applied.</summary>
-    public static (ChangeReply Reply, string? Detail) Ask(Replica replica, ShardChange change)
+    public static (ChangeReply Reply, string? Detail) Request(Replica replica, ShardChange change)
     {
         if (replica.Raft.Level < FormatLevel.Renewal)
         {

@@ -180,7 +180,7 @@ public sealed class Bootstrapper
         catch (RpcException e) when (e.Failure == RpcFailure.Status)
         {
             // Nodes that have a cluster do not serve the probe, whatever their release.
-            var attempt = await JoinRequester.AskRpcAsync(address, _self.Node, _self.Incarnation, _options.Credentials, stop);
+            var attempt = await JoinRequester.RequestRpcAsync(address, _self.Node, _self.Incarnation, _options.Credentials, stop);
             return attempt.Cluster is { } cluster
                 ? new ProbeResult.InCluster(member, cluster)
                 : new ProbeResult.Failed(member, attempt.Reason);

@@ -109,31 +109,32 @@ public sealed class Invitee
     /// </summary>
     public RpcReply<Proto.AdoptReply> Adopt(Proto.AdoptRequest request)
     {
-        AdoptAsk ask;
+        AdoptRequestMessage message;
         try
         {
-            ask = JoinCodec.FromProto(request);
+            message = JoinCodec.FromProto(request);
         }
         catch (PeerFormatException e)
         {
             return new RpcStatus(RpcCode.InvalidArgument, e.Message);
         }
 
-        if (ask.Version != PeerFrame.ProtocolVersion)
+        if (message.Version != PeerFrame.ProtocolVersion)
         {
             return new RpcStatus(
                 RpcCode.FailedPrecondition,
-                $"it speaks protocol version {PeerFrame.ProtocolVersion}, and node {ask.Caller} {ask.Version}: run the same "
+                $"it speaks protocol version {PeerFrame.ProtocolVersion}, and node {message.Caller} {message.Version}: run the same "
                 + "release on both");
         }
 
-        if (ask.Node != _self)
+        if (message.Node != _self)
         {
             return RpcStatus.WithCode(
-                RpcCode.FailedPrecondition, "wrong_node", $"node {_self} answers there, not {ask.Node}: check the name and the address");
+                RpcCode.FailedPrecondition, "wrong_node",
+                $"node {_self} answers there, not {message.Node}: check the name and the address");
         }
 
-        if (ClusterRefusal(ask.Cluster) is { } doubt)
+        if (ClusterRefusal(message.Cluster) is { } doubt)
         {
             return new RpcStatus(RpcCode.FailedPrecondition, doubt);
         }
@@ -141,18 +142,18 @@ public sealed class Invitee
         ulong entered;
         try
         {
-            entered = Enter(ask.Cluster, ask.Caller);
+            entered = Enter(message.Cluster, message.Caller);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             return new RpcStatus(RpcCode.Unavailable, $"it stops, since it can't write its data directory: {NoRoom.ReasonOf(e)}");
         }
 
-        return entered == ask.Cluster.ClusterId
+        return entered == message.Cluster.ClusterId
             ? new Proto.AdoptReply { Incarnation = _incarnation.Value }
             : RpcStatus.WithCode(
                 RpcCode.FailedPrecondition, "other_cluster",
-                $"node {_self} belongs to another cluster ({entered:x16}; this one is {ask.Cluster.ClusterId:x16}): it can enter this "
+                $"node {_self} belongs to another cluster ({entered:x16}; this one is {message.Cluster.ClusterId:x16}): it can enter this "
                 + "one only with an empty data directory, and started with --join HOST:RPC of a node of this one");
     }
 }

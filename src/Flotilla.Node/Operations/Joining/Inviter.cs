@@ -58,8 +58,8 @@ internal sealed class Inviter(NodeId self, Func<JoinAnswer> cluster, Credentials
         try
         {
             using var channel = new RpcChannel(target, new RpcChannelOptions { Credentials = credentials });
-            var ask = JoinCodec.ToProto(new AdoptAsk(PeerFrame.ProtocolVersion, node, self, cluster()));
-            _ = await channel.UnaryAsync(JoinCodec.AdoptPath, ask, Proto.AdoptReply.Parser, CallTimeout);
+            var request = JoinCodec.ToProto(new AdoptRequestMessage(PeerFrame.ProtocolVersion, node, self, cluster()));
+            _ = await channel.UnaryAsync(JoinCodec.AdoptPath, request, Proto.AdoptReply.Parser, CallTimeout);
             return new InvitationResult(ChangeCode.Done, null);
         }
         catch (RpcException e)

@@ -74,7 +74,7 @@ public sealed class JoinRequester
     /// <param name="complain">Also receives each reason.</param>
     /// <param name="log">The log.</param>
     /// <param name="cancellation">Stops asking.</param>
-    public async Task<JoinAnswer> AskAsync(
+    public async Task<JoinAnswer> RequestAsync(
         NodeId self, Incarnation incarnation, Action<string> complain, ILogger log, CancellationToken cancellation)
     {
         ArgumentNullException.ThrowIfNull(complain);
@@ -115,7 +115,7 @@ public sealed class JoinRequester
     /// <param name="self">This node.</param>
     /// <param name="incarnation">Its data directory.</param>
     /// <param name="cancellation">Stops asking.</param>
-    public async Task<JoinAnswer?> AskOnceAsync(NodeId self, Incarnation incarnation, CancellationToken cancellation)
+    public async Task<JoinAnswer?> RequestOnceAsync(NodeId self, Incarnation incarnation, CancellationToken cancellation)
     {
         var deadline = NodeClock.Now.PlusMs(CertaintyTimeoutMs);
         while (true)
@@ -142,7 +142,7 @@ public sealed class JoinRequester
     {
         if (_rpc is { } contact)
         {
-            return await AskRpcAsync(contact, self, incarnation, _credentials, cancellation, _token);
+            return await RequestRpcAsync(contact, self, incarnation, _credentials, cancellation, _token);
         }
 
         var (reasons, isCertain, willAnswer) = (new List<string>(), true, false);
@@ -150,7 +150,7 @@ public sealed class JoinRequester
         {
             var (rpc, reason, isSure) = await FindAsync(peer, self, cancellation);
             var attempt = rpc is { } at
-                ? await AskRpcAsync(at, self, incarnation, _credentials, cancellation)
+                ? await RequestRpcAsync(at, self, incarnation, _credentials, cancellation)
                 : new JoinAttempt(null, reason, isSure);
             if (attempt.Cluster is not null)
             {
@@ -166,7 +166,7 @@ public sealed class JoinRequester
     }
 
     /// <summary>Asks the node at an RPC address once. Throws only if it is cancelled.</summary>
-    internal static async Task<JoinAttempt> AskRpcAsync(
+    internal static async Task<JoinAttempt> RequestRpcAsync(
         HostPort contact, NodeId self, Incarnation incarnation, Credentials? credentials, CancellationToken cancellation,
         string? tokenFile = null)
     {
@@ -174,7 +174,7 @@ public sealed class JoinRequester
         {
             var shown = tokenFile is null ? credentials : Credentials.WithToken(credentials, tokenFile);
             using var channel = new RpcChannel(contact, new RpcChannelOptions { Credentials = shown });
-            var request = JoinCodec.ToProto(new JoinAsk(PeerFrame.ProtocolVersion, self, incarnation));
+            var request = JoinCodec.ToProto(new JoinRequestMessage(PeerFrame.ProtocolVersion, self, incarnation));
             var answer = JoinCodec.FromProto(
                 await channel.UnaryAsync(JoinCodec.Path, request, Proto.JoinReply.Parser, Timeout, cancellation));
             return Invitee.ClusterRefusal(answer) is { } doubt

@@ -44,8 +44,8 @@ internal sealed class JoinResponder(NodeOptions options, NodeState state, Cluste
     {
         try
         {
-            var ask = JoinCodec.FromProto(request);
-            return Refusal(ask) is { } reason ? new RpcStatus(RpcCode.FailedPrecondition, reason) : JoinCodec.ToProto(Introduction);
+            var message = JoinCodec.FromProto(request);
+            return Refusal(message) is { } reason ? new RpcStatus(RpcCode.FailedPrecondition, reason) : JoinCodec.ToProto(Introduction);
         }
         catch (PeerFormatException e)
         {
@@ -53,12 +53,12 @@ internal sealed class JoinResponder(NodeOptions options, NodeState state, Cluste
         }
     }
 
-    private string? Refusal(JoinAsk ask) =>
-        ask.Version != PeerFrame.ProtocolVersion
-            ? $"it speaks protocol version {PeerFrame.ProtocolVersion}, and this node {ask.Version}: run the same release on both"
-        : ask.Release.RefusalAt(cluster.Level) is { } refusal ? $"node {ask.Node} {refusal}"
-        : ask.Node == options.NodeId ? $"it calls itself {ask.Node} too: give this node another --node-id"
-        : transport.LinkOf(ask.Node)?.Session is { } stands && stands.Remote.Incarnation != ask.Incarnation
-            ? $"another process speaks as {ask.Node} already, from another data directory: stop it, or give this node another --node-id"
+    private string? Refusal(JoinRequestMessage request) =>
+        request.Version != PeerFrame.ProtocolVersion
+            ? $"it speaks protocol version {PeerFrame.ProtocolVersion}, and this node {request.Version}: run the same release on both"
+        : request.Release.RefusalAt(cluster.Level) is { } refusal ? $"node {request.Node} {refusal}"
+        : request.Node == options.NodeId ? $"it calls itself {request.Node} too: give this node another --node-id"
+        : transport.LinkOf(request.Node)?.Session is { } stands && stands.Remote.Incarnation != request.Incarnation
+            ? $"another process speaks as {request.Node} already, from another data directory: stop it, or give this node another --node-id"
             : null;
 }

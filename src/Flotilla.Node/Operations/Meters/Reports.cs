@@ -13,10 +13,10 @@ public interface IReports
     /// Asks every reachable process for its report. The answers are in <see cref="All"/> a moment later. Call it once a second
     /// while a console page is open.
     /// </summary>
-    void Ask();
+    void Request();
 
     /// <summary>
-    /// The last report of each process, including this one, with the collected past. Empty before the first <see cref="Ask"/>.
+    /// The last report of each process, including this one, with the collected past. Empty before the first <see cref="Request"/>.
     /// </summary>
     IReadOnlyList<ProcessReport> All { get; }
 
@@ -66,13 +66,13 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     }
 
     /// <inheritdoc/>
-    public void Ask()
+    public void Request()
     {
         var told = _told ??= [];
         foreach (var link in links())
         {
             var past = told.GetValueOrDefault(link.Peer)?.Report.Past;
-            link.Session?.AskReport(past is [.., var last] ? last.Time + last.Seconds : 1);
+            link.Session?.RequestReport(past is [.., var last] ? last.Time + last.Seconds : 1);
         }
     }
 

@@ -128,7 +128,7 @@ internal sealed class Placer(
     private async Task<bool> TryBeginAsync(LedShard shard, PlacementStep step, Fleet fleet)
     {
         var learner = new Member(step.To, Suffrage.Learner, fleet.Find(step.To)!.Directory, cluster.Nodes[step.To].Rpc ?? "");
-        if (shard.HasSwaps && await AskForGrantAsync(shard, learner, fleet.CountOf(step.To)) is not ChangeCode.Done and var refusal)
+        if (shard.HasSwaps && await RequestGrantAsync(shard, learner, fleet.CountOf(step.To)) is not ChangeCode.Done and var refusal)
         {
             if (refusal == ChangeCode.Refused)
             {
@@ -179,7 +179,7 @@ internal sealed class Placer(
         if (_copies.Of(shard.Route.Shard, state) < _timeout)
         {
             var answers = !shard.Members.Silent.Contains(learner.Id);
-            _ = answers ? await AskForGrantAsync(shard, learner, believed: int.MaxValue) : default;
+            _ = answers ? await RequestGrantAsync(shard, learner, believed: int.MaxValue) : default;
             return answers;
         }
 
@@ -219,14 +219,14 @@ internal sealed class Placer(
         if (!MemberRemoval.NeedsSuccessor(shard.Members, drained, earlier.Replicas)
             || MemberRemoval.IsLost(survey.Silences, route, drained, directory))
         {
-            await changes.AskAsync(route, removal);
+            await changes.RequestAsync(route, removal);
         }
         else if (shard.WaitsForSuccessor
             && FindsNoSuccessor(shard, drained, earlier)
             && FindsNoSuccessor(shard, drained, survey.Take())
             && !shard.Members.NeedsForWrites(drained))
         {
-            await changes.AskAsync(route, removal with { Force = true });
+            await changes.RequestAsync(route, removal with { Force = true });
         }
     }
 
@@ -243,11 +243,11 @@ internal sealed class Placer(
         bool IsAway(NodeId node) => survey.Silences.IsInMaintenance(node) || (!cluster.IsAlive(node) && !survey.Silences.IsGivenUp(node));
     }
 
-    private async Task<ChangeCode> AskForGrantAsync(LedShard shard, Member learner, int believed)
+    private async Task<ChangeCode> RequestGrantAsync(LedShard shard, Member learner, int believed)
     {
         var request = new ShardChange(
             ChangeKind.GrantCopy, learner.Id, Incarnation: learner.Incarnation, Index: new LogIndex((ulong)believed));
-        return (await changes.AskNodeAsync(shard.Route, learner.Id, request))?.Code ?? ChangeCode.Unreachable;
+        return (await changes.QueryNodeAsync(shard.Route, learner.Id, request))?.Code ?? ChangeCode.Unreachable;
     }
 
     // The decision was made for this configuration only.

@@ -73,12 +73,12 @@ internal sealed class RemovedReplicas(
         DoomedBytes = removed.Where(one => !LacksCopies(one.Hosted)).Sum(static one => one.Hosted.View.Bytes);
 
         var due = removed.FindAll(one => _removed.Of(one.Route.Shard, one.Route.Group) >= Timeout);
-        var askedAt = NodeClock.Now;
+        var requestedAt = NodeClock.Now;
         var request = new ShardChange(ChangeKind.ConfirmRemoval, cluster.Self, Incarnation: cluster.DirectoryOf(cluster.Self));
-        var answers = await Task.WhenAll(due.Select(one => changes.AskNodeAsync(one.Route, one.Route.Leader.Leader, request)));
+        var answers = await Task.WhenAll(due.Select(one => changes.QueryNodeAsync(one.Route, one.Route.Leader.Leader, request)));
         foreach (var ((_, hosted), answer) in due.Zip(answers))
         {
-            await FollowAsync(hosted, answer, askedAt, stop);
+            await FollowAsync(hosted, answer, requestedAt, stop);
         }
 
         return Period;
@@ -106,7 +106,7 @@ internal sealed class RemovedReplicas(
         return known.Count > 0 && !known.Exists(member => member.Incarnation == cluster.DirectoryOf(member.Id));
     }
 
-    private async Task FollowAsync(HostedReplica hosted, ChangeReply? answer, Instant askedAt, CancellationToken stop)
+    private async Task FollowAsync(HostedReplica hosted, ChangeReply? answer, Instant requestedAt, CancellationToken stop)
     {
         var stays = answer?.Code == ChangeCode.Refused || (answer?.Code == ChangeCode.Done && MayBeOfAnotherCluster(hosted));
         if (!stays && answer is { Code: ChangeCode.Done, Term: var term, Index: var committed })
@@ -119,7 +119,7 @@ internal sealed class RemovedReplicas(
                     stays = !replica.IsBehind && replica.MustStay(term);
                     return stays || replica.IsBehind || LacksCopies(hosted)
                         ? null
-                        : replica.Raft.TombstoneAfter(term, committed, askedAt);
+                        : replica.Raft.TombstoneAfter(term, committed, requestedAt);
                 },
                 stop);
         }

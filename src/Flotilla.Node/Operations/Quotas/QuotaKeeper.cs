@@ -47,7 +47,8 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
 
         foreach (var visit in visits.Where(visit => visit.Reads.Length > 0 && !_telling.ContainsKey(visit.Route)))
         {
-            _telling[visit.Route] = sender.AskAsync(visit.Route, new ShardChange(ChangeKind.NoteReads, default) { Reads = visit.Reads });
+            _telling[visit.Route] =
+                sender.RequestAsync(visit.Route, new ShardChange(ChangeKind.NoteReads, default) { Reads = visit.Reads });
         }
 
         if (_confirming.IsCompleted)

@@ -27,7 +27,7 @@ internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, Change
         {
             if (route.Members.Level < level && route.Hosted is { View.Role: Role.Leader } local)
             {
-                await changes.AskAsync(local, new ShardChange(ChangeKind.RaiseLevel, default) { Level = level }, Period);
+                await changes.RequestAsync(local, new ShardChange(ChangeKind.RaiseLevel, default) { Level = level }, Period);
             }
         }
 

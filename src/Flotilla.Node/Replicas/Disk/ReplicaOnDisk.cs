@@ -34,7 +34,7 @@ internal sealed class RegistersOnDisk
     public ulong Number { get; set; }
 
     /// <summary>The loop was asked for a checkpoint that has not ended yet.</summary>
-    public bool CheckpointAsked { get; set; }
+    public bool CheckpointRequested { get; set; }
 
     /// <summary>The approximate size of the overlay, in bytes. The loop writes it, and the log's writer reads it.</summary>
     public long OverlayBytes

@@ -83,7 +83,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
 
         if (pin.Registers > 0)
         {
-            relief.AskForCheckpoint(pin.Group);
+            relief.RequestCheckpoint(pin.Group);
         }
 
         if (pin.Through > LogIndex.Zero)

@@ -7,13 +7,13 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <summary>Frees segments of the log that a group still needs. The log's writer calls all delegates, so they must not block.</summary>
 /// <param name="LetGo">Asks a group's replica to free all entries up to the first index, and up to the second one as far as a
 /// snapshot contains them. The replica may answer with <see cref="SegmentReclaimer.Refuse"/>.</param>
-/// <param name="AskForCheckpoint">Asks a group's replica for a checkpoint of its registers.</param>
+/// <param name="RequestCheckpoint">Asks a group's replica for a checkpoint of its registers.</param>
 /// <param name="IsWriting">A snapshot or a checkpoint is being written, or waits to be.</param>
 /// <param name="WriteCheckpoint">Writes a checkpoint that includes all register records up to that number; then calls
 /// <see cref="WalWriter.EndCheckpoint"/>.</param>
 internal sealed record WalRelief(
     Action<GroupId, LogIndex, LogIndex> LetGo,
-    Action<GroupId> AskForCheckpoint,
+    Action<GroupId> RequestCheckpoint,
     Func<bool> IsWriting,
     Action<HostedReplica, RegisterCheckpoint, ulong> WriteCheckpoint)
 {

@@ -45,7 +45,7 @@ internal sealed partial class WalWriter
 
         foreach (var (hosted, through) in job.CheckpointsEnded)
         {
-            hosted.OnDisk.Registers.CheckpointAsked = false;
+            hosted.OnDisk.Registers.CheckpointRequested = false;
             _wal.ReleaseRegisters(hosted.Genesis.Group, through);
         }
     }
@@ -82,12 +82,12 @@ internal sealed partial class WalWriter
         _reports.Add(LoopInput.ForRegistersPersisted(hosted, registers.Appended));
 
         // Shards with equal load take turns. A shard that never gets its turn holds the log's oldest segment in the end, and is then asked.
-        if (!registers.CheckpointAsked
+        if (!registers.CheckpointRequested
             && !_relief.IsWriting()
             && _wal.RegisterBytes(hosted.Genesis.Group) > Math.Max(MaxRegisterBytes, 2 * registers.OverlayBytes))
         {
-            registers.CheckpointAsked = true;
-            _relief.AskForCheckpoint(hosted.Genesis.Group);
+            registers.CheckpointRequested = true;
+            _relief.RequestCheckpoint(hosted.Genesis.Group);
         }
     }
 }

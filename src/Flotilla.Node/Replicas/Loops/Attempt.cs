@@ -8,21 +8,21 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>An attempt that waits for a replica, and where its outcome goes. The loop that takes it completes it exactly once.</summary>
-internal abstract class Attempt(in Ask ask)
+internal abstract class Attempt(in ReplicaRequest request)
 {
-    private readonly Ask _ask = ask;
+    private readonly ReplicaRequest _request = request;
 
     /// <summary>The request.</summary>
-    public ref readonly Ask Ask => ref _ask;
+    public ref readonly ReplicaRequest Request => ref _request;
 
     /// <summary>The kind of request.</summary>
-    public CallKind Kind { get; } = ask.Page.HasValue ? CallKind.Scan : ask.IsWrite ? CallKind.Command : CallKind.Get;
+    public CallKind Kind { get; } = request.Page.HasValue ? CallKind.Scan : request.IsWrite ? CallKind.Command : CallKind.Get;
 
     /// <summary>Redis commands of this process that only read, in place of the request's command.</summary>
     public RedisRead? Commands { get; init; }
 
     /// <summary>When the answer is due.</summary>
-    public Instant Deadline { get; set; } = ask.Deadline;
+    public Instant Deadline { get; set; } = request.Deadline;
 
     /// <summary>When its replica got it. Never for a blocked Redis client, whose wait says nothing about the node.</summary>
     public Instant BeganAt { get; set; }
@@ -47,7 +47,7 @@ internal abstract class Attempt(in Ask ask)
     }
 
     /// <summary>The command of one of its requests.</summary>
-    public virtual Command CommandAt(int position) => _ask.Command;
+    public virtual Command CommandAt(int position) => _request.Command;
 
     /// <summary>Answers all its requests that have no answer yet.</summary>
     public abstract void Complete(in Outcome outcome);
@@ -69,7 +69,7 @@ internal abstract class Attempt(in Ask ask)
     protected string? DetailOf(ResultCode code) => code switch
     {
         ResultCode.Overloaded => "the shard has no room for more requests, or for their stored results; nothing was written",
-        ResultCode.Indeterminate when Ask.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>
+        ResultCode.Indeterminate when Request.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>
             "the write may be on some replicas, but time ran out, or its epoch ended, before it was known to be on a majority; "
             + "it may still take effect",
         ResultCode.Indeterminate =>
@@ -80,9 +80,9 @@ internal abstract class Attempt(in Ask ask)
 }
 
 /// <summary>An attempt of a gateway in this process.</summary>
-/// <param name="ask">The request.</param>
+/// <param name="request">The request.</param>
 /// <param name="leader">The shard's leader as the gateway knows it, for the outcome.</param>
-internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attempt(in ask)
+internal sealed class LocalAttempt(in ReplicaRequest request, NodeId leader = default) : Attempt(in request)
 {
     public const string TooManyValues = "too many long values are under way here; read fewer at once";
 
@@ -93,7 +93,7 @@ internal sealed class LocalAttempt(in Ask ask, NodeId leader = default) : Attemp
 
     /// <inheritdoc/>
     public override void Complete(in Outcome outcome) => _outcome.Set(
-        Kind == CallKind.Get && outcome.OwnsValue && Ask.TryHold?.Invoke(outcome.Result.Value.Length) == false
+        Kind == CallKind.Get && outcome.OwnsValue && Request.TryHold?.Invoke(outcome.Result.Value.Length) == false
             ? Calls.Outcome.Of(ResultCode.Overloaded, TooManyValues, leader)
             : outcome with { Leader = leader, Detail = outcome.Detail ?? DetailOf(outcome.Result.Code) });
 }

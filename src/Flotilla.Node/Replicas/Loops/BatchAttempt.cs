@@ -5,7 +5,7 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>Several writes of a gateway in this process, as one input of the loop. The gateway wakes once, after the last answer.</summary>
-internal sealed class BatchAttempt(ShardBatch batch) : Attempt(batch.AskOf(0))
+internal sealed class BatchAttempt(ShardBatch batch) : Attempt(batch.RequestOf(0))
 {
     private readonly Completion<bool> _ended = new();
     private readonly bool[] _isAnswered = new bool[batch.Commands.Length];

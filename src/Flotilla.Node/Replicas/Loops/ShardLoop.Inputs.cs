@@ -137,7 +137,7 @@ internal sealed partial class ShardLoop
         {
             BeginWrites(target, call, servesByLog, clock);
         }
-        else if (servesByLog && !call.Ask.Stale && DiskRules.LeavesReadToLeader(target, _services, clock.Now))
+        else if (servesByLog && !call.Request.Stale && DiskRules.LeavesReadToLeader(target, _services, clock.Now))
         {
             call.Fail(ResultCode.NotLeader);
         }
@@ -172,24 +172,24 @@ internal sealed partial class ShardLoop
     {
         _callsBegun++;
         var id = target.Calls.Add(call);
-        ref readonly var ask = ref call.Ask;
-        call.BeganAt = ask.Command.Kind == CommandKind.RedisWait ? Instant.Never : clock.Now;
+        ref readonly var request = ref call.Request;
+        call.BeganAt = request.Command.Kind == CommandKind.RedisWait ? Instant.Never : clock.Now;
         switch (call.Kind)
         {
             case CallKind.Get when call.Commands is { } commands:
                 target.Replica.Admission.Read(id, commands, call.Deadline, clock);
                 break;
-            case CallKind.Get when ask.Command.Kind == CommandKind.RedisRead:
-                target.Replica.Admission.Read(id, ask.Command, call.Deadline, clock);
+            case CallKind.Get when request.Command.Kind == CommandKind.RedisRead:
+                target.Replica.Admission.Read(id, request.Command, call.Deadline, clock);
                 break;
-            case CallKind.Get when ask.Command.Kind == CommandKind.RedisWait:
-                target.Replica.Admission.Wait(id, ask.Command, call.Deadline, clock);
+            case CallKind.Get when request.Command.Kind == CommandKind.RedisWait:
+                target.Replica.Admission.Wait(id, request.Command, call.Deadline, clock);
                 break;
             case CallKind.Get:
-                target.Replica.Admission.Get(id, ask.Command.Key, ask.Stale, call.Deadline, clock);
+                target.Replica.Admission.Get(id, request.Command.Key, request.Stale, call.Deadline, clock);
                 break;
             default:
-                target.Replica.Admission.Scan(id, ask.Page!.Value, ask.Stale, call.Deadline, clock);
+                target.Replica.Admission.Scan(id, request.Page!.Value, request.Stale, call.Deadline, clock);
                 break;
         }
     }

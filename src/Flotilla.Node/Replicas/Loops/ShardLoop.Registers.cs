@@ -57,8 +57,8 @@ internal sealed partial class ShardLoop
     {
         // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
         var isNewWrite =
-            call is { Kind: CallKind.Command, Ask.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
-        var mayGoElsewhere = isNewWrite || call is { Kind: not CallKind.Command, Ask.Stale: false };
+            call is { Kind: CallKind.Command, Request.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
+        var mayGoElsewhere = isNewWrite || call is { Kind: not CallKind.Command, Request.Stale: false };
         if (mayGoElsewhere && _services.Host.StalledBecause is { } stall && _services.Host.HasWillingVoter(target.Genesis.Shard))
         {
             call.Fail(ResultCode.NoQuorum, stall);
@@ -67,8 +67,8 @@ internal sealed partial class ShardLoop
 
         var refusal = isNewWrite
             ? _services.Host.NoRegisterWritesBecause
-                ?? (call.Ask.Command.Kind == CommandKind.Put && !_services.Host.IsFull ? _services.Host.NoWritesBecause : null)
-            : call is { Kind: not CallKind.Command, Ask.Stale: false }
+                ?? (call.Request.Command.Kind == CommandKind.Put && !_services.Host.IsFull ? _services.Host.NoWritesBecause : null)
+            : call is { Kind: not CallKind.Command, Request.Stale: false }
                 && target.Replica is { HasNoRoom: true, Ownership.Mode: ShardMode.Async }
                     ? "its disk is full"
                     : null;

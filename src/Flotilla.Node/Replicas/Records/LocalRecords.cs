@@ -56,7 +56,7 @@ internal sealed class LocalRecords : IAsyncDisposable
 
         if (Space.HasRoomFor(bytes - (Stores.Disk.Bytes - Stores.LiveBytes)))
         {
-            _upkeep.AskForCompaction();
+            _upkeep.RequestCompaction();
         }
 
         throw new IOException(
@@ -68,7 +68,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     {
         if (Space.IsShort && Stores.LiveBytes < Space.RecordBytes / 10 * 9)
         {
-            _upkeep.AskForCompaction();
+            _upkeep.RequestCompaction();
             _upkeep.Wake();
         }
     }

@@ -38,7 +38,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     private long _compactedChanges = -1;
     private long _mostLiveBytes; // since the last compaction
     private long? _dueChanges; // The changes whose garbage the next compaction must free; null if none is due.
-    private volatile bool _isAsked;
+    private volatile bool _isRequested;
 
     /// <summary>The bytes of the stores that wait for <see cref="Reclaim"/>. Any thread.</summary>
     public long UnreclaimedBytes => _dropped.Sum(static store => store.Bytes);
@@ -51,7 +51,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     }
 
     /// <summary>Something waits for the space of deleted records. Any thread.</summary>
-    public void AskForCompaction() => _isAsked = true;
+    public void RequestCompaction() => _isRequested = true;
 
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
@@ -97,7 +97,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         _idleAt = changes == _seenChanges ? _idleAt : NodeClock.Now.PlusMs(IdleMs);
         var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.MergeBytes;
         (_seenChanges, _mostLiveBytes) = (changes, Math.Max(_mostLiveBytes, live));
-        return _isAsked
+        return _isRequested
             || (changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack)
             || (disk.IsLow && live < _mostLiveBytes - (_mostLiveBytes / 32));
     }
@@ -113,7 +113,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         _mostLiveBytes = 0;
         _dueChanges = null;
         stores.Disk.Compact([], [], stop);
-        _isAsked = false;
+        _isRequested = false;
     }
 
     private void Check()

@@ -85,7 +85,7 @@ internal sealed partial class Waiters
         Tell(waiter, WaitStep.Turn);
         if (waiter.Command.Demand == 0)
         {
-            Dismiss([waiter], AskAgain); // XREAD takes nothing from the others, and may run at any replica.
+            Dismiss([waiter], TryAgain); // XREAD takes nothing from the others, and may run at any replica.
         }
         else
         {
@@ -109,7 +109,7 @@ internal sealed partial class Waiters
             var value = replies[i].Result is { Code: ResultCode.Ok } result ? result.Value : default;
             if (RedisBatch.TryTakeReply(ref value, out var popped, out _) && !BlockingCommand.IsNothing(popped))
             {
-                Dismiss([waiter], AskAgain);
+                Dismiss([waiter], TryAgain);
             }
             else
             {

@@ -50,7 +50,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     public Instant NextDeadline => _lines.IsDue || Newcomers.MustRequest || _mayRelease ? _now : _byDeadline.Min?.Deadline ?? Instant.Never;
 
     /// <summary>Takes a <see cref="CommandKind.RedisWait"/>. Returns why it is refused; null if it gets another answer.</summary>
-    public ResultCode? Ask(RequestId id, in Command request, Instant deadline, ClockReading clock)
+    public ResultCode? SendRequest(RequestId id, in Command request, Instant deadline, ClockReading clock)
     {
         _now = clock.Now;
         if (MessageOf(in request) is not { } message)
@@ -74,7 +74,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         }
         else
         {
-            Answer(waiter!, AskAgain); // Its node has given up on an earlier request.
+            Answer(waiter!, TryAgain); // Its node has given up on an earlier request.
             (waiter!.Request, waiter.IsNew) = (id, message.Step == WaitStep.Enter);
             SetDeadline(waiter, deadline);
             _arrived.Add(waiter);
@@ -96,7 +96,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         EndPops(replies);
         if (!leads && _byTicket.Count > 0)
         {
-            Dismiss([.. _byTicket.Values], AskAgain);
+            Dismiss([.. _byTicket.Values], TryAgain);
         }
 
         if (FollowMoves(machine) || hasFetched)
@@ -124,7 +124,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         {
             if (Newcomers.HasFailed)
             {
-                Dismiss([waiter], AskAgain);
+                Dismiss([waiter], TryAgain);
             }
             else if (waiter.IsNew && !TryGiveTurn(waiter))
             {
@@ -133,7 +133,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         }
     }
 
-    private static CommandResult AskAgain => CommandResult.Of(ResultCode.NotLeader);
+    private static CommandResult TryAgain => CommandResult.Of(ResultCode.NotLeader);
 
     private static WaitMessage? MessageOf(in Command request)
     {
@@ -205,7 +205,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
             }
             else
             {
-                Dismiss(waiter.Turn is null ? [waiter] : SilentWith(waiter), AskAgain);
+                Dismiss(waiter.Turn is null ? [waiter] : SilentWith(waiter), TryAgain);
             }
         }
     }

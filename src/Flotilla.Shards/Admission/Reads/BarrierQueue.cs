@@ -7,14 +7,14 @@ namespace Flotilla.Shards.Admission.Reads;
 internal sealed class BarrierQueue<T>(ReadBarrier barrier)
 {
     private readonly ReadBarrier.Ticket _ticket = new();
-    private readonly List<T> _asked = [];
+    private readonly List<T> _requested = [];
     private readonly List<T> _next = [];
 
     /// <summary><see cref="Request"/> has work.</summary>
-    public bool MustRequest => _asked.Count == 0 && _next.Count > 0;
+    public bool MustRequest => _requested.Count == 0 && _next.Count > 0;
 
     /// <summary>The read index of the oldest requests is applied, or has failed.</summary>
-    public bool HasAnswer => _asked.Count > 0 && (HasFailed || barrier.IsPassed(_ticket));
+    public bool HasAnswer => _requested.Count > 0 && (HasFailed || barrier.IsPassed(_ticket));
 
     /// <inheritdoc cref="ReadBarrier.Ticket.HasFailed"/>
     public bool HasFailed => _ticket.HasFailed;
@@ -26,7 +26,7 @@ internal sealed class BarrierQueue<T>(ReadBarrier barrier)
     {
         if (MustRequest)
         {
-            _asked.AddRange(_next);
+            _requested.AddRange(_next);
             _next.Clear();
             barrier.Request(_ticket);
         }
@@ -35,14 +35,14 @@ internal sealed class BarrierQueue<T>(ReadBarrier barrier)
     /// <summary>Removes and returns some of the requests for which it <see cref="HasAnswer"/>.</summary>
     public List<T> Take(Predicate<T> isTaken)
     {
-        var taken = _asked.FindAll(isTaken);
-        _asked.RemoveAll(isTaken);
+        var taken = _requested.FindAll(isTaken);
+        _requested.RemoveAll(isTaken);
         return taken;
     }
 
     public void Forget(Predicate<T> isGone)
     {
-        _asked.RemoveAll(isGone);
+        _requested.RemoveAll(isGone);
         _next.RemoveAll(isGone);
     }
 }

@@ -283,7 +283,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         Name = (Raft.Term, ++_rounds),
         Cursors = _cursors,
         MayNeedMuch = () => MayNeedMuch(_lines[slot]),
-        Ask = count => Output.Counts.Add(count),
+        Request = count => Output.Counts.Add(count),
         Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
         MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
         Shortage = room.ShortageForScripts(),

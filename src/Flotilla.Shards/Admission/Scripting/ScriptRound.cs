@@ -64,7 +64,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     public Func<bool> MayNeedMuch { get; init; } = static () => true;
 
     /// <summary>Passes a question to the node.</summary>
-    public Action<SubscriberCount> Ask { get; init; } = static _ => { };
+    public Action<SubscriberCount> Request { get; init; } = static _ => { };
 
     /// <summary>The limits of the entries that its batches will be in.</summary>
     public EntryLimits Limits { get; init; } = EntryLimits.Default;
@@ -320,7 +320,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         if (!_subscribers.TryGetValue(channel, out var count))
         {
             count = _subscribers[channel] = new SubscriberCount(channel);
-            Ask(count);
+            Request(count);
         }
 
         return count;

@@ -13,7 +13,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group)
 {
     private readonly MoveOutput _output = new();
-    private readonly List<ShardLogEntry> _asked = [];
+    private readonly List<ShardLogEntry> _requested = [];
     private MoveDriver? _driver;
     private Term _term;
     private SlotSet _meant = SlotSet.All;
@@ -31,7 +31,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     public long Allowance { get; private set; }
 
     /// <summary>When <see cref="Step"/> has work, if nothing is received or applied before.</summary>
-    public Instant NextDeadline => _driver is null || !_isOpen ? Instant.Never : _asked.Count > 0 ? default : _driver.NextDeadline;
+    public Instant NextDeadline => _driver is null || !_isOpen ? Instant.Never : _requested.Count > 0 ? default : _driver.NextDeadline;
 
     /// <summary>See <see cref="MoveDriver.Meant"/>.</summary>
     public SlotSet Meant
@@ -73,11 +73,11 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     }
 
     /// <summary>Proposes a step at the next <see cref="Step"/>. False if this replica does not lead.</summary>
-    public bool Ask(ShardLogEntry step)
+    public bool Request(ShardLogEntry step)
     {
         if (_driver is not null)
         {
-            _asked.Add(step);
+            _requested.Add(step);
         }
 
         return _driver is not null;
@@ -119,7 +119,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         if (term is null)
         {
             _driver = null;
-            _asked.Clear();
+            _requested.Clear();
             machine.Store.Moving.Clear();
             return [];
         }
@@ -136,8 +136,8 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
             return [];
         }
 
-        _output.Steps.AddRange(_asked);
-        _asked.Clear();
+        _output.Steps.AddRange(_requested);
+        _requested.Clear();
         var hasWork = machine.Ownership.HasMoves && machine.LastApplied != _seen;
         _driver.HeldByAll = heldByAll;
         _driver.HasMemory = HasMemory;

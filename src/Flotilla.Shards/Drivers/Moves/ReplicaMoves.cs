@@ -80,7 +80,7 @@ public sealed class ReplicaMoves : ReplicaPart
 
         if (!Machine.Epochs.State.IsRunning || step is ShardLogEntry.SetAccess)
         {
-            return _host.Ask(step);
+            return _host.Request(step);
         }
 
         _epochs.WishForLog();

@@ -71,7 +71,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     public void Hear(MoveMessage.Answer answer, Instant now)
     {
         _answer = answer;
-        _pausedUntil = answer.AsksForPause ? now.PlusMs(options.SlowRetryMs) : default; // The answer that ends the pause may be lost.
+        _pausedUntil = answer.RequestsPause ? now.PlusMs(options.SlowRetryMs) : default; // The answer that ends the pause may be lost.
         _retryMs = options.RetryMs;
         _isStale |= answer.Attempt > _attempt;
         if (answer.Attempt != _attempt || answer.State is not (TargetState.Staging or TargetState.Prepared))
@@ -293,10 +293,10 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             case Finishing({ Content.IsDone: true } copy):
                 // Don't wait for acknowledgements of the last chunks. They arrive before this request, which has no effect otherwise.
                 _lastSaid = default;
-                AskToDecide(new Deciding(copy), move, machine, now, output);
+                RequestDecision(new Deciding(copy), move, machine, now, output);
                 break;
             case Deciding deciding when isFrozen:
-                AskToDecide(deciding, move, machine, now, output);
+                RequestDecision(deciding, move, machine, now, output);
                 break;
         }
     }
@@ -349,9 +349,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         }
     }
 
-    private void AskToDecide(Deciding deciding, OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
+    private void RequestDecision(Deciding deciding, OutgoingMove move, StateMachine machine, Instant now, MoveOutput output)
     {
-        var (copy, asked) = deciding;
+        var (copy, requested) = deciding;
         var frozenAtMs = copy.Content.Records.AtTarget(move.FrozenTimeMs);
         _state = deciding;
         if (_answer is { State: TargetState.Staging } answer && answer.Attempt == _attempt)
@@ -367,8 +367,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             },
             now, output))
         {
-            _state = new Deciding(copy, asked + 1);
-            if (asked >= 4 && _answer?.State == TargetState.Prepared)
+            _state = new Deciding(copy, requested + 1);
+            if (requested >= 4 && _answer?.State == TargetState.Prepared)
             {
                 // The target answers, but does not accept. Perhaps its staged data is wrong.
                 _attempt = _attempt with { Number = _attempt.Number + 1 };

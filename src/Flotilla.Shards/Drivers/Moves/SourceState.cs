@@ -33,8 +33,8 @@ internal abstract record SourceState
     public sealed record Finishing(Copy Copy) : Sending(Copy, MoveStage.Finishing);
 
     /// <param name="Copy">The copy.</param>
-    /// <param name="Asked">How often the target was asked to decide.</param>
-    public sealed record Deciding(Copy Copy, int Asked = 0) : Sending(Copy, MoveStage.Deciding);
+    /// <param name="Requested">How often the target was asked to decide.</param>
+    public sealed record Deciding(Copy Copy, int Requested = 0) : Sending(Copy, MoveStage.Deciding);
 
     public sealed record Ending() : SourceState(MoveStage.Ending);
 }

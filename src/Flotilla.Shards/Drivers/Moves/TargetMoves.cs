@@ -86,7 +86,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
                     && machine.Ownership.IncomingById.TryGetValue(id, out var move) && move.IsUndecided
                     ? [.. move.Digests]
                     : null;
-                var answer = new MoveMessage.Answer(id, shard, state, attempt, chunks, digests) { AsksForPause = source.IsPaused };
+                var answer = new MoveMessage.Answer(id, shard, state, attempt, chunks, digests) { RequestsPause = source.IsPaused };
                 output.Messages.Add((source.Shard, id.Source, answer with { Clock = digests is null ? null : Clock }));
             }
 

@@ -22,7 +22,7 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
     private Instant _notBefore;
 
     /// <summary>A checkpoint was requested.</summary>
-    public bool Asked { get; set; }
+    public bool Requested { get; set; }
 
     public bool IsUnderWay { get; private set; }
 
@@ -49,11 +49,11 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
             NextAt = Instant.Min(NextAt, now.PlusMs(RestMs));
         }
 
-        return Asked || now >= NextAt || _logBytes >= options.SnapshotLogBytes + headBytes;
+        return Requested || now >= NextAt || _logBytes >= options.SnapshotLogBytes + headBytes;
     }
 
     public void Begun(long recordBytes) =>
-        (IsUnderWay, Asked, NextAt, _logBytes, _recordBytes) = (true, false, Instant.Never, 0, recordBytes);
+        (IsUnderWay, Requested, NextAt, _logBytes, _recordBytes) = (true, false, Instant.Never, 0, recordBytes);
 
     public void Ended(bool isWritten, Instant now)
     {

@@ -82,7 +82,7 @@ public sealed class ReplicaSaves : ReplicaPart
     private bool MaySave => Machine.MayTakeImage && LastApplied > LogIndex.Zero && _installing is null;
 
     /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
-    public void AskForSnapshot() => _snapshots.Asked = _checkpoints.Asked = true;
+    public void RequestSnapshot() => _snapshots.Requested = _checkpoints.Requested = true;
 
     /// <summary>The node's log needs the room of this replica's oldest entries. Takes a snapshot, unless the last one suffices.</summary>
     /// <param name="through">Entries up to here must go.</param>
@@ -95,7 +95,7 @@ public sealed class ReplicaSaves : ReplicaPart
         var held = Raft.SavedIndex;
         if (held < through && held < Machine.LastApplied)
         {
-            AskForSnapshot();
+            RequestSnapshot();
         }
 
         return through <= LogIndex.Max(held, Machine.LastApplied);
@@ -199,7 +199,7 @@ public sealed class ReplicaSaves : ReplicaPart
 
         // A start would have to import a snapshot that is newer than the checkpoint.
         var replacesSnapshot = HasCheckpoints && (Raft.Files.UnderWay ?? Raft.SavedIndex) > Raft.CheckpointIndex;
-        _checkpoints.Asked |= !WritesCheckpoint && (replacesSnapshot || Lag >= CheckpointLag.Due);
+        _checkpoints.Requested |= !WritesCheckpoint && (replacesSnapshot || Lag >= CheckpointLag.Due);
         if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
             // The reserve of a low disk is for the merges that free room.

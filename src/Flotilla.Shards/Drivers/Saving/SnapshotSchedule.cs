@@ -21,7 +21,7 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
     private Instant _notBefore;
 
     /// <summary>A snapshot was requested, whatever the length of the log.</summary>
-    public bool Asked { get; set; }
+    public bool Requested { get; set; }
 
     /// <summary>
     /// Another replica writes a snapshot to the same disk. A snapshot that is only due by the length of the log waits for it.
@@ -49,13 +49,13 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
         // A restart loads the snapshot and applies the log after it. Per byte, applying takes about four times as long as loading.
         // So the log grows to a quarter of the snapshot, and snapshots write at most four times as many bytes as the log.
         var due = _bytes >= Math.Max(options.SnapshotLogBytes, (raft.Files.Newest?.Bytes ?? 0) / 4)
-            || Asked || raft.Files.IsSuspect || RetryAt != Instant.Never;
+            || Requested || raft.Files.IsSuspect || RetryAt != Instant.Never;
         if (!due || _isUnderWay || now < _notBefore)
         {
             return false;
         }
 
-        if (OthersWrite && !Asked && !raft.Files.IsSuspect)
+        if (OthersWrite && !Requested && !raft.Files.IsSuspect)
         {
             RetryAt = now.PlusMs(TurnMs);
             return false;
@@ -66,7 +66,7 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
         var isNew = applied > newest || (raft.Files.IsSuspect && applied == newest);
         if (!isNew)
         {
-            Asked = false;
+            Requested = false;
             RetryAt = Instant.Never;
         }
 
@@ -77,7 +77,7 @@ internal sealed class SnapshotSchedule(ReplicaOptions options)
     public void Begun()
     {
         _isUnderWay = true;
-        Asked = false;
+        Requested = false;
         _bytes = 0;
         RetryAt = Instant.Never;
     }

@@ -57,7 +57,7 @@ public abstract record MoveMessage(MoveId Id, ShardId From)
         : MoveMessage(Id, From)
     {
         /// <summary>Chunks exceed the pace of the target's node. Until the next answer, send only what can't wait.</summary>
-        public bool AsksForPause { get; init; }
+        public bool RequestsPause { get; init; }
 
         /// <summary>The time of the target. Only with <see cref="Digests"/>, and from format level 10 on.</summary>
         public ShardClock? Clock { get; init; }

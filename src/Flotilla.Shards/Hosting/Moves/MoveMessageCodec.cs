@@ -133,7 +133,7 @@ public static class MoveMessageCodec
                 message = new MoveMessage.Answer(
                     id, from, (TargetState)state, reader.Attempt(), (uint)reader.Varint(uint.MaxValue), Digests(ref reader))
                 {
-                    AsksForPause = kind is 9 or 11,
+                    RequestsPause = kind is 9 or 11,
                     Clock = kind < 10 ? null : new((long)reader.Varint(long.MaxValue), Encoded.UnZigZag(reader.Varint(long.MaxValue))),
                 };
                 break;
@@ -155,9 +155,9 @@ public static class MoveMessageCodec
 
     private static byte KindOf(MoveMessage.Answer answer) => answer switch
     {
-        { Clock: null, AsksForPause: false } => 7,
+        { Clock: null, RequestsPause: false } => 7,
         { Clock: null } => 9,
-        { AsksForPause: false } => 10,
+        { RequestsPause: false } => 10,
         _ => 11,
     };
 

@@ -25,7 +25,7 @@ public abstract record Settlement(GroupId Group)
     public sealed record Finish(GroupId Group, IReadOnlyList<(UInt128 Id, LogIndex Committed)> Attempts) : Settlement(Group);
 
     /// <summary>At the anchor: aborts the undecided attempts. The result's value is the asker's <see cref="Finish"/>.</summary>
-    public sealed record Abort(GroupId Group, GroupId Asker, IReadOnlyList<TransactionAttempt> Attempts) : Settlement(Group);
+    public sealed record Abort(GroupId Group, GroupId Requester, IReadOnlyList<TransactionAttempt> Attempts) : Settlement(Group);
 
     /// <summary>At the anchor: a shard has finished its parts of these attempts. A decision that names no more parts goes.</summary>
     public sealed record Forget(GroupId Group, GroupId Finished, IReadOnlyList<UInt128> Attempts) : Settlement(Group);
@@ -64,7 +64,7 @@ public abstract record Settlement(GroupId Group)
                 break;
             case Abort abort:
                 writer.Byte(2);
-                writer.Varint(abort.Asker.Value);
+                writer.Varint(abort.Requester.Value);
                 writer.List(abort.Attempts, static (to, attempt) => to.Attempt(attempt));
                 break;
             case Forget forget:

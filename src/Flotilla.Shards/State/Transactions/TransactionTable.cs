@@ -96,10 +96,10 @@ public sealed class TransactionTable
         foreach (var attempt in step.Attempts)
         {
             _decisions.TryAdd(attempt.Id, new Decision(attempt, index, Committed: []));
-            ends.Add((attempt.Id, _decisions[attempt.Id].Committed.FirstOrDefault(part => part.Party.Group == step.Asker).Index));
+            ends.Add((attempt.Id, _decisions[attempt.Id].Committed.FirstOrDefault(part => part.Party.Group == step.Requester).Index));
         }
 
-        return new Settlement.Finish(step.Asker, ends);
+        return new Settlement.Finish(step.Requester, ends);
     }
 
     internal void Forget(Settlement.Forget step)

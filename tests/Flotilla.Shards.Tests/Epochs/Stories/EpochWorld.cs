@@ -30,7 +30,7 @@ internal sealed class EpochWorld
 
     private readonly StringBuilder _out = new();
     private readonly Dictionary<RequestId, string> _names = [];
-    private readonly Dictionary<string, (RequestId Id, Command Command)> _asked = [];
+    private readonly Dictionary<string, (RequestId Id, Command Command)> _requested = [];
     private readonly Dictionary<NodeId, string> _phases = [];
     private Fleet _fleet = null!;
     private ulong _read;
@@ -60,7 +60,7 @@ internal sealed class EpochWorld
                 Array.ForEach(_fleet.Nodes, n => Note(n, null));
                 break;
             case "put" or "del" or "incr" or "again" or "get" or "scan" or "keys":
-                Ask(verb, words);
+                Request(verb, words);
                 break;
             case "run":
                 _fleet.Run(double.Parse(words[0], CultureInfo.InvariantCulture));
@@ -131,7 +131,7 @@ internal sealed class EpochWorld
 
     private void Print(string line) => _out.Append(line).Append('\n');
 
-    private void Ask(string verb, string[] words)
+    private void Request(string verb, string[] words)
     {
         var node = Of(words[0]);
         var name = $"c{++_calls}";
@@ -167,7 +167,7 @@ internal sealed class EpochWorld
             _ => _fleet.Execute(node, command, deadline),
         };
         _names[id] = name;
-        _asked[name] = (id, command);
+        _requested[name] = (id, command);
         Print($"{name}: {verb} {string.Join(' ', words)}");
         if (_fleet.Answers.TryGetValue(id, out var result))
         {
@@ -181,7 +181,7 @@ internal sealed class EpochWorld
 
     private Command Again(string name)
     {
-        var (id, command) = _asked[name];
+        var (id, command) = _requested[name];
         return command with { WriteIdentity = new WriteIdentity.SameWrite(((Reason.Unclear)_fleet.Answers[id].Reason!).Name) };
     }
 
@@ -244,7 +244,7 @@ internal sealed class EpochWorld
                 node.Registers.Keep(node.Replica!.Registers.TakeRegisterCheckpoint());
                 break;
             default:
-                node.Replica!.Saves.AskForSnapshot();
+                node.Replica!.Saves.RequestSnapshot();
                 _fleet.Step(node);
                 break;
         }

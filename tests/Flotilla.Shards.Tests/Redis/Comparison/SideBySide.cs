@@ -100,10 +100,10 @@ internal sealed class SideBySide : IDisposable
 
     private static int WidthOf(string[] words) => words[0] is "HGETALL" or "HSCAN" or "ZSCAN" ? 2 : 1;
 
-    private static Reply ScanAll(Func<string[], Reply> ask, string[] words)
+    private static Reply ScanAll(Func<string[], Reply> send, string[] words)
     {
         var found = new List<Reply>();
-        for (var page = ask(words); ; page = ask([.. words[..2], page.Items[0].Text, .. words[3..]]))
+        for (var page = send(words); ; page = send([.. words[..2], page.Items[0].Text, .. words[3..]]))
         {
             if (page.IsError)
             {

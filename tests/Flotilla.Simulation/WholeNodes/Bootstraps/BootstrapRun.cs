@@ -55,7 +55,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
     private static bool ReportsContact(WholeNode node) =>
         node.Gateway.View.Problems?.Any(static problem => problem.Text.Contains(Contact, StringComparison.Ordinal)) == true;
 
-    private static Task<HttpReply> AskOnItsHostAsync(WholeNode node, HttpMethod method, string path, string? body = null) =>
+    private static Task<HttpReply> RequestOnItsHostAsync(WholeNode node, HttpMethod method, string path, string? body = null) =>
         node.Process.Enter(() => HttpCall.SendAsync(node.Http, method, path, body));
 
     /// <summary>Does what the manual says for a node that has lost its disk.</summary>
@@ -126,7 +126,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
         await Claim.PassAsync(1);
         foreach (var key in SharedKeys.Registers)
         {
-            var put = await AskOnItsHostAsync(run.Pick(zone), HttpMethod.Put, $"/kv/{key}", $$"""{"value":"{{SecondValue}}"}""");
+            var put = await RequestOnItsHostAsync(run.Pick(zone), HttpMethod.Put, $"/kv/{key}", $$"""{"value":"{{SecondValue}}"}""");
             WholeRun.Require(put.Status == 200, $"Bootstrap: the second cluster answers {put}");
         }
 
@@ -145,7 +145,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
         await run.PauseAsync(2);
         foreach (var key in SharedKeys.Registers)
         {
-            var get = await AskOnItsHostAsync(run.Pick(second), HttpMethod.Get, $"/kv/{key}");
+            var get = await RequestOnItsHostAsync(run.Pick(second), HttpMethod.Get, $"/kv/{key}");
             WholeRun.Require(get["value"] == SecondValue, $"Bootstrap: the second cluster answers {get}");
         }
     }

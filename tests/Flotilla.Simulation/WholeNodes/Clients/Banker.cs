@@ -22,7 +22,7 @@ internal sealed class Banker(WholeRun run)
             }
             else if (await session.OpenAsync())
             {
-                var replies = await session.AskAsync(
+                var replies = await session.CallAsync(
                     ["MULTI"], ["INCRBY", "{bank}a", $"{amount}"], ["DECRBY", "{bank}b", $"{amount}"], ["EXEC"],
                     ["MGET", "{bank}a", "{bank}b"]);
                 Check(replies[^1] is ['*', ..] all ? all.Split([.. "*[]$ _"], StringSplitOptions.RemoveEmptyEntries) : null);

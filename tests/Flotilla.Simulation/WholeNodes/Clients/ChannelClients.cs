@@ -20,7 +20,7 @@ internal sealed class ChannelClients(WholeRun run)
         using var session = new RedisSession(run);
         for (; !run.IsOver; await run.PauseAsync(0.3))
         {
-            if (await session.OpenAsync() && await session.AskAsync(["PUBLISH", "news", $"{++_published}"]) is [[':', ..]])
+            if (await session.OpenAsync() && await session.CallAsync(["PUBLISH", "news", $"{++_published}"]) is [[':', ..]])
             {
                 _answered.Add(_published);
             }
@@ -49,7 +49,7 @@ internal sealed class ChannelClients(WholeRun run)
             try
             {
                 using var connection = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
-                if (await connection.AskAsync("SUBSCRIBE", "news") is ['*', ..])
+                if (await connection.CallAsync("SUBSCRIBE", "news") is ['*', ..])
                 {
                     await ReadAsync(node, connection);
                 }

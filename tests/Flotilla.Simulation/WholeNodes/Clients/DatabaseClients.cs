@@ -40,7 +40,7 @@ internal sealed class DatabaseClients(WholeRun run)
         var final = new Dictionary<string, string>(StringComparer.Ordinal);
         foreach (var key in run.Settings.UsesQuorum ? [] : Keys.Append(Guarded))
         {
-            var reply = await session.OpenAsync() ? (await session.AskAsync(_select, ["GET", key]))[1] : null;
+            var reply = await session.OpenAsync() ? (await session.CallAsync(_select, ["GET", key]))[1] : null;
             WholeRun.Require(reply is [not '-', ..], $"Database: at the end GET {key} gets {reply}");
             final[key] = reply![1..];
         }
@@ -63,7 +63,7 @@ internal sealed class DatabaseClients(WholeRun run)
     private async Task<AppendStep> SendAsync(RedisSession session, string name, string[][][] steps)
     {
         var (startUs, mustSucceed, at) = (run.World.NowUs, run.IsHealed, 0);
-        var replies = await session.AskAsync(
+        var replies = await session.CallAsync(
             [_select, .. steps.SelectMany(static step => step.Length > 1 ? [["MULTI"], .. step, ["EXEC"]] : step)]);
         foreach (var step in steps)
         {
@@ -81,7 +81,7 @@ internal sealed class DatabaseClients(WholeRun run)
 
     private async Task GuardAsync(RedisSession session, string name)
     {
-        _ = await session.AskAsync(_select, ["WATCH", Missing]);
+        _ = await session.CallAsync(_select, ["WATCH", Missing]);
         var read = session.IsOpen ? await SendAsync(session, name, [[["GET", Guarded]]]) : null;
         await run.PauseAsync(0.3);
         if (session.IsOpen

@@ -35,7 +35,7 @@ internal sealed class QueueClients(WholeRun run)
             if (await session.OpenAsync())
             {
                 var jobs = Enumerable.Range(0, 1 + run.Random.Next(2)).Select(_ => $"{_jobs++}{new string('x', 200)}").ToArray();
-                var replies = await AskAsync(session, [.. jobs.Select(static job => new[] { "EVAL", Push, "0", job })]);
+                var replies = await RequestAsync(session, [.. jobs.Select(static job => new[] { "EVAL", Push, "0", job })]);
                 _pushes.AddRange(jobs.Zip(replies, static (job, reply) => (job, RedisCall.OutcomeOf(reply), reply)));
             }
         }
@@ -54,7 +54,7 @@ internal sealed class QueueClients(WholeRun run)
             if (await session.OpenAsync())
             {
                 var (command, startUs) = (run.Pick(commands), run.World.NowUs);
-                var reply = (await AskAsync(session, command))[0];
+                var reply = (await RequestAsync(session, command))[0];
                 var (outcome, isPlain) = (RedisCall.OutcomeOf(reply), command[0] == "BLPOP");
                 _lostPops += isPlain && outcome == Outcome.Unknown ? 1 : 0;
                 run.Count($"queue {command[0]} {(reply == "_" ? "empty" : outcome)}");
@@ -75,7 +75,7 @@ internal sealed class QueueClients(WholeRun run)
         }
 
         WholeRun.Require(await session.OpenAsync(), "Queue: at the end a node is not reached");
-        var replies = await AskAsync(
+        var replies = await RequestAsync(
             session,
             All("ZRANGE", "numbers"), All("ZRANGE", "copy"), All("LRANGE", "done"), All("LRANGE", "moved"), All("LRANGE", "popped"));
         var (numbers, copy, done) = (ItemsOf(replies[0]), ItemsOf(replies[1]), ItemsOf(replies[2]));
@@ -117,16 +117,16 @@ internal sealed class QueueClients(WholeRun run)
     {
         using var worker = new RedisSession(run);
         WholeRun.Require(await worker.OpenAsync(), "Queue: at the end a node is not reached");
-        var pop = AskAsync(worker, ["BLPOP", "late", "0"]);
+        var pop = RequestAsync(worker, ["BLPOP", "late", "0"]);
         await run.PauseAsync(0.5);
-        _ = await AskAsync(pusher, ["EVAL", "return redis.call('RPUSH', 'late', 'job')", "0"]);
+        _ = await RequestAsync(pusher, ["EVAL", "return redis.call('RPUSH', 'late', 'job')", "0"]);
         WholeRun.Require(await pop is ["*[$late $job]"], "Queue: a push has not woken its worker");
     }
 
-    private async Task<string?[]> AskAsync(RedisSession session, params string[][] commands)
+    private async Task<string?[]> RequestAsync(RedisSession session, params string[][] commands)
     {
         var mustSucceed = run.IsHealed;
-        var replies = (await session.AskAsync([_select, .. commands]))[1..];
+        var replies = (await session.CallAsync([_select, .. commands]))[1..];
         var error = Array.Find(replies, static reply => reply is ['-', ..]);
         WholeRun.Require(!mustSucceed || error is null, $"Healing: all seems well, but a queue answers {error}");
         return replies;

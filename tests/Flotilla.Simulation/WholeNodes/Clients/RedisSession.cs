@@ -34,7 +34,7 @@ internal sealed class RedisSession(WholeRun run, bool isCluster = false) : IDisp
             try
             {
                 _connection = await RedisConnection.OpenAsync(Address, timeout: _timeout);
-                if (Database != 0 && await AskAsync(["SELECT", $"{Database}"]) is not ["+OK"])
+                if (Database != 0 && await CallAsync(["SELECT", $"{Database}"]) is not ["+OK"])
                 {
                     Dispose();
                 }
@@ -49,7 +49,7 @@ internal sealed class RedisSession(WholeRun run, bool isCluster = false) : IDisp
     }
 
     /// <summary>Sends commands together, and returns a reply for each. After a break the replies are null.</summary>
-    public async Task<string?[]> AskAsync(params string[][] commands)
+    public async Task<string?[]> CallAsync(params string[][] commands)
     {
         var replies = new string?[commands.Length];
         try

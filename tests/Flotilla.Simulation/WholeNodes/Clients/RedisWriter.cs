@@ -38,7 +38,7 @@ internal sealed class RedisWriter(WholeRun run, string name)
     private async Task<string?[]> SendAsync(RedisSession session, RedisCall[] calls)
     {
         var (startUs, mustSucceed) = (run.World.NowUs, run.IsHealed);
-        var replies = await session.AskAsync([.. calls.Select(static call => call.Words)]);
+        var replies = await session.CallAsync([.. calls.Select(static call => call.Words)]);
         foreach (var (call, reply) in calls.Zip(replies))
         {
             var isError = reply is ['-', ..] && !reply.StartsWith("-MOVED", StringComparison.Ordinal);
@@ -52,7 +52,7 @@ internal sealed class RedisWriter(WholeRun run, string name)
     /// <summary>As some libraries do, it goes on after a <c>WATCH</c> that has failed. Then the transaction must do nothing.</summary>
     private async Task SwapAsync(RedisSession session, string key)
     {
-        var watched = (await session.AskAsync(["UNWATCH"], ["WATCH", key]))[1];
+        var watched = (await session.CallAsync(["UNWATCH"], ["WATCH", key]))[1];
         var read = default(string);
         for (; session.IsOpen && !run.IsOver && read is null or ['-', not 'M', ..]; await run.PauseAsync(0.05))
         {
@@ -67,7 +67,7 @@ internal sealed class RedisWriter(WholeRun run, string name)
         run.Count(watched == "+OK" ? "transaction" : "transaction after a failed WATCH");
         await Claim.PassAsync(watched == "+OK" ? 0.02 : 1); // Time for others to change the key.
         var (call, startUs) = (RedisCall.ForWatched(key, RedisCall.TextOf(read), NewValue()), run.World.NowUs);
-        var replies = await session.AskAsync(["MULTI"], call.Words, ["EXEC"]);
+        var replies = await session.CallAsync(["MULTI"], call.Words, ["EXEC"]);
         run.History.AddRange(call.TellTransaction(name, startUs, run.World.NowUs, replies[^1]));
     }
 }

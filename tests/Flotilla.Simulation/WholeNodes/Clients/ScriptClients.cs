@@ -54,7 +54,7 @@ internal sealed class ScriptClients(WholeRun run)
         {
             if (await renewer.OpenAsync() && await reader.OpenAsync())
             {
-                _ = await AskAsync(renewer, ["EVAL", Expire, "1", Lease, $"{run.Pick([1, 2, 5])}"]);
+                _ = await RequestAsync(renewer, ["EVAL", Expire, "1", Lease, $"{run.Pick([1, 2, 5])}"]);
                 var renewals = RenewTwiceAsync(renewer);
                 for (var i = 0; i < 10 && reader.IsOpen && !renewals.IsCompleted; i++)
                 {
@@ -100,7 +100,7 @@ internal sealed class ScriptClients(WholeRun run)
     {
         var newestBefore = _newestLease;
         var endedBefore = _endedLease;
-        var reply = (await AskAsync(session, command))[0];
+        var reply = (await RequestAsync(session, command))[0];
         _endedLease = reply == "_" ? Math.Max(_endedLease, newestBefore) : _endedLease;
         if (NumberOf(reply) is { } lease)
         {
@@ -113,7 +113,7 @@ internal sealed class ScriptClients(WholeRun run)
     private async Task CountAsync(RedisSession session, string[][] commands)
     {
         var least = _highestCount;
-        foreach (var (command, reply) in commands.Zip(await AskAsync(session, commands)))
+        foreach (var (command, reply) in commands.Zip(await RequestAsync(session, commands)))
         {
             if (NumberOf(reply) is not { } number)
             {
@@ -133,10 +133,10 @@ internal sealed class ScriptClients(WholeRun run)
         }
     }
 
-    private async Task<string?[]> AskAsync(RedisSession session, params string[][] commands)
+    private async Task<string?[]> RequestAsync(RedisSession session, params string[][] commands)
     {
         var mustSucceed = run.IsHealed;
-        var replies = await session.AskAsync(commands);
+        var replies = await session.CallAsync(commands);
         var error = Array.Find(replies, static reply => reply is ['-', ..]);
         WholeRun.Require(!mustSucceed || error is null, $"Healing: all seems well, but a script's client gets {error}");
         return replies;

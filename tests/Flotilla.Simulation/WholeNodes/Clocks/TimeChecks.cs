@@ -35,7 +35,7 @@ internal sealed class TimeChecks(WholeRun run)
         using var redis = new RedisSession(run);
         var fromMs = NowMs;
         await redis.OpenAsync();
-        var replies = await redis.AskAsync([.. Enumerable.Range(0, Keys).SelectMany(static key => (string[][])
+        var replies = await redis.CallAsync([.. Enumerable.Range(0, Keys).SelectMany(static key => (string[][])
             [["SET", $"long-{key}", "v", "PX", $"{LongLifeMs}"], ["SET", $"short-{key}", "v", "PX", $"{ShortLifeMs}"]])]);
         WholeRun.Require(Array.TrueForAll(replies, static reply => reply == "+OK"), $"Time: SET gets {string.Join(' ', replies)}");
         _loaded = (fromMs, NowMs);
@@ -84,15 +84,15 @@ internal sealed class TimeChecks(WholeRun run)
 
     private async Task CheckLifetimesAsync(RedisSession redis, int key)
     {
-        var askedMs = NowMs + _skippedMs;
-        if (await AskAsync(redis, ["PTTL", $"long-{key}"], ["EXISTS", $"short-{key}"]) is not [var left, var exists])
+        var requestedMs = NowMs + _skippedMs;
+        if (await RequestAsync(redis, ["PTTL", $"long-{key}"], ["EXISTS", $"short-{key}"]) is not [var left, var exists])
         {
             return;
         }
 
         // Until a shard's first entry after a downtime, a reply may or may not count it.
         var leastMs = _loaded.FromMs + LongLifeMs - NowMs - _skippedMs - ToleranceMs;
-        var mostMs = _loaded.ToMs + LongLifeMs - askedMs + ToleranceMs;
+        var mostMs = _loaded.ToMs + LongLifeMs - requestedMs + ToleranceMs;
         WholeRun.Require(
             NumberOf(left) >= leastMs && NumberOf(left) <= mostMs, $"Time: long-{key} has {left} ms left, and not {leastMs} to {mostMs}");
         WholeRun.Require(exists == ":0" || !_expired.Contains(key), $"Time: short-{key} has come back");
@@ -106,7 +106,7 @@ internal sealed class TimeChecks(WholeRun run)
 
     private async Task CheckStreamAsync(RedisSession redis)
     {
-        if (await AskAsync(redis, ["XADD", "stream", "MAXLEN", "5", "*", "field", "v"]) is [var reply])
+        if (await RequestAsync(redis, ["XADD", "stream", "MAXLEN", "5", "*", "field", "v"]) is [var reply])
         {
             var id = IdOf(reply);
             WholeRun.Require(id.CompareTo(_lastId) > 0, $"Time: the stream's id {id} follows {_lastId}");
@@ -117,9 +117,9 @@ internal sealed class TimeChecks(WholeRun run)
     private async Task CheckAbsoluteTimesAsync(RedisSession redis)
     {
         var key = $"absolute-{++_rounds}";
-        var askedMs = NowMs;
-        var endMs = askedMs + TimeSpan.MillisecondsPerMinute;
-        var replies = await AskAsync(
+        var requestedMs = NowMs;
+        var endMs = requestedMs + TimeSpan.MillisecondsPerMinute;
+        var replies = await RequestAsync(
             redis,
             ["SET", key, "v", "PXAT", $"{endMs}"], ["PTTL", key], ["PEXPIRETIME", key], ["XADD", $"{{{key}}}stream", "*", "field", "v"],
             ["EVAL", "local t = redis.call('TIME') return t[1] * 1000 + math.floor(t[2] / 1000)", "1", key]);
@@ -132,8 +132,8 @@ internal sealed class TimeChecks(WholeRun run)
 
         long[] times = [endMs - NumberOf(left), IdOf(id).Ms, NumberOf(time)];
         WholeRun.Require(
-            Array.TrueForAll(times, ms => ms >= askedMs - ToleranceMs && ms <= answeredMs + ToleranceMs),
-            $"Time: between {askedMs} and {answeredMs}, PTTL, XADD and TIME of {key} show the times {string.Join(", ", times)}");
+            Array.TrueForAll(times, ms => ms >= requestedMs - ToleranceMs && ms <= answeredMs + ToleranceMs),
+            $"Time: between {requestedMs} and {answeredMs}, PTTL, XADD and TIME of {key} show the times {string.Join(", ", times)}");
         WholeRun.Require(
             NumberOf(end) == endMs && read.Status != 404 && (read.Status != 200 || (long?)read.Json["expiresAtMs"] == endMs),
             $"Time: {key} should end at {endMs}, but PEXPIRETIME says {end}, and HTTP {read}");
@@ -141,10 +141,10 @@ internal sealed class TimeChecks(WholeRun run)
     }
 
     // Returns no replies if any command has failed, which only faults may cause.
-    private async Task<string[]> AskAsync(RedisSession redis, params string[][] commands)
+    private async Task<string[]> RequestAsync(RedisSession redis, params string[][] commands)
     {
         var mustSucceed = run.IsHealed;
-        var replies = await redis.OpenAsync() ? await redis.AskAsync(commands) : [null];
+        var replies = await redis.OpenAsync() ? await redis.CallAsync(commands) : [null];
         var hasFailed = Array.Exists(replies, static reply => reply is null or ['-', ..]);
         WholeRun.Require(!hasFailed || !mustSucceed || !redis.IsOpen, $"Healing: Redis still answers {string.Join(' ', replies)}");
         return hasFailed ? [] : [.. replies.OfType<string>()];

@@ -25,18 +25,18 @@ internal sealed class Copiers(WholeRun run, string tag)
             using var session = new RedisSession(run);
             var source = NewKey();
             string[] push = ["RPUSH", source, new string('.', SmallLimits.ValueBytes)];
-            if (await session.OpenAsync() && (await session.AskAsync([.. Enumerable.Repeat(push, Items)]))[^1] == $":{Items}")
+            if (await session.OpenAsync() && (await session.CallAsync([.. Enumerable.Repeat(push, Items)]))[^1] == $":{Items}")
             {
                 await Task.WhenAll(Enumerable.Range(0, Clients).Select(_ => CopyAsync(source)));
             }
         }
     }
 
-    private static async Task<Exchange[]> AskAsync(RedisSession session, IEnumerable<string[]> commands)
+    private static async Task<Exchange[]> RequestAsync(RedisSession session, IEnumerable<string[]> commands)
     {
         string[][] all = [.. commands];
         return await session.OpenAsync()
-            ? [.. all.Zip(await session.AskAsync(all), static (command, reply) => new Exchange(Request.Lone(command), reply))]
+            ? [.. all.Zip(await session.CallAsync(all), static (command, reply) => new Exchange(Request.Lone(command), reply))]
             : [];
     }
 
@@ -47,8 +47,8 @@ internal sealed class Copiers(WholeRun run, string tag)
         using var session = new RedisSession(run);
         var mustServe = run.IsHealed;
         string[] targets = [.. Enumerable.Range(0, CopiesOfEach).Select(_ => NewKey())];
-        var copies = await AskAsync(session, targets.Select(target => new[] { "COPY", source, target }));
-        var lengths = await AskAsync(session, [.. targets.Select(static target => new[] { "LLEN", target }), ["DEL", .. targets]]);
+        var copies = await RequestAsync(session, targets.Select(target => new[] { "COPY", source, target }));
+        var lengths = await RequestAsync(session, [.. targets.Select(static target => new[] { "LLEN", target }), ["DEL", .. targets]]);
         foreach (var (copy, length) in copies.Zip(lengths))
         {
             run.Count($"copy in a crowd {copy.Outcome}");

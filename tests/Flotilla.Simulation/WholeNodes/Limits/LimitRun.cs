@@ -154,7 +154,7 @@ internal sealed class LimitRun(WholeRun run)
     private async Task FlushAsync()
     {
         using var session = new RedisSession(run);
-        var replies = await session.OpenAsync() ? await session.AskAsync(["FLUSHDB"], ["DBSIZE"]) : [];
+        var replies = await session.OpenAsync() ? await session.CallAsync(["FLUSHDB"], ["DBSIZE"]) : [];
         WholeRun.Require(replies is [Replies.Ok, ":0"], $"Model: FLUSHDB and DBSIZE get {string.Join(", ", replies)}");
         _allKeys.RemoveAll(static keys => keys.Database == 0);
         await CheckAsync();

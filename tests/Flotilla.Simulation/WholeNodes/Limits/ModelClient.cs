@@ -98,7 +98,7 @@ internal sealed class ModelClient(WholeRun run, OwnedKeys keys) : IDisposable
             return [];
         }
 
-        var replies = await _session.AskAsync([.. requests.SelectMany(static request => request.Sent)]);
+        var replies = await _session.CallAsync([.. requests.SelectMany(static request => request.Sent)]);
         var exchanges = new List<Exchange>();
         var next = 0;
         foreach (var request in requests)

@@ -25,7 +25,7 @@ internal sealed class CachingScripts(WholeRun run)
         {
             var least = _highest;
             string[] eval = ["EVAL", Script, "0", $"list{run.Random.Next(12)}", $"{run.Pick<int>([5, 50, 300])}"];
-            var reply = await session.OpenAsync() ? (await session.AskAsync(eval))[0] : null;
+            var reply = await session.OpenAsync() ? (await session.CallAsync(eval))[0] : null;
             WholeRun.Require(reply?.Contains("script:", StringComparison.Ordinal) != true, $"Quota: a script gets {reply}");
             if (reply is [':', .. var digits])
             {

@@ -111,7 +111,7 @@ internal sealed class ClusterOperator(WholeRun run)
 
     private async Task<HttpReply> TryAsync(string change, string path)
     {
-        var reply = await AskAsync(HttpMethod.Post, $"{path}&waitSeconds=1", body: null);
+        var reply = await RequestAsync(HttpMethod.Post, $"{path}&waitSeconds=1", body: null);
         if (reply.Status == 200)
         {
             run.Count(change);
@@ -124,7 +124,7 @@ internal sealed class ClusterOperator(WholeRun run)
     private async Task RepeatAsync(string change, HttpMethod method, string path, string? body = null, string? doneBefore = null)
     {
         HttpReply reply;
-        for (var isRepeated = false; (reply = await AskAsync(method, path, body)).Status != 200; isRepeated = true)
+        for (var isRepeated = false; (reply = await RequestAsync(method, path, body)).Status != 200; isRepeated = true)
         {
             if (isRepeated && doneBefore is not null && reply.Body.Contains(doneBefore, StringComparison.Ordinal))
             {
@@ -137,7 +137,7 @@ internal sealed class ClusterOperator(WholeRun run)
         run.Count(change);
     }
 
-    private async Task<HttpReply> AskAsync(HttpMethod method, string path, string? body)
+    private async Task<HttpReply> RequestAsync(HttpMethod method, string path, string? body)
     {
         var address = run.AnyHttp();
         run.World.Say($"OPERATOR asks {address}: {path} {body}");

@@ -83,7 +83,7 @@ internal static class Healing
         foreach (var node in run.Supervisor.Nodes.ToList())
         {
             using var redis = await RedisConnection.OpenAsync(node.Options.Resp!.Value);
-            if (await redis.AskAsync("GET", "missing") is not "_" and var reply)
+            if (await redis.CallAsync("GET", "missing") is not "_" and var reply)
             {
                 return $"{node.Host} answers GET with {reply}";
             }

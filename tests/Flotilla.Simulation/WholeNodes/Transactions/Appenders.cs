@@ -46,7 +46,7 @@ internal sealed class Appenders(WholeRun run)
         foreach (var key in _strings.Concat(_lists))
         {
             _ = await client.OpenAsync();
-            final[key] = string.Concat((await client.AskAsync(IsList(key) ? ["LRANGE", key, "0", "-1"] : ["GET", key])).Values!);
+            final[key] = string.Concat((await client.RequestAsync(IsList(key) ? ["LRANGE", key, "0", "-1"] : ["GET", key])).Values!);
         }
 
         var violation = AppendHistory.Check(_history, final);
@@ -105,7 +105,7 @@ internal sealed class Appenders(WholeRun run)
     private async Task SendAsync(TransactionClient client, string name, string[][] commands, AppendCommand[] watched)
     {
         var startUs = run.World.NowUs;
-        var (outcome, replies) = await (commands is [var only] ? client.AskAsync(only) : client.MultiAsync(commands));
+        var (outcome, replies) = await (commands is [var only] ? client.RequestAsync(only) : client.MultiAsync(commands));
         Record(name, startUs, outcome, [.. watched, .. commands.Select((words, i) => CommandOf(words, replies?[i]))]);
     }
 

@@ -33,7 +33,7 @@ internal sealed class KeyGroups(WholeRun run)
                 2 => ["DEL", .. copies],
                 _ => ["RENAME", .. run.Pick(_purses, 2)],
             };
-            if (await client.OpenAsync() && await client.AskAsync(command) is (_, [var reply]))
+            if (await client.OpenAsync() && await client.RequestAsync(command) is (_, [var reply]))
             {
                 run.Count(command[0]);
                 WholeRun.Require(command[0] != "DEL" || reply is "0" or "3", $"Groups: DEL has found {reply} of the copies");
@@ -51,7 +51,7 @@ internal sealed class KeyGroups(WholeRun run)
                 WholeRun.Require(one + other == "coin" && copies.All(copies[0].Equals), $"Groups: a read finds {string.Join(", ", all)}");
             }
 
-            if (await client.OpenAsync() && await client.AskAsync(["EXISTS", .. _purses]) is (_, [var count]))
+            if (await client.OpenAsync() && await client.RequestAsync(["EXISTS", .. _purses]) is (_, [var count]))
             {
                 WholeRun.Require(count == "1", $"Groups: {count} purses exist");
             }

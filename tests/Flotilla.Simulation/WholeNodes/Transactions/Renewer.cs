@@ -20,7 +20,7 @@ internal sealed class Renewer(WholeRun run)
             {
                 await run.PauseAsync(1); // Pages are deleted a little after their key.
                 run.Count(persisted == "1" ? "renewal" : "renewal too late");
-                var found = (await client.AskAsync("LRANGE", list, "0", "-1")).Values?.Length;
+                var found = (await client.RequestAsync("LRANGE", list, "0", "-1")).Values?.Length;
                 WholeRun.Require(
                     found is null || found == int.Parse(persisted) * Elements.Length,
                     $"Expiry: PERSIST {list} has answered {persisted}, and {found} elements are left");

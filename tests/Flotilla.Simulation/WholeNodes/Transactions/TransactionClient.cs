@@ -46,7 +46,7 @@ internal sealed class TransactionClient(WholeRun run) : IDisposable
         var way = run.Random.Next(run.Settings.UsesQuorum ? 2 : 3);
         return way == 0 || !await OpenAsync() ? (await ReadAsync(keys))?.Select(static record => record.Value).ToArray()
             : way == 1 ? (await MultiAsync([.. keys.Select(static key => new[] { "GET", key })])).Values
-            : (await AskAsync(["MGET", .. keys])).Values;
+            : (await RequestAsync(["MGET", .. keys])).Values;
     }
 
     /// <summary>Sends an atomic batch. Half of them have an idempotency key, and are repeated at other nodes.</summary>
@@ -74,7 +74,7 @@ internal sealed class TransactionClient(WholeRun run) : IDisposable
     }
 
     /// <summary>Sends a Redis command. The values are the strings and numbers of its reply, with an empty one for a null.</summary>
-    public Task<(Outcome Outcome, string[]? Values)> AskAsync(params string[] command) => SendAsync([command]);
+    public Task<(Outcome Outcome, string[]? Values)> RequestAsync(params string[] command) => SendAsync([command]);
 
     /// <summary>The same for a transaction. It has failed if a watched key has changed.</summary>
     public async Task<(Outcome Outcome, string[]? Values)> MultiAsync(string[][] commands)
@@ -87,7 +87,7 @@ internal sealed class TransactionClient(WholeRun run) : IDisposable
     /// <summary>Watches keys, and reads them. After an error it returns null, and nothing is watched.</summary>
     public async Task<string[]?> WatchAsync(string[] keys)
     {
-        if (await AskAsync(["WATCH", .. keys]) is (Outcome.Ok, _) && await AskAsync(["MGET", .. keys]) is (_, { } values))
+        if (await RequestAsync(["WATCH", .. keys]) is (Outcome.Ok, _) && await RequestAsync(["MGET", .. keys]) is (_, { } values))
         {
             return values;
         }
@@ -111,7 +111,7 @@ internal sealed class TransactionClient(WholeRun run) : IDisposable
     {
         var (mustSucceed, began) = (run.IsHealed, run.World.Now);
         var request = string.Join(", ", commands.Select(static words => string.Join(' ', words)));
-        var reply = _session.IsOpen ? (await _session.AskAsync(commands))[^1] : null;
+        var reply = _session.IsOpen ? (await _session.CallAsync(commands))[^1] : null;
         Say(began, request, reply);
         if (reply is "-ERR no such key" || (reply is "_" && commands is [.., ["EXEC"]]))
         {

@@ -10,7 +10,7 @@ namespace Flotilla.Simulation.Workload;
 /// Sends one request to one replica. The node may be down, and the answer may be lost. Every request that arrives must be
 /// answered by its deadline.
 /// </summary>
-internal sealed class Asking(World world, Workload workload, Chance chance)
+internal sealed class Requester(World world, Workload workload, Chance chance)
 {
     /// <summary>The time that a replica gets for a request, in milliseconds.</summary>
     public const int DeadlineMs = 1500;
@@ -27,14 +27,15 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
     /// <param name="what">The request's text in the transcript.</param>
     /// <param name="shard">The shard.</param>
     /// <param name="node">The node.</param>
-    /// <param name="ask">The request.</param>
+    /// <param name="request">The request.</param>
     /// <param name="isHere">The gateway is a part of this node, so no answer is lost while the process runs.</param>
     /// <param name="answer">Called with the answer, at most once. Also called with null when no answer can come any more, perhaps
     /// after an answer.</param>
-    public void Ask(string who, string what, ShardId shard, SimulatedNode node, Ask ask, bool isHere, Action<Outcome?> answer)
+    public void Request(
+        string who, string what, ShardId shard, SimulatedNode node, ReplicaRequest request, bool isHere, Action<Outcome?> answer)
     {
         var label = $"{who}.{++_questions}";
-        world.Scheduler.After(chance.Exponential(isHere ? 10 : 150), () => Arrive(label, what, shard, node, ask, isHere, answer));
+        world.Scheduler.After(chance.Exponential(isHere ? 10 : 150), () => Arrive(label, what, shard, node, request, isHere, answer));
     }
 
     /// <summary>Requests a page of a scan.</summary>
@@ -42,7 +43,7 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
     /// <param name="shard">The shard.</param>
     /// <param name="node">The node.</param>
     /// <param name="request">The bounds of the page.</param>
-    /// <param name="answer">As with <see cref="Ask"/>.</param>
+    /// <param name="answer">As with <see cref="Request"/>.</param>
     public void Scan(string who, ShardId shard, SimulatedNode node, ScanRequest request, Action<ScanPage?> answer)
     {
         var label = $"{who}.{++_questions}";
@@ -105,7 +106,8 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
         }
     }
 
-    private void Arrive(string label, string what, ShardId shard, SimulatedNode node, Ask ask, bool isHere, Action<Outcome?> answer)
+    private void Arrive(
+        string label, string what, ShardId shard, SimulatedNode node, ReplicaRequest request, bool isHere, Action<Outcome?> answer)
     {
         if (Enter(label, what, shard, node) is not { } question)
         {
@@ -115,9 +117,9 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
         }
 
         var (hosted, id, _) = question;
-        var served = ask.IsWrite || ask.Stale
+        var served = request.IsWrite || request.Stale
             ? null
-            : world.Reads.Arrived(hosted) + world.Moves?.Arrived(hosted, Slot.Of(ask.Command.Key.Span));
+            : world.Reads.Arrived(hosted) + world.Moves?.Arrived(hosted, Slot.Of(request.Command.Key.Span));
         hosted.Requests.Add(id, result =>
         {
             if (result.Code is ResultCode.Ok or ResultCode.NotFound)
@@ -125,10 +127,10 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
                 served?.Invoke();
             }
 
-            if (ask.IsWrite)
+            if (request.IsWrite)
             {
-                world.Held?.Acknowledged(hosted, ask.Command, in result);
-                world.Merged?.Acknowledged(hosted.Genesis, ask.Command, in result);
+                world.Held?.Acknowledged(hosted, request.Command, in result);
+                world.Merged?.Acknowledged(hosted.Genesis, request.Command, in result);
             }
 
             if (result.Code == ResultCode.ReplicaUnavailable)
@@ -150,13 +152,13 @@ internal sealed class Asking(World world, Workload workload, Chance chance)
         node.Post(hosted, (replica, clock) =>
         {
             var deadline = clock.Now.PlusMs(DeadlineMs);
-            if (ask.IsWrite)
+            if (request.IsWrite)
             {
-                replica.Admission.Execute(new RequestId(id), ask.Command, deadline, clock);
+                replica.Admission.Execute(new RequestId(id), request.Command, deadline, clock);
             }
             else
             {
-                replica.Admission.Get(new RequestId(id), ask.Command.Key, ask.Stale, deadline, clock);
+                replica.Admission.Get(new RequestId(id), request.Command.Key, request.Stale, deadline, clock);
             }
         });
         world.Scheduler.After(LongestUs, () => GiveUp(question, () => answer(null)));

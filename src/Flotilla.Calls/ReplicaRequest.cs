@@ -11,7 +11,7 @@ namespace Flotilla.Calls;
 /// <param name="Stale">Any replica's applied state will do.</param>
 /// <param name="Forward">Ask other nodes too.</param>
 /// <param name="Deadline">When the answer is due.</param>
-public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bool Forward, Instant Deadline)
+public readonly record struct ReplicaRequest(Command Command, ShardId Shard, bool Stale, bool Forward, Instant Deadline)
 {
     private readonly object? _page; // Boxed, because every call copies its Ask several times.
 
@@ -32,7 +32,7 @@ public readonly record struct Ask(Command Command, ShardId Shard, bool Stale, bo
     public bool? AsOpen { get; init; }
 }
 
-/// <summary>How an <see cref="Ask"/>, or one attempt at it, ended.</summary>
+/// <summary>How an <see cref="ReplicaRequest"/>, or one attempt at it, ended.</summary>
 /// <param name="Result">The answer to a write or a get; for a page that failed, its code.</param>
 /// <param name="Page">The page.</param>
 /// <param name="Leader">Who leads, as far as known to whoever answered.</param>

@@ -88,8 +88,8 @@ internal sealed class Course
         }
 
         // An answer that names another leader than we knew is worth one attempt at once.
-        var told = outcome.Leader;
-        Hint = Hint.IsNone && !told.IsNone && told != target.Leader ? told : default;
+        var reported = outcome.Leader;
+        Hint = Hint.IsNone && !reported.IsNone && reported != target.Leader ? reported : default;
         Note(target, outcome.Code == ResultCode.Locked ? StepCall.KeyIsLocked : outcome.Detail, Hint.IsNone ? target.WaitMs : 0);
     }
 

@@ -120,20 +120,21 @@ public sealed class FlotillaWatch : IDisposable
             var (other, search) = (_endpoint, default(Task<bool>));
             using (reader)
             {
-                while (reader is not null && await NextAsync(reader, cancel) is { } told)
+                while (reader is not null && await NextAsync(reader, cancel) is { } reported)
                 {
-                    Cursor = told.Id ?? Cursor;
-                    if (EndIn(told) is { } end)
+                    Cursor = reported.Id ?? Cursor;
+                    if (EndIn(reported) is { } end)
                     {
                         throw end;
                     }
 
-                    if (told.Event is "put" or "delete" or "expire" && Record(told.Data) is { } record)
+                    if (reported.Event is "put" or "delete" or "expire" && Record(reported.Data) is { } record)
                     {
-                        yield return (new WatchedChange(told.Event, record, Cursor!), false);
+                        yield return (new WatchedChange(reported.Event, record, Cursor!), false);
                     }
 
-                    bool? isLed = told.Event == "heartbeat" ? told.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal) : null;
+                    bool? isLed =
+                        reported.Event == "heartbeat" ? reported.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal) : null;
                     course.Heard(_time.GetElapsedTime(began), isLed);
                     if (isLed is not null)
                     {
@@ -164,9 +165,9 @@ public sealed class FlotillaWatch : IDisposable
         }
     }
 
-    private static WatchEndedException? EndIn((string? Id, string Event, string Data) told) => told.Event switch
+    private static WatchEndedException? EndIn((string? Id, string Event, string Data) reported) => reported.Event switch
     {
-        "cut" when told.Data.Contains("\"reason\":\"slow\"", StringComparison.Ordinal) => new WatchEndedException(
+        "cut" when reported.Data.Contains("\"reason\":\"slow\"", StringComparison.Ordinal) => new WatchEndedException(
             CallOutcome.Failed, new CallError("compacted", "this reader has fallen behind what the shards keep", 200)),
         "mode" => new WatchEndedException(
             CallOutcome.Failed,

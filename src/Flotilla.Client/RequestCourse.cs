@@ -228,10 +228,10 @@ internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaC
     }
 
     /// <summary>No more is tried.</summary>
-    private bool GiveUp() => Doubt is { } doubt ? Ends(CallOutcome.Unknown, Told(doubt)) : Ends(CallOutcome.Unavailable, _last);
+    private bool GiveUp() => Doubt is { } doubt ? Ends(CallOutcome.Unknown, WithLastResponse(doubt)) : Ends(CallOutcome.Unavailable, _last);
 
     // What was answered since says why the doubt has stayed.
-    private CallError Told(CallError doubt) => _last is { Status: > 0 } answer && answer != doubt
+    private CallError WithLastResponse(CallError doubt) => _last is { Status: > 0 } answer && answer != doubt
         ? doubt with { Message = $"{doubt.Message}; asked again since, the answer was {answer.Status}: {answer.Message}" }
         : doubt;
 

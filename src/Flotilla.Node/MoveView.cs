@@ -55,5 +55,5 @@ public sealed record MoveView(
     };
 
     // Another node sent the number, so it may be of any size.
-    private static long Number(ulong told) => (long)Math.Min(told, long.MaxValue);
+    private static long Number(ulong reported) => (long)Math.Min(reported, long.MaxValue);
 }

@@ -99,8 +99,8 @@ public sealed partial class NodeShell : IAsyncDisposable
         _transport.Guard.DirectoryOf = _cluster.DirectoryOf;
         foreach (var member in state.Genesis.Members.Concat(state.Known))
         {
-            var told = options.PeerHttp.TryGetValue(member.Node, out var peer) ? peer.ToString() : null;
-            _cluster.Learn(member.Node, new NodeAddresses(told, member.Rpc, null));
+            var reported = options.PeerHttp.TryGetValue(member.Node, out var peer) ? peer.ToString() : null;
+            _cluster.Learn(member.Node, new NodeAddresses(reported, member.Rpc, null));
         }
 
         _saver = new TopologySaver(bytes => state.Topology.Write(bytes));

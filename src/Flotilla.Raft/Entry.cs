@@ -36,8 +36,8 @@ public readonly record struct HardState(Term Term, NodeId VotedFor, LogIndex Com
 /// <summary>The incarnation that a replica has stored for one peer.</summary>
 /// <param name="Peer">The peer.</param>
 /// <param name="Incarnation">The only data directory whose votes and acknowledgements count for it.</param>
-/// <param name="ToldEmpty">This replica told that incarnation "I am empty", and must always repeat this answer.</param>
-public readonly record struct KnownPeer(NodeId Peer, Incarnation Incarnation, bool ToldEmpty);
+/// <param name="ReportedEmpty">This replica told that incarnation "I am empty", and must always repeat this answer.</param>
+public readonly record struct KnownPeer(NodeId Peer, Incarnation Incarnation, bool ReportedEmpty);
 
 /// <summary>The durable state of the identity protocol (<c>Identity/Admission.cs</c>); small, and written as a whole.</summary>
 /// <param name="Admitted">This replica may vote and acknowledge.</param>

@@ -23,7 +23,7 @@ public sealed partial class Raft
         bool BecauseDiskStalls,
         IReadOnlyList<NodeId> Tried)
     {
-        public bool Told { get; set; }
+        public bool IsNotified { get; set; }
     }
 
     /// <summary>
@@ -64,9 +64,9 @@ public sealed partial class Raft
     /// <summary>Tells the target to start its election once it has the whole log.</summary>
     private void MaybeFinishTransfer(Follower follower)
     {
-        if (_transfer is { Told: false } transfer && transfer.Target == follower.Id && follower.Match == Log.LastIndex)
+        if (_transfer is { IsNotified: false } transfer && transfer.Target == follower.Id && follower.Match == Log.LastIndex)
         {
-            transfer.Told = true;
+            transfer.IsNotified = true;
             SendTimeoutNow(follower.Id);
         }
     }

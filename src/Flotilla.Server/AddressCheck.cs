@@ -49,15 +49,15 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
             await CheckAsync(options.HttpFlag, options.Http, others, cancellation);
         }
 
-        foreach (var told in new[] { rpc, http }.DistinctBy(static told => told.Host, StringComparer.OrdinalIgnoreCase))
+        foreach (var advertised in new[] { rpc, http }.DistinctBy(static advertised => advertised.Host, StringComparer.OrdinalIgnoreCase))
         {
-            if (IsAny(told.Host))
+            if (IsAny(advertised.Host))
             {
-                log.ToldAsAnyAddress(told, options.NodeId);
+                log.AdvertisedAsAnyAddress(advertised, options.NodeId);
             }
-            else if (isEverywhere && await ResolveAsync(told.Host, cancellation) is [])
+            else if (isEverywhere && await ResolveAsync(advertised.Host, cancellation) is [])
             {
-                log.ToldAsUnknownName(told, told.Host, options.NodeId);
+                log.AdvertisedAsUnknownName(advertised, advertised.Host, options.NodeId);
             }
         }
     }

@@ -13,13 +13,13 @@ internal static class ClusterProblems
     /// <summary>The problems, outages first.</summary>
     /// <param name="status">The cluster.</param>
     /// <param name="replicas">The known replicas, for what only a leader knows.</param>
-    /// <param name="told">What processes say about themselves.</param>
+    /// <param name="reported">What processes say about themselves.</param>
     /// <param name="unheard">Who does not hear whom, as far as other processes were asked.</param>
     public static IReadOnlyList<StatusProblem> Of(
-        StatusDocument status, IEnumerable<ReplicaDocument> replicas, IEnumerable<StatusProblem> told,
+        StatusDocument status, IEnumerable<ReplicaDocument> replicas, IEnumerable<StatusProblem> reported,
         IEnumerable<(string Node, string Silent)> unheard)
     {
-        var own = told.Select(EarlierProblems.Recognize)
+        var own = reported.Select(EarlierProblems.Recognize)
             .Select(static problem => problem with { Text = Sentence(problem.Text) })
             .ToLookup(IsBad);
 

@@ -63,9 +63,10 @@ public sealed partial class NodeHost
         return HostPort.TryParse(own, out var named, out _) ? listen with { Host = named.Host } : listen;
     }
 
-    private string? Told(HostPort? listen) => listen is { } open ? Reachable(open).ToString() : null;
+    private string? Advertised(HostPort? listen) => listen is { } open ? Reachable(open).ToString() : null;
 
-    private RedisAddresses RedisAddresses => new(Told(Resp), Told(RespCluster), Told(RespSentinel), Told(_redis?.ReplicaAddress));
+    private RedisAddresses RedisAddresses =>
+        new(Advertised(Resp), Advertised(RespCluster), Advertised(RespSentinel), Advertised(_redis?.ReplicaAddress));
 
     private RequestLimits Limits => new()
     {

@@ -45,11 +45,11 @@ internal static partial class ServerLog
 
     [LoggerMessage(EventId = 3006, Level = LogLevel.Warning, Message = "Other nodes are told that this node is at {Told}, which is their "
         + "own machine for each of them. Set an address that they can reach with --initial-cluster {Node}=HOST:RPC.")]
-    public static partial void ToldAsAnyAddress(this ILogger log, HostPort told, NodeId node);
+    public static partial void AdvertisedAsAnyAddress(this ILogger log, HostPort told, NodeId node);
 
     [LoggerMessage(EventId = 3007, Level = LogLevel.Warning, Message = "Other nodes are told that this node is at {Told}, but this "
         + "machine can't resolve {Name}. If they can't either, they won't find it: check --initial-cluster {Node}=HOST:RPC.")]
-    public static partial void ToldAsUnknownName(this ILogger log, HostPort told, string name, NodeId node);
+    public static partial void AdvertisedAsUnknownName(this ILogger log, HostPort told, string name, NodeId node);
 
     [LoggerMessage(
         EventId = 3010, Level = LogLevel.Warning,

@@ -38,7 +38,8 @@ public sealed class WithoutForwardingTests
     public void In_a_register_mode_a_voter_that_answers_is_named_and_without_one_there_is_no_quorum()
     {
         var known = new Known("", "n1", []) { Self = new("r1"), EpochVoters = Voters };
-        Assert.Equal((ResultCode.NotLeader, Voters[0]), Request(known, isWrite: false) is var told ? (told.Code, told.Leader) : default);
+        Assert.Equal(
+            (ResultCode.NotLeader, Voters[0]), Request(known, isWrite: false) is var reported ? (reported.Code, reported.Leader) : default);
         Assert.Equal(ResultCode.NoQuorum, Request(new Known("", "", []) { Self = new("r1"), EpochVoters = Voters }, isWrite: false).Code);
     }
 

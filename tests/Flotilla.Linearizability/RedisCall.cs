@@ -54,23 +54,23 @@ public sealed record RedisCall(string[] Words, OperationKind Kind, string? Value
     /// <summary>What a reply says about the key.</summary>
     public Operation[] Tell(string client, long startUs, long endUs, string? reply)
     {
-        var told = new Operation(client, Kind, Key, Value, Expected, startUs, endUs, OutcomeOf(reply), null, null);
-        if (told.Outcome != Outcome.Ok)
+        var reported = new Operation(client, Kind, Key, Value, Expected, startUs, endUs, OutcomeOf(reply), null, null);
+        if (reported.Outcome != Outcome.Ok)
         {
-            return [told];
+            return [reported];
         }
 
         var text = TextOf(reply!);
-        var read = told with { Kind = OperationKind.Get, Read = text, Found = text is not null };
+        var read = reported with { Kind = OperationKind.Get, Read = text, Found = text is not null };
         return (Words[0], Kind) switch
         {
             ("GET", _) => [read],
-            ("GETSET", _) => [told with { Kind = OperationKind.CompareAndSwap, Expected = text, Found = true }],
-            ("GETDEL", _) => [read, told with { Found = text is not null }], // The model has no delete that returns a value.
-            ("DEL", _) => [told with { Found = text == "1" }],
-            (_, OperationKind.CompareAndSwap) => [told with { Found = text is not null }],
-            (_, OperationKind.Increment) => [told with { Read = text }],
-            _ => [told],
+            ("GETSET", _) => [reported with { Kind = OperationKind.CompareAndSwap, Expected = text, Found = true }],
+            ("GETDEL", _) => [read, reported with { Found = text is not null }], // The model has no delete that returns a value.
+            ("DEL", _) => [reported with { Found = text == "1" }],
+            (_, OperationKind.CompareAndSwap) => [reported with { Found = text is not null }],
+            (_, OperationKind.Increment) => [reported with { Read = text }],
+            _ => [reported],
         };
     }
 

@@ -147,7 +147,7 @@ public sealed class AdoptionTests
     {
         var kept = new List<ulong>();
         var invitee = new Operations.Joining.Invitee(new NodeId("a"), new Incarnation(7), answer => kept.Add(answer.ClusterId));
-        var mine = Told("m", 1);
+        var mine = Reported("m", 1);
         Assert.Equal(RpcCode.InvalidArgument, invitee.Adopt(new AdoptRequest()).Status.Code);
         Assert.Contains("protocol version", invitee.Adopt(Request("a", mine, version: 99)).Status.Message, StringComparison.Ordinal);
         Assert.Equal("wrong_node", invitee.Adopt(Request("b", mine)).Status.FlotillaCode);
@@ -158,7 +158,7 @@ public sealed class AdoptionTests
         Assert.False(invitee.Entered.IsCompleted);
         Assert.Equal(7ul, invitee.Adopt(Request("a", mine)).Message!.Incarnation);
         Assert.Equal(7ul, invitee.Adopt(Request("a", mine)).Message!.Incarnation);
-        Assert.Equal("other_cluster", invitee.Adopt(Request("a", Told("m", 2))).Status.FlotillaCode);
+        Assert.Equal("other_cluster", invitee.Adopt(Request("a", Reported("m", 2))).Status.FlotillaCode);
         Assert.Equal([mine.ClusterId], kept);
         Assert.Equal(new NodeId("caller"), await invitee.Entered);
     }
@@ -167,11 +167,11 @@ public sealed class AdoptionTests
     public void An_answer_that_can_not_be_kept_ends_the_node()
     {
         var invitee = new Operations.Joining.Invitee(new NodeId("a"), new Incarnation(7), _ => throw new IOException("the disk is full"));
-        Assert.Contains("the disk is full", invitee.Adopt(Request("a", Told("m", 1))).Status.Message, StringComparison.Ordinal);
+        Assert.Contains("the disk is full", invitee.Adopt(Request("a", Reported("m", 1))).Status.Message, StringComparison.Ordinal);
         Assert.True(invitee.Entered.IsFaulted);
     }
 
-    private static JoinAnswer Told(string node, int shards)
+    private static JoinAnswer Reported(string node, int shards)
     {
         Shards.ClusterMember[] members = [new(new NodeId(node), "h:1")];
         return new JoinAnswer(Shards.Genesis.Compute(members, shards, 3).ClusterId, members, shards, 3, 0, members);

@@ -160,8 +160,9 @@ public sealed class InsightTests
 
         Assert.Equal(new HotKey("app/ann/1", null, 2, 1, 2), Assert.Single((await TrafficAsync(http)).Keys));
         Assert.Equal(new PrefixSize("app/", null, 1, 10), Assert.Single((await SizesAsync(http)).Prefixes));
-        var told = await http.GetStringAsync("/traffic") + await http.GetStringAsync("/sizes") + await CallAsync(redis, "SLOWLOG GET -1");
-        Assert.DoesNotContain("bob", told, StringComparison.Ordinal);
+        var reported =
+            await http.GetStringAsync("/traffic") + await http.GetStringAsync("/sizes") + await CallAsync(redis, "SLOWLOG GET -1");
+        Assert.DoesNotContain("bob", reported, StringComparison.Ordinal);
         using var refused = await http.GetAsync("/sizes?prefix=app/bob/");
         Assert.Equal(HttpStatusCode.Forbidden, refused.StatusCode);
 

@@ -23,7 +23,8 @@ public sealed class LargestRecordTests
         await using (var log = await WatchLog.StartAsync(cluster[1].Watches))
         {
             await PutAsync(node: 0);
-            await Claim.WithinAsync(0.2, () => log.Events is [var told] && told.Value.Span.SequenceEqual(value), "whoever watches is told");
+            await Claim.WithinAsync(
+                0.2, () => log.Events is [var reported] && reported.Value.Span.SequenceEqual(value), "whoever watches is told");
         }
 
         foreach (var mode in new[] { ShardMode.Quorum, ShardMode.Raft })

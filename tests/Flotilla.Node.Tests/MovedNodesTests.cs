@@ -46,9 +46,9 @@ public sealed class MovedNodesTests
         // node. On the third node the other addresses lead nowhere.
         foreach (var (i, next) in All.Select(static i => (i, (i + 1) % 4)))
         {
-            string Told(int n) => n == i ? before[next].Rpc : n == next ? before[i].Rpc : i == 2 ? $"n1:{n + 1}" : before[n].Rpc;
+            string Advertised(int n) => n == i ? before[next].Rpc : n == next ? before[i].Rpc : i == 2 ? $"n1:{n + 1}" : before[n].Rpc;
             _cluster.Move(i, before[next].Address);
-            _cluster.Change(i, o => o with { InitialCluster = [.. All.Select(n => new ClusterMember(Id(n), Told(n)))], Join = null });
+            _cluster.Change(i, o => o with { InitialCluster = [.. All.Select(n => new ClusterMember(Id(n), Advertised(n)))], Join = null });
         }
 
         await ComeBackAsync();

@@ -40,8 +40,9 @@ public sealed class ReportTests
         var cluster = await SimulatedCluster.StartAsync(2, shards: 1, replicas: 2);
         await Claim.WithinAsync(
             6.5, // The size is measured every five seconds, and told every second.
-            () => Request(cluster[0].Reports).FirstOrDefault(static one => one.Name == SimulatedCluster.Id(1))?.Report.Latest is { } told
-                && told.MemoryResident > 0 && Math.Abs(told.DiskUsed - cluster[1].Host.Disk.UsedBytes) < 64 << 10,
+            () => Request(
+                cluster[0].Reports).FirstOrDefault(static one => one.Name == SimulatedCluster.Id(1))?.Report.Latest is { } reported
+                && reported.MemoryResident > 0 && Math.Abs(reported.DiskUsed - cluster[1].Host.Disk.UsedBytes) < 64 << 10,
             "it counts the preallocated log too");
     }
 

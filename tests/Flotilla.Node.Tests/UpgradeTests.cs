@@ -41,9 +41,9 @@ public sealed class UpgradeTests
         using var channel = new RpcChannel(node.Rpc);
         var request =
             new JoinRequestMessage(PeerFrame.ProtocolVersion, new NodeId("n9"), new Incarnation(5)) { Release = Release.BeforeLevels };
-        var told = await Assert.ThrowsAsync<RpcException>(
+        var reported = await Assert.ThrowsAsync<RpcException>(
             () => channel.UnaryAsync(JoinCodec.Path, JoinCodec.ToProto(request), Wire.Protos.JoinReply.Parser));
-        Assert.Contains("node n9 runs release 1.0.0", told.Status.Message, StringComparison.Ordinal);
+        Assert.Contains("node n9 runs release 1.0.0", reported.Status.Message, StringComparison.Ordinal);
 
         // The format of the data directory tells the level to releases that know nothing of levels.
         await Claim.WithinAsync(1.25, () => cluster.Log.Count(2208) == 3, "every node keeps the level");

@@ -24,8 +24,8 @@ public sealed class WatchTests
         Assert.Equal((ResultCode.Ok, ResultCode.Ok), (put.Code, deleted.Code));
         await cluster[0].Gateway.ExecuteAsync(Command.Put(Bytes("a/2"), Bytes("y"), ttlMs: 20), CallOptions.Default);
         await Claim.WithinAsync(0.1, () => log.Events.Count == 4, "put, delete, put, expire");
-        var told = log.Events.OrderBy(e => Text(e.Key), StringComparer.Ordinal).Select(e => $"{e.Kind} {Text(e.Key)}={Text(e.Value)}");
-        Assert.Equal("Put a/1=x, Delete a/1=, Put a/2=y, Expire a/2=", string.Join(", ", told));
+        var reported = log.Events.OrderBy(e => Text(e.Key), StringComparer.Ordinal).Select(e => $"{e.Kind} {Text(e.Key)}={Text(e.Value)}");
+        Assert.Equal("Put a/1=x, Delete a/1=, Put a/2=y, Expire a/2=", string.Join(", ", reported));
         Assert.All(log.Events.Where(e => e.Key.Span.SequenceEqual("a/1"u8)), e => Assert.Equal(put.Version, e.Version));
     }
 
@@ -59,9 +59,9 @@ public sealed class WatchTests
         await using var stream = await WatchLog.OpenAsync(cluster[1].Watches);
         await cluster[0].Gateway.WriteAsync("before", "1");
         await SwitchAsync(cluster, ShardMode.Quorum);
-        var told = new List<string>();
-        await EndsAsync(stream, told, WatchEnd.Mode);
-        Assert.Equal("before", Assert.Single(told));
+        var reported = new List<string>();
+        await EndsAsync(stream, reported, WatchEnd.Mode);
+        Assert.Equal("before", Assert.Single(reported));
         Assert.Equal(WatchOutcome.UnsupportedInMode, (await OpenAsync(cluster, stream.Cursor)).Outcome);
 
         // Of the writes during the register epoch, a watch delivers only the final value of each key.
@@ -151,10 +151,10 @@ public sealed class WatchTests
             await cluster[0].Gateway.WriteAsync($"k{i}", new string('x', 4000));
         }
 
-        var told = new List<string>();
-        await EndsAsync(stream, told, WatchEnd.Slow);
-        Assert.InRange(told.Count, 1, 100);
-        Assert.Equal(told.Select(static (_, i) => $"k{i}"), told, StringComparer.Ordinal);
+        var reported = new List<string>();
+        await EndsAsync(stream, reported, WatchEnd.Slow);
+        Assert.InRange(reported.Count, 1, 100);
+        Assert.Equal(reported.Select(static (_, i) => $"k{i}"), reported, StringComparer.Ordinal);
         Assert.Equal(WatchOutcome.Compacted, (await OpenAsync(cluster, stream.Cursor)).Outcome);
     }
 

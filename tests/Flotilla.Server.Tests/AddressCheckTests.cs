@@ -56,11 +56,11 @@ public sealed class AddressCheckTests
             DataDir = "unused",
             InitialCluster = members,
         };
-        var told = AddressCheck.IsAny(host) ? HostPort.Parse(members[0].Rpc) : options.Rpc;
+        var advertised = AddressCheck.IsAny(host) ? HostPort.Parse(members[0].Rpc) : options.Rpc;
         var check = new AddressCheck(loggers.CreateLogger("Flotilla.Node"), static (name, _) => Names.TryGetValue(name, out var address)
             ? Task.FromResult<IPAddress[]>([IPAddress.Parse(address)])
             : throw new SocketException((int)SocketError.HostNotFound));
-        await check.CheckAsync(options, told with { Port = 8001 }, told, TestContext.Current.CancellationToken);
+        await check.CheckAsync(options, advertised with { Port = 8001 }, advertised, TestContext.Current.CancellationToken);
         return output.ToString().Split('\n', StringSplitOptions.RemoveEmptyEntries);
     }
 }

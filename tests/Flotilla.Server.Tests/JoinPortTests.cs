@@ -19,7 +19,7 @@ public sealed class JoinPortTests
     [Fact, Slow]
     public async Task A_caller_that_takes_one_port_of_a_node_for_the_other_is_told_so()
     {
-        const string told = "it looks like the HTTP port of a node";
+        const string reported = "it looks like the HTTP port of a node";
         await using var cluster = await RealCluster.StartAsync(1, shards: 1);
         var node = cluster.Nodes[0];
         using var http = new HttpClient();
@@ -31,10 +31,10 @@ public sealed class JoinPortTests
             Assert.Contains($"HTTP is served at {node.Http}", await answer.Content.ReadAsStringAsync(Stop), StringComparison.Ordinal);
         }
 
-        Assert.Contains(told, await RefusalAsync(node.Http), StringComparison.Ordinal);
+        Assert.Contains(reported, await RefusalAsync(node.Http), StringComparison.Ordinal);
         var refused = await node.Changes.AddNodeAsync(new NodeId("n9"), node.Http, ShardChoice.All, TimeSpan.FromSeconds(30));
         Assert.Equal(ChangeCode.Unreachable, refused.Code);
-        Assert.Contains(told, refused.Detail, StringComparison.Ordinal);
+        Assert.Contains(reported, refused.Detail, StringComparison.Ordinal);
     }
 
     [Theory]

@@ -23,25 +23,25 @@ public sealed class LogKeyTests
 
         // During an epoch the executed write stays known. The other one is refused for good.
         Switch(fleet, ShardMode.Quorum);
-        Assert.Equal((first.Code, first.Version), Told(done));
-        Assert.Equal((ResultCode.KeyExpired, default), Told(lost));
+        Assert.Equal((first.Code, first.Version), Reported(done));
+        Assert.Equal((ResultCode.KeyExpired, default), Reported(lost));
 
         // The refusal also holds in the next stretch of the log, however late the attempt is.
         Switch(fleet, ShardMode.Raft);
-        Assert.Equal((first.Code, first.Version), Told(done));
-        Assert.Equal((ResultCode.KeyExpired, new Data.Version(1, 2, 0, 0)), Told(lost));
+        Assert.Equal((first.Code, first.Version), Reported(done));
+        Assert.Equal((ResultCode.KeyExpired, new Data.Version(1, 2, 0, 0)), Reported(lost));
         Assert.Equal("1", Text(fleet.Result(fleet.Get(fleet.Leader, "k")).Value));
 
         // A key of a future stretch is valid from now on, and its write is executed once.
         var early = Command.Put(B("k"), B("3")) with { WriteIdentity = new WriteIdentity.ByKey(B("flotilla:log:1.4:a")) };
-        var then = Told(early);
+        var then = Reported(early);
         Assert.Equal(ResultCode.Ok, then.Item1);
         Switch(fleet, ShardMode.Async);
         Switch(fleet, ShardMode.Raft);
-        Assert.Equal(then, Told(early));
+        Assert.Equal(then, Reported(early));
         Assert.Equal("3", Text(fleet.Result(fleet.Get(fleet.Leader, "k")).Value));
 
-        (ResultCode, Data.Version) Told(Command command)
+        (ResultCode, Data.Version) Reported(Command command)
         {
             var result = fleet.Result(fleet.Execute(fleet.Leader, command));
             return (result.Code, result.Version);

@@ -242,9 +242,9 @@ public sealed class SimulationTests
     {
         var silent = Simulation.Run(7, null, Short);
         using var transcript = new StringWriter { NewLine = "\n" };
-        var told = Simulation.Run(7, transcript, Short);
-        Assert.Equal(silent.Counts, told.Counts);
-        Assert.Equal(silent.History, told.History);
+        var reported = Simulation.Run(7, transcript, Short);
+        Assert.Equal(silent.Counts, reported.Counts);
+        Assert.Equal(silent.History, reported.History);
     }
 
     [Fact]

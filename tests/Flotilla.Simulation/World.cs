@@ -66,7 +66,7 @@ public sealed class World
             States,
             Reads,
             new OneVoteATerm(),
-            new NothingUnsyncedIsTold(),
+            new NothingUnsyncedIsReported(),
             new DiskKeepsItsWord(),
             new StalledDiskDoesNotLead(Scheduler, options.Replica.Raft, options.Nodes),
             new UncommittedIsBounded(options.Replica.Raft.MaxUncommittedBytes),
@@ -379,8 +379,8 @@ public sealed class World
         {
             if (receiver.Up && ReplicaOn(receiver, shard) is { } hosted)
             {
-                var told = MoveMessageCodec.Decode(bytes);
-                receiver.Post(hosted, (replica, _) => replica.Moves.Receive(told));
+                var reported = MoveMessageCodec.Decode(bytes);
+                receiver.Post(hosted, (replica, _) => replica.Moves.Receive(reported));
             }
         });
     }

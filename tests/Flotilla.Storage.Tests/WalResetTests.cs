@@ -70,12 +70,12 @@ public sealed class WalResetTests
                 wal.Sync();
                 var before = WalModel.Describe(wal, [G]);
                 disk.PowerOffAfter(operations);
-                var told = false;
+                var reported = false;
                 try
                 {
                     wal.Append(G, Reset(40, 3, new HardState(new Term(4), default, new LogIndex(40)), Workload.Entries(41, 4, 10, 40)));
                     wal.Sync();
-                    told = true;
+                    reported = true;
                     wal.Append(Other, Workload.Persist(Workload.Entries(1, 1, 40, 100)));
                     wal.Sync();
                     completed = true;
@@ -87,7 +87,7 @@ public sealed class WalResetTests
                 disk.Crash(seed);
                 using var again = Wal.Open(disk, Small);
                 var found = WalModel.Describe(again, [G]);
-                if (told || found != before)
+                if (reported || found != before)
                 {
                     var recovered = again.Recovered(G);
                     Assert.Equal(new LogBase(new LogIndex(40), new Term(3)), recovered.Base);

@@ -10,13 +10,13 @@ internal static class BenchRecords
     /// <summary>Deletes the records, also those of earlier runs with the same prefix. Reports a failure.</summary>
     public static async Task RemoveAsync(FlotillaClient client, KeyChooser keys, Action<string> say)
     {
-        var isTold = false;
+        var isReported = false;
         await foreach (var page in client.ScanAsync(keys.Prefix, PageSize))
         {
             var found = page.Document?.Items.Select(RecordBytes.KeyOf).Where(key => keys.IsOne(key)).ToList() ?? [];
-            if (!isTold && found.Count > 0)
+            if (!isReported && found.Count > 0)
             {
-                isTold = true;
+                isReported = true;
                 say("removing the records of the benchmark …");
             }
 

@@ -180,9 +180,9 @@ internal sealed class StatusCommand : CliCommand
         var rows = overview.Shards.SelectMany(
             static s => s.Moves.Select(move => (From: IsOut(move) ? s.Id : move.Shard, To: IsOut(move) ? move.Shard : s.Id, Move: move)))
             .ToList();
-        var told = rows.Where(static r => IsOut(r.Move)).Select(static r => (r.From, r.To)).ToHashSet();
+        var reported = rows.Where(static r => IsOut(r.Move)).Select(static r => (r.From, r.To)).ToHashSet();
         foreach (var (from, to, move) in rows
-            .Where(r => IsOut(r.Move) || !told.Contains((r.From, r.To)))
+            .Where(r => IsOut(r.Move) || !reported.Contains((r.From, r.To)))
             .OrderBy(static r => (r.From, r.To)))
         {
             grid.Add(

@@ -150,14 +150,14 @@ internal sealed class DevCluster(
     /// <summary>Watches the processes until told to stop (returns true) or until no node is left.</summary>
     public async Task<bool> WatchAsync(CancellationToken stop)
     {
-        var told = new HashSet<ChildProcess>();
+        var reported = new HashSet<ChildProcess>();
         var stopped = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         await using var registration = stop.Register(() => stopped.TrySetResult());
         var byHand = new List<ByHand>();
         var change = _changed.WaitAsync(CancellationToken.None);
         while (true)
         {
-            var alive = Children.Where(child => !told.Contains(child)).ToList();
+            var alive = Children.Where(child => !reported.Contains(child)).ToList();
             _ = await Task.WhenAny(alive.Select(c => (Task)c.Ended).Append(stopped.Task).Append(change));
             if (stopped.Task.IsCompleted)
             {
@@ -172,7 +172,7 @@ internal sealed class DevCluster(
 
             foreach (var gone in alive.Where(c => c.Ended.IsCompleted).ToList())
             {
-                _ = told.Add(gone);
+                _ = reported.Add(gone);
                 _ = alive.Remove(gone);
                 lock (_gate)
                 {

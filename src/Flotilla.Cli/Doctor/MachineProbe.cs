@@ -106,10 +106,10 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
     {
         var log = new KeptLog();
         var own = node.Enters ? node.Rpc : HostPort.Parse(node.InitialCluster.First(member => member.Node == node.NodeId).Rpc);
-        await new AddressCheck(log, ResolveAsync).CheckAsync(node, Told(node.Http), Told(node.Rpc), stop);
+        await new AddressCheck(log, ResolveAsync).CheckAsync(node, Advertised(node.Http), Advertised(node.Rpc), stop);
         return log.Lines;
 
-        HostPort Told(HostPort listen) => AddressCheck.IsAny(listen.Host) ? listen with { Host = own.Host } : listen;
+        HostPort Advertised(HostPort listen) => AddressCheck.IsAny(listen.Host) ? listen with { Host = own.Host } : listen;
     }
 
     private sealed class KeptLog : ILogger

@@ -18,7 +18,7 @@ internal static class ModeAtStart
         using var client = new FlotillaClient(options with { ReadAttemptTimeout = TimeSpan.FromSeconds(5) });
         try
         {
-            for (var isTold = false; ; await Task.Delay(Pause, options.TimeProvider, stop))
+            for (var isReported = false; ; await Task.Delay(Pause, options.TimeProvider, stop))
             {
                 var (outcome, config, error) = await client.ConfigAsync(stop);
                 if (RefusedException.IsRefusal(outcome, error))
@@ -37,9 +37,9 @@ internal static class ModeAtStart
                     return;
                 }
 
-                if (!isTold)
+                if (!isReported)
                 {
-                    isTold = true;
+                    isReported = true;
                     await log.WriteLineAsync($"The cluster is in mode {other.Mode}: it is switched to {mode}.");
                 }
 

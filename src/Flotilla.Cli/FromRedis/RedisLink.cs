@@ -180,9 +180,9 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         await ExchangeAsync(commands, isOptional: false);
 
         // Without a run_id, any new connection may be to another run.
-        var told = Field((await ExchangeAsync([Command("INFO server")], isOptional: true))[0], "run_id");
-        RunId = RunId is "" || RunId == told ? told ?? Guid.NewGuid().ToString()
-            : throw new CopyException($"Redis at {Address} {(told is null ? "may have" : "has")} restarted", ExitCode.Unavailable)
+        var reported = Field((await ExchangeAsync([Command("INFO server")], isOptional: true))[0], "run_id");
+        RunId = RunId is "" || RunId == reported ? reported ?? Guid.NewGuid().ToString()
+            : throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", ExitCode.Unavailable)
             {
                 IsRestart = true,
             };

@@ -13,13 +13,13 @@ internal sealed class TypeNotice(Shell shell)
     public const string OnlySummary =
         "has only the type and size of a Redis collection, not its elements; `flotilla backup` and `restore` copy those";
 
-    private readonly HashSet<string> _told = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _reported = new(StringComparer.Ordinal);
 
     /// <summary>Notes that the value of a record is printed without its type, which is null for a string.</summary>
     /// <remarks>The warning calls the record by <paramref name="name"/>, which is its key if the output has one.</remarks>
     public void Printed(ReadOnlySpan<byte> name, string? type)
     {
-        if (type is null || !_told.Add(type))
+        if (type is null || !_reported.Add(type))
         {
             return;
         }

@@ -84,7 +84,7 @@ internal sealed record ClusterOverview(
                         Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
                     },
                     answers.SelectMany(static a => a.Raft?.Shards ?? []),
-                    answers.SelectMany(static a => ToldBy(a.Raft?.Problems, a.Raft?.Warnings))
+                    answers.SelectMany(static a => ReportedBy(a.Raft?.Problems, a.Raft?.Warnings))
                         .Concat(answers.Any(a => a.Raft?.Node == cluster.Node) ? [] : ClusterProblems.WarningsOf(cluster))
                         .Concat(waitsForSlowNodes ? answers.Select(static a => a.Problem).OfType<StatusProblem>() : []),
                     answers.SelectMany(static a => (a.Raft?.Silent ?? []).Select(silent => (a.Node.Id, silent)))
@@ -95,7 +95,7 @@ internal sealed record ClusterOverview(
     }
 
     // Earlier releases tell no commands.
-    private static IEnumerable<StatusProblem> ToldBy(IReadOnlyList<StatusProblem>? problems, IReadOnlyList<string>? warnings) =>
+    private static IEnumerable<StatusProblem> ReportedBy(IReadOnlyList<StatusProblem>? problems, IReadOnlyList<string>? warnings) =>
         problems ?? (warnings ?? []).Select(static text => new StatusProblem(StatusProblem.Warning, text));
 
     // Ignore a removed replica: its data is still on the node, but it belongs to no shard.

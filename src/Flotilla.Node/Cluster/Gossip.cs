@@ -105,7 +105,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     }
 
     /// <summary>The digest of the ring that a shard's leader has published; 0 if none has. The shard's log does not contain it.</summary>
-    public ulong RingToldBy(ShardKey key)
+    public ulong RingReportedBy(ShardKey key)
     {
         lock (_gate)
         {

@@ -119,7 +119,7 @@ public static class ClusterFormer
     /// </summary>
     private static async Task<JoinAnswer> KnownAsync(IReadOnlyList<HostPort> members, TextWriter log, CancellationToken stop)
     {
-        for (var isTold = false; ; isTold = true)
+        for (var isReported = false; ; isReported = true)
         {
             var reasons = new List<string>();
             foreach (var rpc in members)
@@ -133,7 +133,7 @@ public static class ClusterFormer
                 reasons.Add($"{rpc}: {attempt.Reason}");
             }
 
-            if (!isTold)
+            if (!isReported)
             {
                 await log.WriteLineAsync($"Waiting for the cluster that some workers have already: {string.Join("; ", reasons)}");
             }
@@ -159,7 +159,7 @@ public static class ClusterFormer
     private static async Task<List<(NodeProbe NodeProbe, HostPort Rpc)>> FindAsync(
         IReadOnlyList<(HostPort Rpc, HostPort Http)> workers, TextWriter log, CancellationToken stop)
     {
-        var told = new HashSet<HostPort>();
+        var reported = new HashSet<HostPort>();
         while (true)
         {
             var visits = await Task.WhenAll(workers.Select(static worker => NodeProbe.ProbeAsync(worker.Http)));
@@ -170,7 +170,7 @@ public static class ClusterFormer
                 {
                     found.Add((visit, workers[i].Rpc));
                 }
-                else if (told.Add(workers[i].Rpc))
+                else if (reported.Add(workers[i].Rpc))
                 {
                     await log.WriteLineAsync(
                         $"Waiting for the worker at {workers[i].Rpc}, which is asked over HTTP at {workers[i].Http}: {visits[i].Reason}");
@@ -224,7 +224,7 @@ public static class ClusterFormer
 
     private static async Task TellAsync(Inviter inviter, NodeProbe visit, HostPort rpc, TextWriter log, CancellationToken stop)
     {
-        for (var isTold = false; ; isTold = true)
+        for (var isReported = false; ; isReported = true)
         {
             var adoption = await inviter.TellAsync(visit.Node, rpc.ToString(), Timeout);
             switch (adoption?.Code)
@@ -236,7 +236,7 @@ public static class ClusterFormer
                         $"Worker {visit.Node}: {adoption.Detail}. The others are named in the same order and number each time; "
                             + "one more is added with: flotilla add-node NAME HOST:PORT.");
                 default:
-                    if (!isTold)
+                    if (!isReported)
                     {
                         await log.WriteLineAsync(
                             $"Telling worker {visit.Node} at {rpc} of the cluster, again and again: {adoption?.Detail ?? "no answer"}");

@@ -101,7 +101,7 @@ internal sealed class Gateway : IGateway, IDisposable
 
             return call.Outcome.Result.Reason is Reason.Conflict
                 ? await ReadInLogAsync(command, options, began)
-                : ToAnswer(in command, began, ToldOf(in command, in call.Outcome, options), options);
+                : ToAnswer(in command, began, ResponseFor(in command, in call.Outcome, options), options);
         }
         catch (Exception e)
         {
@@ -249,7 +249,7 @@ internal sealed class Gateway : IGateway, IDisposable
         {
             var (index, slot, name) = run.Part[i];
             var command = run.Commands[index] with { WriteIdentity = name };
-            var outcome = ToldOf(in command, in batch.OutcomeOf(i), run.Options);
+            var outcome = ResponseFor(in command, in batch.OutcomeOf(i), run.Options);
             if (outcome.Code == ResultCode.Ok && !command.IsRead)
             {
                 FreeLongResult(in command, in outcome);
@@ -280,7 +280,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private async Task<Answer> TransactAsync(Command request, CallOptions options, Instant began)
     {
         var outcome = await Coordinator.RunAsync(request, options, DeadlineOf(began, options));
-        return ToAnswer(in request, began, ToldOf(in request, in outcome, options), options);
+        return ToAnswer(in request, began, ResponseFor(in request, in outcome, options), options);
     }
 
     // Redis commands that only read have met a lock. As writes they wait in its line.
@@ -354,7 +354,7 @@ internal sealed class Gateway : IGateway, IDisposable
         began.PlusMs(options.TimeoutMs > 0 ? options.TimeoutMs : _defaultTimeout.TotalMilliseconds);
 
     // The answer for the client after a call was executed.
-    private Outcome ToldOf(in Command command, in Outcome outcome, CallOptions options) =>
+    private Outcome ResponseFor(in Command command, in Outcome outcome, CallOptions options) =>
         !command.IsRead ? IssuedKeys.Answer(in command, in outcome, options.IsRetry, Clock)
         : options.MustBeLinearizable && outcome is { Mode: ShardMode.Async, Code: ResultCode.Ok or ResultCode.NotFound }
             ? Outcome.Of(ResultCode.UnsupportedInMode, OnlyStale, outcome.Leader) with { Mode = outcome.Mode }

@@ -39,9 +39,9 @@ internal sealed partial class PeerSession : IPublicationStream
     private volatile int _memoryPercent;
     private long _memoryBudget;
     private long _diskRoom = long.MaxValue;
-    private long _toldRoom;
-    private int _toldPercent;
-    private int _toldLateness;
+    private long _reportedRoom;
+    private int _reportedPercent;
+    private int _reportedLateness;
 
     private volatile int _lateness;
 
@@ -178,12 +178,12 @@ internal sealed partial class PeerSession : IPublicationStream
     {
         lock (_gate)
         {
-            if (_closed || (_toldPercent == percent && Math.Abs(diskRoom - _toldRoom) <= diskRoom / 32))
+            if (_closed || (_reportedPercent == percent && Math.Abs(diskRoom - _reportedRoom) <= diskRoom / 32))
             {
                 return;
             }
 
-            (_toldPercent, _toldRoom) = (percent, diskRoom);
+            (_reportedPercent, _reportedRoom) = (percent, diskRoom);
             _queue.SetRoom(percent, budget, diskRoom);
         }
 
@@ -439,10 +439,10 @@ internal sealed partial class PeerSession : IPublicationStream
                 _signal.Set(); // This task sends the rest next.
             }
 
-            if (_events.LatenessMs is var late && late != _toldLateness)
+            if (_events.LatenessMs is var late && late != _reportedLateness)
             {
                 frame.LatenessMs = (uint)Math.Max(1, late);
-                _toldLateness = late;
+                _reportedLateness = late;
             }
 
             frame.ClockMs = frame.Pong > 0 ? (ulong)NodeClock.Read().WallMs : 0;

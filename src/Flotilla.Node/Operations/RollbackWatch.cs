@@ -46,7 +46,7 @@ internal sealed class RollbackWatch(
     private volatile bool _isDue;
     private volatile string? _reason = files.Reason;
     private volatile string? _obstacle;
-    private bool _hasTold;
+    private bool _hasReported;
     private int _foreignChecks;
 
     /// <summary>The problem, for an operator; null if there is none.</summary>
@@ -152,12 +152,12 @@ internal sealed class RollbackWatch(
             TryMark(reason, hasLeft: false);
         }
 
-        if (_hasTold)
+        if (_hasReported)
         {
             return;
         }
 
-        _hasTold = true;
+        _hasReported = true;
         cluster.SetReluctance(Reluctance.IsUnfit, true);
         gossip.Announce();
         log.DirectoryIsUnfit(self, reason);

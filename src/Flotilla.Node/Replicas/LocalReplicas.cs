@@ -240,7 +240,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _heard.Hear(from.Node, new Pulse(from.Incarnation, from.BootNumber, loop), NodeClock.Now);
 
     /// <summary>Another node says how late it reacts.</summary>
-    public void HearLateness(Hello from, int ms) => _lateness.Told(from.Node, ms);
+    public void HearLateness(Hello from, int ms) => _lateness.Record(from.Node, ms);
 
     /// <summary>A message about a move has arrived.</summary>
     public void Receive(in MoveEnvelope envelope) => _courier.Receive(envelope);

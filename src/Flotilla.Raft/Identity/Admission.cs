@@ -126,7 +126,7 @@ internal sealed class Admission
     public (bool Empty, Incarnation Stored) Answer(NodeId requester, Incarnation incarnation)
     {
         return _known.TryGetValue(requester, out var known)
-            ? (known.Incarnation == incarnation && known.ToldEmpty, known.Incarnation)
+            ? (known.Incarnation == incarnation && known.ReportedEmpty, known.Incarnation)
             : default;
     }
 

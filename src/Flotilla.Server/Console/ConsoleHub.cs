@@ -23,7 +23,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
     private const int AnswerMs = 150;
 
     private readonly Lock _gate = new();
-    private TaskCompletionSource _told = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private TaskCompletionSource _reported = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private IReadOnlyList<Section> _sections = [];
     private int _pages;
     private bool _isRunning;
@@ -57,7 +57,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                 IReadOnlyList<Section> sections;
                 lock (_gate)
                 {
-                    (next, sections) = (_told.Task, _sections);
+                    (next, sections) = (_reported.Task, _sections);
                 }
 
                 foreach (var section in sections.Where(section => seen.GetValueOrDefault(section.Name) != section.Version))
@@ -66,15 +66,15 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                     Write(output, section.Name, section.Json);
                 }
 
-                var told = reports.All;
-                var names = string.Join(' ', told.Select(static process => process.Name).Order());
+                var reported = reports.All;
+                var names = string.Join(' ', reported.Select(static process => process.Name).Order());
                 if (names != known)
                 {
                     known = names;
                     Write(
                         output, "past",
                         JsonSerializer.SerializeToUtf8Bytes(
-                            ConsoleSections.Past(gateway.View, told, Now), ConsoleJson.Default.PastSection));
+                            ConsoleSections.Past(gateway.View, reported, Now), ConsoleJson.Default.PastSection));
                 }
 
                 if ((await output.FlushAsync(CancellationToken.None)).IsCompleted)
@@ -140,20 +140,20 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
 
     private void Make()
     {
-        var (view, told, now) = (gateway.View, reports.All, Now);
+        var (view, reported, now) = (gateway.View, reports.All, Now);
         Section[] sections =
         [
-            Of("cluster", ConsoleSections.Cluster(view, told), ConsoleJson.Default.ClusterSection),
+            Of("cluster", ConsoleSections.Cluster(view, reported), ConsoleJson.Default.ClusterSection),
             Of("ring", ConsoleSections.Ring(view), ConsoleJson.Default.RingSection),
-            Of("replicas", ConsoleSections.Replicas(told), ConsoleJson.Default.IReadOnlyListReplicaPart),
-            Of("numbers", ConsoleSections.Numbers(view, told, now), ConsoleJson.Default.NumbersSection),
-            Of("timeline", ConsoleSections.Timeline(told), ConsoleJson.Default.IReadOnlyListIncidentPart),
+            Of("replicas", ConsoleSections.Replicas(reported), ConsoleJson.Default.IReadOnlyListReplicaPart),
+            Of("numbers", ConsoleSections.Numbers(view, reported, now), ConsoleJson.Default.NumbersSection),
+            Of("timeline", ConsoleSections.Timeline(reported), ConsoleJson.Default.IReadOnlyListIncidentPart),
         ];
         lock (_gate)
         {
             _sections = sections;
-            _told.SetResult();
-            _told = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            _reported.SetResult();
+            _reported = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         }
     }
 

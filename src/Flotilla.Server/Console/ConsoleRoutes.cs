@@ -147,17 +147,17 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
 
     private Task Preview(HttpExchange exchange, RequestTarget target)
     {
-        var (view, told) = (served.Gateway.View, served.Reports?.All ?? []);
+        var (view, reported) = (served.Gateway.View, served.Reports?.All ?? []);
         if (target.Query.StartsWith("remove=") && int.TryParse(
             target.Query["remove=".Length..], NumberStyles.None, CultureInfo.InvariantCulture, out var shard))
         {
-            return ShardPreview.OfRemoving(view, told, new ShardId(shard)) is { } preview
+            return ShardPreview.OfRemoving(view, reported, new ShardId(shard)) is { } preview
                 ? exchange.Send(200, preview, ConsoleJson.Default.PreviewPart)
                 : exchange.Fail(Problems.BadRequest, $"Shard {shard} can't be removed: there is no such shard, or no other one.");
         }
 
         return target.Query.StartsWith("add=")
-            ? exchange.Send(200, ShardPreview.OfAdding(view, told), ConsoleJson.Default.PreviewPart)
+            ? exchange.Send(200, ShardPreview.OfAdding(view, reported), ConsoleJson.Default.PreviewPart)
             : exchange.Fail(Problems.BadRequest, "Ask for /console/preview?add=1 or /console/preview?remove=SHARD.");
     }
 

@@ -181,7 +181,7 @@ internal static class ConsoleSections
     {
         var all = reports.SelectMany(
             static process => process.Report.Incidents.Select(incident => (Teller: process.Name, Incident: incident)))
-            .OrderBy(static told => told.Incident.TimeMs);
+            .OrderBy(static reported => reported.Incident.TimeMs);
         var groups = new List<(Incident First, HashSet<NodeId> Tellers)>();
         var newest = new Dictionary<(IncidentKind, NodeId, ShardId, string), int>();
         foreach (var (teller, incident) in all)

@@ -17,20 +17,20 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
     /// <summary>Asks every node. Answers when all live nodes have answered, at the latest after a second.</summary>
     public async Task Report(HttpExchange exchange)
     {
-        if (reports is not { } told)
+        if (reports is not { } reported)
         {
             await exchange.Fail(Problems.NotJoined);
             return;
         }
 
         var requested = Machine.Current.GetTimestamp();
-        told.Request();
-        while (Machine.Current.GetElapsedTime(requested).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(told.All, ms))
+        reported.Request();
+        while (Machine.Current.GetElapsedTime(requested).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(reported.All, ms))
         {
             await Machine.Current.Delay(PollIntervalMs);
         }
 
-        var (view, all, now) = (gateway.View, told.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
+        var (view, all, now) = (gateway.View, reported.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
         exchange.ResponseHeaders.CacheControl = "no-store";
         var report = new ReportSection(
             now,
@@ -57,14 +57,14 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
             return;
         }
 
-        if (reports is not { } told)
+        if (reports is not { } reported)
         {
             await exchange.Fail(Problems.NotJoined);
             return;
         }
 
         var incident = new Incident(Machine.Current.GetUtcNow().ToUnixTimeMilliseconds(), IncidentKind.Scale, text);
-        told.Tell(incident);
+        reported.Tell(incident);
         await exchange.Send(200, ConsoleSections.Of(incident), ConsoleJson.Default.IncidentPart);
     }
 

@@ -38,9 +38,9 @@ internal static class QuotaSums
         var documents = quotas.ConvertAll(quota =>
         {
             var expected = shards.Where(shard => HasShare(shard, quota)).Select(static shard => shard.Shard.Value).ToHashSet();
-            var told = byPrefix[quota.Prefix].Where(share => expected.Remove(share.Shard)).ToList();
+            var reported = byPrefix[quota.Prefix].Where(share => expected.Remove(share.Shard)).ToList();
             missing.UnionWith(expected);
-            return Sum(quota, told) with { Counted = expected.Count == 0 && !told.Exists(static share => share.IsCounting) };
+            return Sum(quota, reported) with { Counted = expected.Count == 0 && !reported.Exists(static share => share.IsCounting) };
         });
         List<string> warnings = [];
         if (missing.Count > 0)

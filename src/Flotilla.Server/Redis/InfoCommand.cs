@@ -146,8 +146,8 @@ internal static class InfoCommand
             }
 
             await Machine.Current.Delay(polls == 0 ? 0 : ReportPollIntervalMs);
-            var told = reports.All;
-            counts = [.. counts.Zip(shards, (known, shard) => known ?? CountOf(shard.Shard, told))];
+            var reported = reports.All;
+            counts = [.. counts.Zip(shards, (known, shard) => known ?? CountOf(shard.Shard, reported))];
         }
 
         var sharded = new RecordCount(counts.Sum(static one => one!.Keys), counts.Sum(static one => one!.Expiring), Bytes: 0);

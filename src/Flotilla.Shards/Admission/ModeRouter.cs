@@ -181,9 +181,9 @@ internal sealed class ModeRouter(
         {
             held.Remove(waiting);
             var call = waiting.Call;
-            if (RefusalAfterConfirmation(call) is { } told)
+            if (RefusalAfterConfirmation(call) is { } reported)
             {
-                Output.Answer(call, told);
+                Output.Answer(call, reported);
             }
             else
             {

@@ -121,7 +121,7 @@ public sealed class BatchWriter
             var name = Encoding.UTF8.GetBytes(peer.Peer.Value ?? "", rest[16..]);
             BinaryPrimitives.WriteUInt64LittleEndian(rest, peer.Incarnation.Value);
             BinaryPrimitives.WriteInt32LittleEndian(rest[8..], name);
-            rest[12] = peer.ToldEmpty ? (byte)1 : (byte)0;
+            rest[12] = peer.ReportedEmpty ? (byte)1 : (byte)0;
             rest = rest[(16 + name)..];
         }
 

@@ -278,7 +278,8 @@ internal static class MessageCodec
         foreach (var known in message.Known)
         {
             proto.Known.Add(
-                new Proto.KnownPeer { Peer = known.Peer.Value, Incarnation = known.Incarnation.Value, ToldEmpty = known.ToldEmpty });
+                new Proto.KnownPeer { Peer = known.Peer.Value, Incarnation = known.Incarnation.Value, ReportedEmpty =
+                    known.ReportedEmpty });
         }
 
         return proto;
@@ -291,7 +292,7 @@ internal static class MessageCodec
         {
             var peer = proto.Known[i];
             Check.That(peer.Incarnation != 0, "a known peer has no incarnation");
-            known[i] = new KnownPeer(Check.Node(peer.Peer), new Incarnation(peer.Incarnation), peer.ToldEmpty);
+            known[i] = new KnownPeer(Check.Node(peer.Peer), new Incarnation(peer.Incarnation), peer.ReportedEmpty);
         }
 
         return new RequestVoteReply(term, proto.PreVote, proto.Granted, known);

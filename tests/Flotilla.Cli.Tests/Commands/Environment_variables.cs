@@ -20,10 +20,10 @@ public sealed class Environment_variables
 
         // An earlier release has started here with the same variable.
         await File.WriteAllTextAsync(Path.Combine(data, "identity.json"), "{}", TestContext.Current.CancellationToken);
-        var told = await Terminal.RunAsync(arguments, new Env { [name] = value });
-        Assert.NotNull(told.Node);
+        var reported = await Terminal.RunAsync(arguments, new Env { [name] = value });
+        Assert.NotNull(reported.Node);
         Assert.Contains(
-            $"{name} has no effect, since there is no such setting; did you mean '{meant}'?", told.Err, StringComparison.Ordinal);
+            $"{name} has no effect, since there is no such setting; did you mean '{meant}'?", reported.Err, StringComparison.Ordinal);
     }
 
     [Fact]

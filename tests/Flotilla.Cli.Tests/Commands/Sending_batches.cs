@@ -88,7 +88,7 @@ public sealed class Sending_batches
     [InlineData("put", 503, 1, "1 of 3 commands was not done (command 2: no leader (no_quorum)); the others stand.\n")]
     [InlineData("put", 504, 6, "1 of 3 commands may or may not have been done (command 2: no leader (no_quorum)); the others stand.\n")]
     [InlineData("get", 503, 5, "unavailable: no leader. Nothing was written. (no_quorum)\n")]
-    public async Task What_was_not_done_is_named_if_others_were_written(string op, int status, int exit, string told)
+    public async Task What_was_not_done_is_named_if_others_were_written(string op, int status, int exit, string reported)
     {
         await using var server = await NodeProxy.StartAsync();
         server.Set("a", "1"u8.ToArray());
@@ -97,7 +97,7 @@ public sealed class Sending_batches
         env["FLOTILLA_TIMEOUT"] = "4s";
         var other = op == "put" ? """{"op":"put","key":"a","value":"2"}""" : """{"op":"get","key":"a"}""";
         var result = await Terminal.RunAsync(["batch", "-"], env, $$"""{{other}} {"op":"put","key":"b","value":"2"} {{other}}""");
-        Assert.Equal((exit, told), (result.Exit, result.Err));
+        Assert.Equal((exit, reported), (result.Exit, result.Err));
     }
 
     [Theory]

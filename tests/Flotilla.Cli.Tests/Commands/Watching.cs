@@ -34,9 +34,9 @@ public sealed class Watching
         await Terminal.RunAsync(["put", "a/last", "1"], cluster.Env);
         await cluster.Nodes.RunAsync(static nodes => nodes[0].StopAsync());
         await Terminal.RunAsync(["del", "a/last"], cluster.Env);
-        var told = (await gone).Out.Split('\n');
-        Assert.StartsWith("put\ta/last\t1\t", told[0], StringComparison.Ordinal);
-        Assert.StartsWith("delete\ta/last\t\t", told[1], StringComparison.Ordinal);
+        var reported = (await gone).Out.Split('\n');
+        Assert.StartsWith("put\ta/last\t1\t", reported[0], StringComparison.Ordinal);
+        Assert.StartsWith("delete\ta/last\t\t", reported[1], StringComparison.Ordinal);
     }
 
     [Fact]

@@ -112,16 +112,16 @@ public sealed class Judging
     [Fact]
     public void The_metrics_of_a_node()
     {
-        Finds("", Status, Told(Metrics));
-        Finds("warning sync", Status, Told($"{Metrics},wal_sync_seconds_sum 11"));
-        Finds("unchecked sync", Status, Told($"{Metrics},wal_sync_seconds_count 9"));
-        Finds("bad disk", Status, Told($"{Metrics},disk_free_bytes 99"));
-        Finds("warning memory", Status, Told($"{Metrics},memory_used_bytes 86"));
-        Finds("warning certificates", Status, Told(Metrics) with { Node = First with { Http = $"{Address}" } });
-        Finds("warning addresses", Status, Told("") with { Failure = "no answer" });
-        Finds("unchecked disk, unchecked memory, unchecked sync", Status, Told(""));
+        Finds("", Status, Reported(Metrics));
+        Finds("warning sync", Status, Reported($"{Metrics},wal_sync_seconds_sum 11"));
+        Finds("unchecked sync", Status, Reported($"{Metrics},wal_sync_seconds_count 9"));
+        Finds("bad disk", Status, Reported($"{Metrics},disk_free_bytes 99"));
+        Finds("warning memory", Status, Reported($"{Metrics},memory_used_bytes 86"));
+        Finds("warning certificates", Status, Reported(Metrics) with { Node = First with { Http = $"{Address}" } });
+        Finds("warning addresses", Status, Reported("") with { Failure = "no answer" });
+        Finds("unchecked disk, unchecked memory, unchecked sync", Status, Reported(""));
 
-        static NodeFacts Told(string metrics) =>
+        static NodeFacts Reported(string metrics) =>
             new(First, ClusterProbe.MetricsIn(string.Concat(metrics.Split(',').Select(static line => $"flotilla_{line}\n"))));
     }
 

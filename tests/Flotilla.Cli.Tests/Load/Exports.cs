@@ -78,12 +78,12 @@ public sealed class Exports
         "1 records: they had a lease in etcd")]
     [InlineData("{\"db\":3,\"key\":\"a\",\"ttl\":-1,\"type\":\"string\",\"value\":\"1\"}",
         "1 records: they were not in database 0 of Redis")]
-    public async Task What_an_export_lacks_or_loses_is_told(string text, string told)
+    public async Task What_an_export_lacks_or_loses_is_told(string text, string reported)
     {
         await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a.json", text);
         Assert.Equal(("1", 0), (server.Get("a"), result.Exit));
-        Assert.Contains(told, result.Err, StringComparison.Ordinal);
+        Assert.Contains(reported, result.Err, StringComparison.Ordinal);
     }
 
     [Theory]
@@ -120,13 +120,13 @@ public sealed class Exports
     [InlineData("# made by export.py, \"v2\n#\nkey,value\na,1\nb,2\n", "line 2: '#'")]
     [InlineData("Item,,Price,\nkey,name,value,unit\na,x,1,EUR\nb,y,2,EUR\n", "line 1: 'Item,,Price,'")]
     [InlineData("Stock\r\n\r\n,,\r\nkey\tvalue\r\na\t1\r\nb\t2\r\n", "'Stock'")]
-    public async Task What_stands_above_the_names_of_columns_is_passed_over_and_told(string text, string told)
+    public async Task What_stands_above_the_names_of_columns_is_passed_over_and_told(string text, string reported)
     {
         await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a.csv", text);
         Assert.Equal(("1", "2", 2), (server.Get("a"), server.Get("b"), server.Count));
         Assert.Contains("what stands above the names of the columns was passed over (", result.Err, StringComparison.Ordinal);
-        Assert.Contains(told, result.Err, StringComparison.Ordinal);
+        Assert.Contains(reported, result.Err, StringComparison.Ordinal);
     }
 
     [Fact]

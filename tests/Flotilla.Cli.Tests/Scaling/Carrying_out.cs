@@ -70,12 +70,12 @@ public sealed class Carrying_out
     public async Task The_command_is_told_which_node_was_removed()
     {
         Needs.Linux();
-        var told = Path.Combine(Terminal.TempDir(), "told");
-        var fleet = new CommandFleet($"echo \"$FLOTILLA_REMOVED of $FLOTILLA_NODES\" >>'{told}';:", TextWriter.Null, new ManualClock());
+        var reported = Path.Combine(Terminal.TempDir(), "told");
+        var fleet = new CommandFleet($"echo \"$FLOTILLA_REMOVED of $FLOTILLA_NODES\" >>'{reported}';:", TextWriter.Null, new ManualClock());
         var stop = TestContext.Current.CancellationToken;
         Assert.Null(await fleet.EndAsync(new NodeInfo("n5", null, 0, 0), 4, stop));
         Assert.Null(await fleet.StartAsync(5, new ClusterInfo(0, [], [], 1, []), stop));
-        Assert.Equal("n5 of 4\n of 5\n", await File.ReadAllTextAsync(told, stop));
+        Assert.Equal("n5 of 4\n of 5\n", await File.ReadAllTextAsync(reported, stop));
     }
 
     [Fact]

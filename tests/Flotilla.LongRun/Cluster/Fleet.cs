@@ -60,13 +60,13 @@ internal sealed class Fleet(string program, string work, string results, Journal
     /// <summary>Waits until no node knows of a problem, and nothing is being copied. Says every 20 s what it waits for.</summary>
     public Task HealedAsync()
     {
-        var told = journal.Elapsed;
+        var reported = journal.Elapsed;
         return Claim.WithinAsync(TimeSpan.FromMinutes(15), async () =>
         {
             var obstacle = await ObstacleAsync();
-            if (obstacle is not null && journal.Elapsed - told >= TimeSpan.FromSeconds(20))
+            if (obstacle is not null && journal.Elapsed - reported >= TimeSpan.FromSeconds(20))
             {
-                told = journal.Elapsed;
+                reported = journal.Elapsed;
                 journal.Say($"  not healed yet, {obstacle}");
             }
 

@@ -71,7 +71,7 @@ internal static class Text
         if (persist.Identity is { } identity)
         {
             parts.Add($"{(identity.Admitted ? "admitted" : "not admitted")} knows "
-                + $"{string.Join(' ', identity.Known.Select(k => $"{k.Peer}={k.Incarnation}{(k.ToldEmpty ? "(told empty)" : "")}"))}");
+                + $"{string.Join(' ', identity.Known.Select(k => $"{k.Peer}={k.Incarnation}{(k.ReportedEmpty ? "(told empty)" : "")}"))}");
         }
 
         if (persist.ResetTo is { } reset)

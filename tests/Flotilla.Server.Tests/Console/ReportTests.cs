@@ -30,8 +30,8 @@ public sealed class ReportTests
         var reports = new FakeReports();
         await using var door = await StartAsync(reports);
         const string Text = "5 nodes & 5 shards: <b>too many</b> requests";
-        var told = await door.SendAsync("POST", $"/console/scale?text={Uri.EscapeDataString(Text)}");
-        Assert.Equal((200, "scale", Text), (told.Status, told.Of("kind"), told.Of("text")));
+        var reported = await door.SendAsync("POST", $"/console/scale?text={Uri.EscapeDataString(Text)}");
+        Assert.Equal((200, "scale", Text), (reported.Status, reported.Of("kind"), reported.Of("text")));
         var shown = Assert.Single((await door.GetAsync("/console/report")).Json.GetProperty("timeline").EnumerateArray().ToArray());
         Assert.Equal(Text, shown.GetProperty("text").GetString());
     }
@@ -47,7 +47,7 @@ public sealed class ReportTests
         await using var door = await StartAsync(reports);
         var target = "/console/scale" + query.Replace("LONG", new string('x', 1001), StringComparison.Ordinal);
         (await door.SendAsync("POST", target)).IsProblem(400, "bad_request");
-        Assert.Empty(reports.Told);
+        Assert.Empty(reports.Reported);
     }
 
     [SimulatedFact]
@@ -73,7 +73,7 @@ public sealed class ReportTests
     {
         private int _checks;
 
-        public List<Incident> Told { get; } = [];
+        public List<Incident> Reported { get; } = [];
 
         public int Refused { get; private set; }
 
@@ -83,14 +83,15 @@ public sealed class ReportTests
 
         public void Forget() => Assert.Fail("nobody has looked at the page");
 
-        public void Tell(Incident incident) => Told.Add(incident);
+        public void Tell(Incident incident) => Reported.Add(incident);
 
         public void Refuse() => Refused++;
 
         private ProcessReport Of(string node, long writes)
         {
             var latest = new NodeSample(1_000, 1) { ServedWrites = writes };
-            return new ProcessReport(new NodeId(node), IsRouter: false, new NodeReport(latest, [], [], node == "n1" ? [.. Told] : []), 0);
+            return new ProcessReport(
+                new NodeId(node), IsRouter: false, new NodeReport(latest, [], [], node == "n1" ? [.. Reported] : []), 0);
         }
     }
 }

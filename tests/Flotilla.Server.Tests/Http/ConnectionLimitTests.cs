@@ -46,11 +46,11 @@ public sealed class ConnectionLimitTests
         }
 
         await door.Gateway.ReadsAsync(Places);
-        using var told = await door.ConnectAsync();
+        using var reported = await door.ConnectAsync();
         using var closed = await door.ConnectAsync();
         Assert.Equal("", await HttpFixture.ReadAsync(closed));
-        await RequestAsync(told);
-        var refusal = await HttpFixture.ReadAsync(told);
+        await RequestAsync(reported);
+        var refusal = await HttpFixture.ReadAsync(reported);
         Assert.StartsWith("HTTP/1.1 429", refusal, StringComparison.Ordinal);
         Assert.Contains("no room for more connections", refusal, StringComparison.Ordinal);
 

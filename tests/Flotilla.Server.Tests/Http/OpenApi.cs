@@ -44,7 +44,8 @@ internal static class OpenApi
             return $"{name} {answer.Type}";
         }
 
-        var headers = response.TryGetProperty("headers", out var told) ? told.EnumerateObject().Select(static h => h.Name).ToArray() : [];
+        var headers =
+            response.TryGetProperty("headers", out var reported) ? reported.EnumerateObject().Select(static h => h.Name).ToArray() : [];
         var unknown = answer.Message.Headers.Concat(answer.Message.Content.Headers).Select(static header => header.Key)
             .Where(static header => !header.StartsWith("Access-Control-", StringComparison.Ordinal))
             .Except(Everywhere, StringComparer.Ordinal).Except(headers, StringComparer.Ordinal).ToArray();

@@ -55,8 +55,8 @@ public sealed class WatchTests
 
         async Task<string> DataAsync()
         {
-            var told = await EventAsync(reader);
-            return told[1] == "event: heartbeat" ? await DataAsync() : told[2];
+            var reported = await EventAsync(reader);
+            return reported[1] == "event: heartbeat" ? await DataAsync() : reported[2];
         }
     }
 
@@ -289,7 +289,7 @@ public sealed class WatchTests
     {
         private readonly FakeStream _stream = new();
         private readonly HttpClient _client = new();
-        private int _told;
+        private int _reported;
 
         public HttpServer Door { get; private set; } = null!;
 
@@ -326,7 +326,8 @@ public sealed class WatchTests
         public void Tell(ShardEventKind kind, string key, string value) =>
             Tell(
                 new WatchEvent(
-                    kind, Encoding.UTF8.GetBytes(key), Encoding.UTF8.GetBytes(value), new Version(1, 0, (ulong)++_told, 0), $"c{_told}"));
+                    kind, Encoding.UTF8.GetBytes(key), Encoding.UTF8.GetBytes(value), new Version(1, 0, (ulong)++_reported, 0),
+                    $"c{_reported}"));
 
         public void Tell(WatchEvent read)
         {

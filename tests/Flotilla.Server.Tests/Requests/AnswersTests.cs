@@ -27,7 +27,7 @@ public sealed class AnswersTests
     private static readonly string Long = new('k', 5000);
     private static readonly string LongerThanAny = new('k', ReplicaOptions.LongestKeyBytes + 1);
 
-    private readonly List<(string Cause, List<(string Request, string Answer)> Told)> _answers = [];
+    private readonly List<(string Cause, List<(string Request, string Answer)> Reported)> _answers = [];
 
     [Fact]
     public async Task Both_protocols_answer_each_error_as_recorded()
@@ -206,10 +206,10 @@ public sealed class AnswersTests
     }
 
     private void Say(string request, string status, string? code, string? detail) =>
-        _answers[^1].Told.Add((request, $"{status} {code}{(detail is null ? "" : $": {detail}")}".TrimEnd()));
+        _answers[^1].Reported.Add((request, $"{status} {code}{(detail is null ? "" : $": {detail}")}".TrimEnd()));
 
     /// <summary>Each cause with the answers to it, and the requests that get each.</summary>
     private string All() => string.Join('\n', _answers.Select(static one => $"{one.Cause}\n" + string.Concat(
-        one.Told.GroupBy(static told => told.Answer, static told => told.Request, StringComparer.Ordinal)
+        one.Reported.GroupBy(static reported => reported.Answer, static reported => reported.Request, StringComparer.Ordinal)
             .Select(static same => $"  {string.Join(", ", same)}\n    {same.Key}\n"))));
 }

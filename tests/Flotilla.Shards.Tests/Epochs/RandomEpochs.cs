@@ -28,9 +28,9 @@ internal sealed class RandomEpochs
     private readonly HashSet<ulong> _epochs = [];
     private readonly bool _calm;
     private SplitMix64 _random;
-    private readonly List<(FleetNode Node, int Generation, RequestId Id, int Told)> _counts = [];
+    private readonly List<(FleetNode Node, int Generation, RequestId Id, int Reported)> _counts = [];
     private ShardMode _wanted;
-    private int _told; // Incremented when a switch to a log mode is reported done, and when another switch is requested.
+    private int _reported; // Incremented when a switch to a log mode is reported done, and when another switch is requested.
     private int _keys;
     private bool _isLog; // Whether the last of these events was the first kind.
     private bool _ends;
@@ -164,7 +164,7 @@ internal sealed class RandomEpochs
         {
             var isDone = leader.Replica!.Registers.SwitchMode(_wanted, _ends
                 && _random.Chance(0.5), Fleet.Clock(leader)).State == SwitchState.Done;
-            Told(isDone && StateMachine.KindOf(_wanted) is null);
+            Reported(isDone && StateMachine.KindOf(_wanted) is null);
             if (isDone && !_ends && _random.Chance(0.05))
             {
                 _wanted = _modes[_random.Below(_modes.Length)];
@@ -176,16 +176,16 @@ internal sealed class RandomEpochs
         Count();
     }
 
-    private void Told(bool isLog)
+    private void Reported(bool isLog)
     {
-        _told += isLog == _isLog ? 0 : 1;
+        _reported += isLog == _isLog ? 0 : 1;
         _isLog = isLog;
     }
 
     // Registers refuse increments. Once the switch to the log is reported done, no replica may refuse one because of the mode.
     private void Count()
     {
-        foreach (var (node, generation, id, told) in _counts.ToArray())
+        foreach (var (node, generation, id, reported) in _counts.ToArray())
         {
             var isOver = Fleet.Answers.TryGetValue(id, out var result);
             // A key from an earlier stretch of the log gives a refusal too. One that came from the serving log
@@ -194,11 +194,11 @@ internal sealed class RandomEpochs
                 && result is { Code: ResultCode.UnsupportedInMode } or { Code: ResultCode.KeyExpired, Version.IsNone: true };
             Refused += isRefused ? 1 : 0;
             Assert.False(
-                isRefused && _isLog && told == _told,
+                isRefused && _isLog && reported == _reported,
                 $"{node.Id} refused an increment for its mode although the log was told to serve again; {this}");
             if (isOver || node.Replica is null || node.Generation != generation)
             {
-                _ = _counts.Remove((node, generation, id, told));
+                _ = _counts.Remove((node, generation, id, reported));
             }
         }
 
@@ -207,7 +207,7 @@ internal sealed class RandomEpochs
             var once = _random.Chance(0.5) ? new WriteIdentity.ByKey(B($"flotilla:log:1.0:{++_keys}")) : null;
             _counts.Add(
                 (queried, queried.Generation, Fleet.Execute(queried, Command.Increment(B("n"), 1) with { WriteIdentity = once }, 300),
-                    _told));
+                    _reported));
         }
     }
 

@@ -64,7 +64,7 @@ internal sealed class PastDisks
     {
         var hasForgotten = _victim.Replicas
             .Where((hosted, i) =>
-                hosted.Replica.Raft.CommitIndex > before[i].Log || ToldRegisters(hosted.Genesis.Shard) > before[i].Registers)
+                hosted.Replica.Raft.CommitIndex > before[i].Log || ReportedRegisters(hosted.Genesis.Shard) > before[i].Registers)
             .Select(static hosted => hosted.Genesis.Shard)
             .ToArray();
         _world.Count(hasForgotten.Length > 0 ? "rolled-back disk" : "rolled-back disk without a loss");
@@ -92,7 +92,7 @@ internal sealed class PastDisks
     }
 
     /// <summary>The highest register record that the victim has reported to the witness.</summary>
-    private ulong ToldRegisters(ShardId shard) =>
+    private ulong ReportedRegisters(ShardId shard) =>
         _witness.Replicas
             .Single(hosted => hosted.Genesis.Shard == shard)
             .Replica.Raft.Promises

@@ -11,7 +11,7 @@ namespace Flotilla.Simulation.Invariants;
 /// </summary>
 public sealed class SealedIsSilent : Invariant
 {
-    private readonly Dictionary<(GroupId Group, Incarnation Directory), (RegisterEpoch Served, RegisterEpoch Told)> _places = [];
+    private readonly Dictionary<(GroupId Group, Incarnation Directory), (RegisterEpoch Served, RegisterEpoch Reported)> _places = [];
 
     /// <inheritdoc/>
     public override void Sending(HostedReplica hosted, RegisterSend send)
@@ -21,15 +21,15 @@ public sealed class SealedIsSilent : Invariant
         var epoch = send.Message.Epoch;
         if (send.Message is MergeReply)
         {
-            _places[key] = place with { Told = RegisterEpoch.Max(place.Told, epoch) };
+            _places[key] = place with { Reported = RegisterEpoch.Max(place.Reported, epoch) };
         }
         else if (send.Message is not MergeQuery)
         {
-            if (epoch <= place.Told)
+            if (epoch <= place.Reported)
             {
                 throw Broken(
                     $"{hosted.Name} sends {send.Message.GetType().Name} of {epoch}, "
-                    + $"and has told a merge of {place.Told} all that it has");
+                    + $"and has told a merge of {place.Reported} all that it has");
             }
 
             if (epoch < place.Served)

@@ -20,7 +20,7 @@ public sealed class SimulatedTopology
     private readonly Chance _chance;
     private readonly Gossiper _gossiper;
     private readonly int _boot;
-    private readonly Dictionary<HostedReplica, Told> _told = [];
+    private readonly Dictionary<HostedReplica, Announcement> _reported = [];
     private readonly Dictionary<HostedReplica, LogIndex> _tellBeyond = [];
     private OwnershipView? _view;
     private bool _follows;
@@ -54,9 +54,9 @@ public sealed class SimulatedTopology
     {
         var raft = _node.Replicas.FirstOrDefault(r => r.Genesis.Group == group)?.Replica.Raft;
         var (term, leader) = raft is null || raft.Leader.IsNone ? default : (raft.Term, raft.Leader);
-        return Table.Find(new ShardKey(shard, group.Value))?.Descriptor is { Leader: { } told } descriptor
+        return Table.Find(new ShardKey(shard, group.Value))?.Descriptor is { Leader: { } reported } descriptor
             && descriptor.Version.Term > term.Value
-            ? new NodeId(told)
+            ? new NodeId(reported)
             : leader;
     }
 
@@ -68,19 +68,19 @@ public sealed class SimulatedTopology
         var leads = raft.Role == Role.Leader && replica.LastTerm == raft.Term;
         if (!leads)
         {
-            _told.Remove(hosted);
+            _reported.Remove(hosted);
             return;
         }
 
         var ownership = replica.Ownership;
-        var told = new Told(
+        var reported = new Announcement(
             raft.Term, raft.CommittedConfiguration.Index, ownership.State, ownership.Slots,
             ownership.IsSettled, ownership.RingVersion, ownership.AccessVersion);
-        var before = _told.GetValueOrDefault(hosted);
+        var before = _reported.GetValueOrDefault(hosted);
         var isBeyond = _tellBeyond.TryGetValue(hosted, out var index) && replica.LastApplied > index;
-        if (told != before || !ReferenceEquals(told.Slots, before.Slots) || isBeyond)
+        if (reported != before || !ReferenceEquals(reported.Slots, before.Slots) || isBeyond)
         {
-            _told[hosted] = told;
+            _reported[hosted] = reported;
             _tellBeyond.Remove(hosted);
             _node.Steward!.HasChanged(hosted);
             Carry(_gossiper.Publish(Describe(hosted)), toAll: true);
@@ -132,7 +132,7 @@ public sealed class SimulatedTopology
     private void TellRingsThatChanged()
     {
         _follows = false;
-        foreach (var (hosted, told) in _told)
+        foreach (var (hosted, reported) in _reported)
         {
             if (Table.Find(KeyOf(hosted))?.Descriptor is { } said && said.RingDigest != View.Ring.Digest && said.Leader == _node.Id.Value
                 && !View.ExpectedBy(said.Key, said.Slots.Slots).IsEmpty)
@@ -227,7 +227,7 @@ public sealed class SimulatedTopology
     });
 
     // A change of one of these makes a new descriptor. Slots are the same object until they change.
-    private readonly record struct Told(
+    private readonly record struct Announcement(
         Term Term, LogIndex Configuration, ShardState State, SlotEpochs? Slots, bool IsSettled, int Ring,
         ulong Access);
 }

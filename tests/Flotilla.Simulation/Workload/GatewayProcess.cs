@@ -186,9 +186,9 @@ public sealed class GatewayProcess : ITargets
         _requester.Request(
             $"g{_number}", what, target.Route!.Shard, isHere ? _known.Home! : _world.NodeOf(target.Node), request, isHere, outcome =>
         {
-            if (outcome is { } told)
+            if (outcome is { } reported)
             {
-                errand.Story?.Told(in told, request.Command.WriteIdentity is WriteIdentity.NameWanted);
+                errand.Story?.Reported(in reported, request.Command.WriteIdentity is WriteIdentity.NameWanted);
             }
 
             Answered(errand, number, outcome);

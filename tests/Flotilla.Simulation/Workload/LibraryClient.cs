@@ -77,9 +77,9 @@ internal sealed class LibraryClient(World world, Workload workload, Chance chanc
             world.Scheduler.After(chance.Between(1_000, 4_000_000), () =>
                 chance.Pick(workload.Gateways).Carry(command, isRetry: true, TimeSpan.FromSeconds(1), null, late =>
                 {
-                    if (late is { } told)
+                    if (late is { } reported)
                     {
-                        call.Story.Told(in told);
+                        call.Story.Reported(in reported);
                     }
                 }));
         }

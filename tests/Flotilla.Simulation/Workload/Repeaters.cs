@@ -88,9 +88,9 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
             throw new SimulationException($"{deed} is forgotten: {outcome.Value.Code} (hazard 35)");
         }
 
-        if (outcome is { } told && Answers.SaidIn(in told) == Said.Result)
+        if (outcome is { } reported && Answers.SaidIn(in reported) == Said.Result)
         {
-            var result = $"{told.Code} {told.Result.Version} {Keys.Text(told.Result.Value)}";
+            var result = $"{reported.Code} {reported.Result.Version} {Keys.Text(reported.Result.Value)}";
             if (deed.Result is not null && deed.Leaps >= world.Leaps - LeapsOfLife)
             {
                 world.Count(deed.LeapsAtLast < world.Leaps ? "repeated after an outage" : "repeated");

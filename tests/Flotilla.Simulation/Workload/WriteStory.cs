@@ -49,7 +49,7 @@ internal sealed class WriteStory(World world, ClientRequest request)
     /// <summary>An attempt was answered.</summary>
     /// <param name="outcome">The answer.</param>
     /// <param name="isName">The answer is a name for the write, not its result.</param>
-    public void Told(in Outcome outcome, bool isName = false)
+    public void Reported(in Outcome outcome, bool isName = false)
     {
         var what = outcome.Code switch
         {
@@ -86,7 +86,7 @@ internal sealed class WriteStory(World world, ClientRequest request)
     /// <summary>The client has received the result; null if it is unknown.</summary>
     public void Ended(CommandResult? result, int attempts)
     {
-        var isResult = result is { } told && Answers.SaidIn(Outcome.Of(told.Code, null)) == Said.Result;
+        var isResult = result is { } reported && Answers.SaidIn(Outcome.Of(reported.Code, null)) == Said.Result;
         _isRefused = result is not null && !isResult;
         if (HasRetried && isResult)
         {

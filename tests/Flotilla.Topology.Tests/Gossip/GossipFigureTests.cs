@@ -49,13 +49,13 @@ public sealed class GossipFigureTests(ITestOutputHelper output)
         {
             times.Append(
                 CultureInfo.InvariantCulture,
-                $" {Seconds(Enumerable.Range(1, Runs).Select(seed => Spread(nodes, shards, (ulong)seed, loss, isTold: true).Seconds))} |");
+                $" {Seconds(Enumerable.Range(1, Runs).Select(seed => Spread(nodes, shards, (ulong)seed, loss, isSent: true).Seconds))} |");
         }
 
         var spreading = 0L;
         foreach (var loss in new[] { 0, 0.1, 0.3 })
         {
-            var runs = Enumerable.Range(1, Runs).Select(seed => Spread(nodes, shards, (ulong)seed, loss, isTold: false)).ToArray();
+            var runs = Enumerable.Range(1, Runs).Select(seed => Spread(nodes, shards, (ulong)seed, loss, isSent: false)).ToArray();
             spreading = Math.Max(spreading, runs.Max(r => r.Bytes / nodes / r.Seconds));
             times.Append(CultureInfo.InvariantCulture, $" {Seconds(runs.Select(r => r.Seconds))} |");
         }
@@ -73,17 +73,17 @@ public sealed class GossipFigureTests(ITestOutputHelper output)
     }
 
     // Counts the rounds until all nodes know of one change. Unless it is broadcast, at first only the shard's leader knows it.
-    private static (int Seconds, long Bytes) Spread(int nodes, ShardItem[] shards, ulong seed, double loss, bool isTold)
+    private static (int Seconds, long Bytes) Spread(int nodes, ShardItem[] shards, ulong seed, double loss, bool isSent)
     {
         var fleet = new Fleet(nodes, shards, seed) { Loss = loss };
         var said = fleet.Gossipers[0].Publish(Changed(shards));
-        if (isTold)
+        if (isSent)
         {
             fleet.Carry(0, said);
         }
 
         var rounds = fleet.RoundsToConverge(100);
-        return (Math.Max(isTold ? 0 : 1, rounds), fleet.Bytes);
+        return (Math.Max(isSent ? 0 : 1, rounds), fleet.Bytes);
     }
 
     private static ShardDescriptor Changed(ShardItem[] shards) =>

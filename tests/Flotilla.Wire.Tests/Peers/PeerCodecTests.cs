@@ -50,15 +50,15 @@ public sealed class PeerCodecTests
         Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.JoinReply(proto) { Replicas = 0 }));
         Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.JoinReply(proto) { ClusterId = 0 }));
 
-        var told = JoinCodec.ToProto(new AdoptRequestMessage(2, new NodeId("d"), new NodeId("a"), answer));
-        var read = JoinCodec.FromProto(Proto.AdoptRequest.Parser.ParseFrom(told.ToByteArray()));
+        var reported = JoinCodec.ToProto(new AdoptRequestMessage(2, new NodeId("d"), new NodeId("a"), answer));
+        var read = JoinCodec.FromProto(Proto.AdoptRequest.Parser.ParseFrom(reported.ToByteArray()));
         Assert.Equal(
             (2u, new NodeId("d"), new NodeId("a"), FrameText.Of(answer)),
             (read.Version, read.Node, read.Caller, FrameText.Of(read.Cluster)));
         Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.AdoptRequest()));
-        Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.AdoptRequest(told) { NodeId = "" }));
-        Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.AdoptRequest(told) { Caller = new string('x', 256) }));
-        Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.AdoptRequest(told) { Cluster = new Proto.JoinReply() }));
+        Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.AdoptRequest(reported) { NodeId = "" }));
+        Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.AdoptRequest(reported) { Caller = new string('x', 256) }));
+        Assert.Throws<PeerFormatException>(() => JoinCodec.FromProto(new Proto.AdoptRequest(reported) { Cluster = new Proto.JoinReply() }));
     }
 
     [Theory]

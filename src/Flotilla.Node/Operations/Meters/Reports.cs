@@ -51,7 +51,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     private const int MaxIncidents = 1000;
 
     private readonly ConcurrentDictionary<NodeId, bool> _down = [];
-    private volatile ConcurrentDictionary<NodeId, Told>? _told; // Null while nobody asks.
+    private volatile ConcurrentDictionary<NodeId, ReceivedReport>? _reported; // Null while nobody asks.
 
     /// <inheritdoc/>
     public IReadOnlyList<ProcessReport> All
@@ -59,7 +59,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         get
         {
             var now = NodeClock.Now;
-            var all = (_told ?? []).Select(pair => new ProcessReport(
+            var all = (_reported ?? []).Select(pair => new ProcessReport(
                 pair.Key, pair.Value.IsRouter, Earlier(pair.Value.Report, pair.Value.AheadSeconds), now.MsSince(pair.Value.At)));
             return own.Since(0) is { } report ? [new ProcessReport(self, isRouter, report, 0), .. all] : [.. all];
         }
@@ -68,16 +68,16 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     /// <inheritdoc/>
     public void Request()
     {
-        var told = _told ??= [];
+        var reported = _reported ??= [];
         foreach (var link in links())
         {
-            var past = told.GetValueOrDefault(link.Peer)?.Report.Past;
+            var past = reported.GetValueOrDefault(link.Peer)?.Report.Past;
             link.Session?.RequestReport(past is [.., var last] ? last.Time + last.Seconds : 1);
         }
     }
 
     /// <inheritdoc/>
-    public void Forget() => _told = null;
+    public void Forget() => _reported = null;
 
     /// <inheritdoc/>
     public void Tell(Incident incident) => own.Tell(incident);
@@ -121,11 +121,11 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     public void Take(Hello from, NodeReport report)
     {
         var ahead = links().FirstOrDefault(link => link.Peer == from.Node)?.Session?.ClockAheadMs ?? 0;
-        _told?.AddOrUpdate(
+        _reported?.AddOrUpdate(
             from.Node,
             static (_, news) => news,
             static (_, before, news) => news with { Report = Join(before.Report, news.Report) },
-            new Told(from.IsRouter, report, NodeClock.Now, (long)Math.Round(ahead / 1000.0)));
+            new ReceivedReport(from.IsRouter, report, NodeClock.Now, (long)Math.Round(ahead / 1000.0)));
     }
 
     /// <summary>
@@ -154,5 +154,5 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         };
     }
 
-    private sealed record Told(bool IsRouter, NodeReport Report, Instant At, long AheadSeconds);
+    private sealed record ReceivedReport(bool IsRouter, NodeReport Report, Instant At, long AheadSeconds);
 }

@@ -59,32 +59,32 @@ internal sealed class DiskReport(
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         _syncMs = replicas.SyncTimes.TakeMeanMs() is { } ms ? ((3 * _syncMs) + ms) / 4 : _syncMs;
-        var told = cluster.TraitsOf(cluster.Self) ?? default;
-        told = told with { SyncMs = (int)Steady(told.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
-        told = WithCacheLimit(told);
-        told = told with { IsFull = replicas.Disk.IsLow };
-        cluster.LearnTraits(cluster.Self, told.Zone is null ? told : WithRoom(told) with { IsStalled = cluster.IsStalledHere });
+        var reported = cluster.TraitsOf(cluster.Self) ?? default;
+        reported = reported with { SyncMs = (int)Steady(reported.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
+        reported = WithCacheLimit(reported);
+        reported = reported with { IsFull = replicas.Disk.IsLow };
+        cluster.LearnTraits(cluster.Self, reported.Zone is null ? reported : WithRoom(reported) with { IsStalled = cluster.IsStalledHere });
         FollowSpeed();
         return new(Period);
     }
 
-    private static long Steady(long told, long now) => Math.Abs(now - told) > told / 8 ? now : told;
+    private static long Steady(long reported, long now) => Math.Abs(now - reported) > reported / 8 ? now : reported;
 
-    private NodeTraits WithCacheLimit(NodeTraits told)
+    private NodeTraits WithCacheLimit(NodeTraits reported)
     {
         // Both traits follow from one reading, or a limit that foreign files have caused could be published without its cause.
         var space = replicas.Disk.RecordSpace;
-        var limit = Steady(told.CacheBytes, CacheRoom.Follow(replicas, space));
+        var limit = Steady(reported.CacheBytes, CacheRoom.Follow(replicas, space));
         if (limit > 0)
         {
             directory.Wake(); // On a small disk the size of the directory changes quickly.
         }
 
         var spaceAlone = replicas.Disk.RecordSpaceAlone(directory.Bytes);
-        return told with { CacheBytes = limit, IsDiskShared = limit > 0 && space < spaceAlone / 2 };
+        return reported with { CacheBytes = limit, IsDiskShared = limit > 0 && space < spaceAlone / 2 };
     }
 
-    private NodeTraits WithRoom(NodeTraits told)
+    private NodeTraits WithRoom(NodeTraits reported)
     {
         var (capacity, records) = (replicas.Disk.Capacity, replicas.Disk.RecordBytes);
 
@@ -93,10 +93,10 @@ internal sealed class DiskReport(
         var spare = Math.Max(below / 3, below - (2 * IRecordDisk.MergeBytes));
         var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
         _hadRoomAt = staying < capacity / 100 * CrowdedPercent ? NodeClock.Now : _hadRoomAt;
-        return told with
+        return reported with
         {
             IsCrowded = NodeClock.Now.MsSince(_hadRoomAt) >= CrowdedAfterMs,
-            SpareBytes = Steady(told.SpareBytes, Math.Max(0, spare)),
+            SpareBytes = Steady(reported.SpareBytes, Math.Max(0, spare)),
         };
     }
 

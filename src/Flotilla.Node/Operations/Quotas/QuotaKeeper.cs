@@ -39,7 +39,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         var visits = (await Task.WhenAll(routes.Select(route => VisitAsync(route, table)))).OfType<Visit>().ToList();
 
         // No answer is awaited here, so a silent node holds up nothing else.
-        foreach (var (route, _) in _telling.Where(static told => told.Value.IsCompleted).ToList())
+        foreach (var (route, _) in _telling.Where(static reported => reported.Value.IsCompleted).ToList())
         {
             await _telling[route];
             _telling.Remove(route);

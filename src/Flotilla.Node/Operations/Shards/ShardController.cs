@@ -41,7 +41,7 @@ internal sealed class ShardController(
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
     private readonly SurplusShards _surplus = new();
     private Ring? _ring;
-    private IReadOnlyCollection<HostedReplica>? _told;
+    private IReadOnlyCollection<HostedReplica>? _reported;
     private IReadOnlyList<ShardId> _doubled = [];
     private Instant _next = NodeClock.Now;
     private bool _rests;
@@ -186,7 +186,7 @@ internal sealed class ShardController(
             return null;
         }
 
-        return gossip.RingToldBy(new ShardKey(shard, route.Group.Value)) == view.Ring.Digest ? route.Group : null;
+        return gossip.RingReportedBy(new ShardKey(shard, route.Group.Value)) == view.Ring.Digest ? route.Group : null;
     }
 
     /// <summary>How many bytes fit on each voter of another shard.</summary>
@@ -213,12 +213,12 @@ internal sealed class ShardController(
     /// <summary>Tells every replica which slots its shard should own, because any of them may lead next.</summary>
     private void TellRing(OwnershipView view, IReadOnlyCollection<HostedReplica> all)
     {
-        if (ReferenceEquals(_ring, view.Ring) && ReferenceEquals(_told, all) && _doubled.SequenceEqual(view.Doubled))
+        if (ReferenceEquals(_ring, view.Ring) && ReferenceEquals(_reported, all) && _doubled.SequenceEqual(view.Doubled))
         {
             return;
         }
 
-        (_ring, _told, _doubled) = (view.Ring, all, view.Doubled);
+        (_ring, _reported, _doubled) = (view.Ring, all, view.Doubled);
         foreach (var hosted in all)
         {
             var meant = ShardLife.MeantFor(hosted.Genesis.Shard, view);

@@ -39,7 +39,7 @@ internal sealed class LatenessWatch(NodeId self, ILogger log)
     }
 
     /// <summary>Another node says how late it is.</summary>
-    public void Told(NodeId node, int ms)
+    public void Record(NodeId node, int ms)
     {
         lock (_gate)
         {

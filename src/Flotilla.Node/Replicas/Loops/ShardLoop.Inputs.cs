@@ -109,7 +109,7 @@ internal sealed partial class ShardLoop
         {
             _replicas.Add(replica);
             replica.Replica.Turns = _turns;
-            _told = default; // The number of replicas is the same if another one has just ended.
+            _reported = default; // The number of replicas is the same if another one has just ended.
         }
 
         return isNew;

@@ -43,7 +43,7 @@ internal sealed partial class ShardLoop : ILoopWork
     private readonly Action<HostedReplica> _touch;
     private readonly List<OutboundMessage> _sendNow = [];
     private WalJob _job = WalJob.Rent();
-    private (NodeCondition Condition, int Replicas) _told;
+    private (NodeCondition Condition, int Replicas) _reported;
     private Instant _wakesAt = Instant.Never;
     private Instant _dueAt;
     private volatile bool _isStarted;
@@ -208,18 +208,18 @@ internal sealed partial class ShardLoop : ILoopWork
 
     private void SetReluctance()
     {
-        var told = (NodeCondition.Of(_services), _replicas.Count);
-        if (told == _told)
+        var reported = (NodeCondition.Of(_services), _replicas.Count);
+        if (reported == _reported)
         {
             return;
         }
 
-        _told = told;
+        _reported = reported;
         foreach (var hosted in _replicas)
         {
             // A quiet replica may have to wake because of the change.
             Touch(hosted);
-            _told.Condition.ApplyTo(hosted.Replica);
+            _reported.Condition.ApplyTo(hosted.Replica);
         }
 
         _quiet.ElectionTimeoutMs = _replicas.Count == 0 ? 0 : _replicas.Min(static hosted => hosted.Replica.Raft.ElectionTimeoutMs);

@@ -23,8 +23,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     private volatile ShardState _state = replica.Ownership.State;
     private volatile bool _needsAllowance;
     private ulong _home; // The digest of the ring by which all slots are on the right shard; 0 for none. One writer.
-    private LogIndex _toldCommitted;
-    private Told? _told;
+    private LogIndex _reportedCommitted;
+    private Announcement? _reported;
     private LogIndex? _tellBeyond;
     private bool _tellsUrgently;
     private Instant _ledUntil = LongAgo;
@@ -55,9 +55,9 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     public bool TakeReconfigured()
     {
         var committed = replica.Raft.CommittedConfiguration.Index;
-        var news = Reconfigured || committed != _toldCommitted;
+        var news = Reconfigured || committed != _reportedCommitted;
         Reconfigured = false;
-        _toldCommitted = committed;
+        _reportedCommitted = committed;
         return news;
     }
 
@@ -72,19 +72,19 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
         Meter.Note(replica, now);
         var ledUntil = _ledUntil >= raft.LastLeaderContact ? _ledUntil : raft.LastLeaderContact;
         NoteLeading(leads, now);
-        var told = new Told(
-            leads, leads ? raft.Term : default, _toldCommitted, ownership.State, ownership.Slots,
+        var reported = new Announcement(
+            leads, leads ? raft.Term : default, _reportedCommitted, ownership.State, ownership.Slots,
             MoveBook.SignOf(ownership), ownership.Mode,
             ownership.OutOfSync.Count == 0 ? "" : string.Join(',', ownership.OutOfSync), replica.Registers.EpochVoters,
             (ownership.RingVersion, ownership.IsPaused), ownership.AccessVersion, Meter.Transfers.Length);
-        if (told == _told && !(leads && _tellBeyond is { } index && replica.LastApplied > index))
+        if (reported == _reported && !(leads && _tellBeyond is { } index && replica.LastApplied > index))
         {
             return null;
         }
 
-        var isUrgent = told != _told || _tellsUrgently;
-        var begins = leads && _told?.Term != told.Term;
-        (_told, _tellBeyond, _tellsUrgently) = (told, null, false);
+        var isUrgent = reported != _reported || _tellsUrgently;
+        var begins = leads && _reported?.Term != reported.Term;
+        (_reported, _tellBeyond, _tellsUrgently) = (reported, null, false);
         Volatile.Write(ref _home, 0);
         _state = ownership.State;
         return Applied() with
@@ -163,12 +163,12 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     /// The state that is compared to decide about a new descriptor. The slots and the voters of an epoch are compared by reference,
     /// because unchanged ones are the same object.
     /// </summary>
-    private readonly record struct Told(
+    private readonly record struct Announcement(
         bool Leads, Term Term, LogIndex Configuration, ShardState State, SlotEpochs Slots, ulong Moves,
         ShardMode Mode, string OutOfSync, IReadOnlyList<NodeId> EpochVoters, (int Version, bool IsPaused) Ring,
         ulong Access, int Transfers)
     {
-        public bool Equals(Told other) =>
+        public bool Equals(Announcement other) =>
             (Leads, Term, Configuration, State, Moves, Mode, OutOfSync, Ring) == (other.Leads, other.Term,
                     other.Configuration, other.State, other.Moves, other.Mode, other.OutOfSync, other.Ring)
             && Access == other.Access && Transfers == other.Transfers

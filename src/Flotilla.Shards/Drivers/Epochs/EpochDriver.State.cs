@@ -35,7 +35,7 @@ internal sealed partial class EpochDriver
         public IReadOnlyList<NodeId> Silent => Round?.Silent ?? [];
 
         /// <summary>The epoch that the followers were told of.</summary>
-        public (RegisterEpoch Epoch, bool IsSealed) Told { get; set; }
+        public (RegisterEpoch Epoch, bool IsSealed) Reported { get; set; }
 
         /// <summary>Waits until a step is applied. False if it was not proposed.</summary>
         public bool Await(LogIndex? proposed, bool isOpen = false)

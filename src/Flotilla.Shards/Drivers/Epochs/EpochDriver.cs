@@ -181,12 +181,12 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     // Tells the followers at once what to apply, and not with the next heartbeat, because requests wait meanwhile.
     private static bool Tell(Leading leading, EpochState state, Raft.Raft raft, Instant now)
     {
-        if (leading.Told == (state.Epoch, state.IsSealed))
+        if (leading.Reported == (state.Epoch, state.IsSealed))
         {
             return false;
         }
 
-        leading.Told = (state.Epoch, state.IsSealed);
+        leading.Reported = (state.Epoch, state.IsSealed);
         leading.Round = new Round(raft.BeginRound(now), now, leading.Silent);
         return true;
     }

@@ -76,10 +76,10 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
             StagesForOtherNodes |= isPaced;
             source.Owes |= source.IsPaused != (isPaced && exceedsPace);
             source.IsPaused = isPaced && exceedsPace;
-            if (state != source.Told.State || attempt != source.Told.Attempt || chunks != source.Told.Chunks || source.Owes)
+            if (state != source.Reported.State || attempt != source.Reported.Attempt || chunks != source.Reported.Chunks || source.Owes)
             {
                 state = source.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;
-                source.Told = (state, attempt, chunks);
+                source.Reported = (state, attempt, chunks);
                 source.Owes = false;
                 source.Refusal = null;
                 IReadOnlyList<UInt128>? digests = chunks == 0
@@ -246,7 +246,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 
         public TargetState? Refusal { get; set; }
 
-        public (TargetState State, MoveAttempt Attempt, uint Chunks) Told { get; set; }
+        public (TargetState State, MoveAttempt Attempt, uint Chunks) Reported { get; set; }
 
         public ((int Kind, MoveAttempt Attempt) What, Instant At)? Proposed { get; set; }
 

@@ -260,5 +260,5 @@ internal static class ReportCodec
         number, 1, DescriptorCodec.MaxShard, "the number of a shard is out of range"));
 
     // Reports are only displayed, so an impossible value is not refused. It is limited, so that sums don't overflow.
-    private static long Number(ulong told) => (long)Math.Min(told, long.MaxValue >> 10);
+    private static long Number(ulong reported) => (long)Math.Min(reported, long.MaxValue >> 10);
 }

@@ -188,20 +188,20 @@ internal sealed class EpochWorld
     // Asks the present leader until the switch is done, as a server does.
     private void Switch(bool untilDone, ShardMode mode, bool force)
     {
-        SwitchOutcome? told = null;
+        SwitchOutcome? reported = null;
         for (var i = 0; i < 100; i++)
         {
             if (Leads() is { } leader)
             {
                 var outcome = leader.Replica!.Registers.SwitchMode(mode, force, _fleet.Clock(leader));
                 _fleet.Step(leader);
-                if (told is null || outcome.State != told.State || !outcome.Missing.SequenceEqual(told.Missing))
+                if (reported is null || outcome.State != reported.State || !outcome.Missing.SequenceEqual(reported.Missing))
                 {
                     Print($"{leader.Id} says {EpochText.Lower(outcome.State)}{(
                         outcome.Missing.Count == 0 ? "" : $", without {string.Join(' ', outcome.Missing)}")}");
                 }
 
-                told = outcome;
+                reported = outcome;
                 if (outcome.State == SwitchState.Done)
                 {
                     return;

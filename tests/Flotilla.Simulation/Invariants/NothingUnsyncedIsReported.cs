@@ -4,7 +4,7 @@ using Flotilla.Simulation.Nodes;
 namespace Flotilla.Simulation.Invariants;
 
 /// <summary>A replica acknowledges only entries that are on its disk (hazard 12), and sends a term only when the disk has it.</summary>
-public sealed class NothingUnsyncedIsTold : Invariant
+public sealed class NothingUnsyncedIsReported : Invariant
 {
     /// <inheritdoc/>
     public override void Sending(HostedReplica hosted, NodeId to, Message message)

@@ -308,9 +308,9 @@ internal sealed partial class Gossip : IAsyncDisposable
             Send(send, toAll);
         }
 
-        foreach (var finding in output.Findings)
+        foreach (var problem in output.Problems)
         {
-            Report(finding);
+            Report(problem);
         }
 
         if (output.Changed.Count > 0)
@@ -418,11 +418,11 @@ internal sealed partial class Gossip : IAsyncDisposable
         }
     }
 
-    private void Report(GossipFinding finding)
+    private void Report(GossipProblem problem)
     {
-        switch (finding)
+        switch (problem)
         {
-            case GossipFinding.Superseded(var standing):
+            case GossipProblem.Superseded(var standing):
                 // The published descriptor is older than the known one. If that is this leader's own, publish a newer one.
                 if (standing.State != ShardState.Retired && standing.Leader == _cluster.Self.Value)
                 {
@@ -430,16 +430,16 @@ internal sealed partial class Gossip : IAsyncDisposable
                 }
 
                 break;
-            case GossipFinding.DoubledShard(var shard):
+            case GossipProblem.DoubledShard(var shard):
                 _log.ShardIsDoubled(shard);
                 break;
-            case GossipFinding.Impostor(var heard):
+            case GossipProblem.Impostor(var heard):
                 _log.HeardOfItself(_cluster.Self, heard.Incarnation, heard.Addresses.Rpc ?? "?");
                 break;
-            case GossipFinding.Foreign(var from, var clusterId):
+            case GossipProblem.Foreign(var from, var clusterId):
                 Complain(new NodeId(from), $"it speaks for cluster {clusterId:x16}");
                 break;
-            case GossipFinding.Full:
+            case GossipProblem.Full:
                 _log.TopologyIsFull();
                 break;
         }

@@ -26,7 +26,7 @@ internal sealed class ClusterInsight
     {
         _served = served;
         served.Inquiries?.Serve(async bytes => JsonSerializer.SerializeToUtf8Bytes(
-            await AnswerAsync(JsonSerializer.Deserialize(bytes.Span, InsightJson.Default.Inquiry)!), InsightJson.Default.Finding));
+            await AnswerAsync(JsonSerializer.Deserialize(bytes.Span, InsightJson.Default.Inquiry)!), InsightJson.Default.InquiryResponse));
     }
 
     private ClusterView View => _served.Gateway.View;
@@ -114,8 +114,8 @@ internal sealed class ClusterInsight
         var quotas = view.Quotas.All.Where(isWanted).ToList();
         var shards = view.Shards.Where(shard => quotas.Exists(quota => QuotaSums.HasShare(shard, quota))).ToList();
         var leaders = shards.Select(static shard => shard.Leader).Where(static leader => !leader.IsNone).Distinct();
-        var findings = await Task.WhenAll(leaders.Select(leader => QueryAsync(leader, new(Quotas: true), waitMs)));
-        return QuotaSums.Of(quotas, shards, [.. findings.SelectMany(static finding => finding.Quotas ?? [])]);
+        var responses = await Task.WhenAll(leaders.Select(leader => QueryAsync(leader, new(Quotas: true), waitMs)));
+        return QuotaSums.Of(quotas, shards, [.. responses.SelectMany(static response => response.Quotas ?? [])]);
     }
 
     private IEnumerable<string> DoubtsAbout(List<ShardView> before)
@@ -148,24 +148,24 @@ internal sealed class ClusterInsight
     }
 
     /// <summary>As <see cref="QueryAsync"/>, but if the stream breaks because the process is so slow, asks again on the next one.</summary>
-    private async Task<Finding> InsistAsync(NodeId process, Inquiry inquiry, int timeoutMs)
+    private async Task<InquiryResponse> InsistAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
         var beganMs = Machine.Current.NowMs;
         var endMs = beganMs + timeoutMs;
-        var finding = await QueryAsync(process, inquiry, timeoutMs);
+        var response = await QueryAsync(process, inquiry, timeoutMs);
 
         // A process that is down, or of a release that can't tell, fails at once.
         var isSlow = Machine.Current.NowMs - beganMs > RetryMs;
-        while (isSlow && finding == new Finding() && endMs - Machine.Current.NowMs > RetryMs)
+        while (isSlow && response == new InquiryResponse() && endMs - Machine.Current.NowMs > RetryMs)
         {
             await Machine.Current.Delay(RetryMs);
-            finding = await QueryAsync(process, inquiry, (int)Math.Max(1, endMs - Machine.Current.NowMs));
+            response = await QueryAsync(process, inquiry, (int)Math.Max(1, endMs - Machine.Current.NowMs));
         }
 
-        return finding;
+        return response;
     }
 
-    private async Task<Finding> QueryAsync(NodeId process, Inquiry inquiry, int timeoutMs)
+    private async Task<InquiryResponse> QueryAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
         if (process == View.Node)
         {
@@ -174,11 +174,11 @@ internal sealed class ClusterInsight
 
         var question = JsonSerializer.SerializeToUtf8Bytes(inquiry, InsightJson.Default.Inquiry);
         return _served.Inquiries is { } others && await others.QueryAsync(process, question, timeoutMs) is { IsEmpty: false } answer
-            ? JsonSerializer.Deserialize(answer.Span, InsightJson.Default.Finding)!
+            ? JsonSerializer.Deserialize(answer.Span, InsightJson.Default.InquiryResponse)!
             : new();
     }
 
-    private async Task<Finding> AnswerAsync(Inquiry inquiry) => inquiry switch
+    private async Task<InquiryResponse> AnswerAsync(Inquiry inquiry) => inquiry switch
     {
         { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Sight, all.Limit, all.WaitMs ?? UsualWaitMs)),
         { Traffic: { } own } => new(_served.Traffic.Report(View.Node.Value, own.Sight, own.Limit)),
@@ -196,10 +196,10 @@ internal sealed record TrafficQuestion(Sight Sight, int Limit, bool IsOfAll, int
 internal sealed record Inquiry(TrafficQuestion? Traffic = null, SizeQuestion? Sizes = null, bool? Quotas = null);
 
 /// <summary>The answer, which is empty if the process can't tell.</summary>
-internal sealed record Finding(TrafficDocument? Traffic = null, SizePage? Sizes = null, IReadOnlyList<QuotaShare>? Quotas = null);
+internal sealed record InquiryResponse(TrafficDocument? Traffic = null, SizePage? Sizes = null, IReadOnlyList<QuotaShare>? Quotas = null);
 
 /// <summary>Their form between processes.</summary>
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
 [JsonSerializable(typeof(Inquiry))]
-[JsonSerializable(typeof(Finding))]
+[JsonSerializable(typeof(InquiryResponse))]
 internal sealed partial class InsightJson : JsonSerializerContext;

@@ -76,7 +76,7 @@ public sealed class Gossiper
         output.Merge(descriptor.FormatLevel < DescriptorCodec.AccessPagesLevel ? [item] : [item, .. descriptor.Access.Present]);
         if (Table.Find(item) is ShardItem standing && !standing.IsSame(item))
         {
-            output.Find(new GossipFinding.Superseded(standing.Descriptor));
+            output.Find(new GossipProblem.Superseded(standing.Descriptor));
         }
 
         if (isUrgent)
@@ -150,7 +150,7 @@ public sealed class Gossiper
         var output = new Step(this);
         if (message.ClusterId != 0 && ClusterId != 0 && message.ClusterId != ClusterId)
         {
-            output.Find(new GossipFinding.Foreign(from, message.ClusterId));
+            output.Find(new GossipProblem.Foreign(from, message.ClusterId));
             return output.Done();
         }
 
@@ -180,13 +180,13 @@ public sealed class Gossiper
     private sealed class Step(Gossiper gossiper)
     {
         private readonly ImmutableArray<GossipSend>.Builder _sends = ImmutableArray.CreateBuilder<GossipSend>();
-        private readonly ImmutableArray<GossipFinding>.Builder _findings = ImmutableArray.CreateBuilder<GossipFinding>();
+        private readonly ImmutableArray<GossipProblem>.Builder _problems = ImmutableArray.CreateBuilder<GossipProblem>();
 
         public IReadOnlyList<GossipItem> Changed { get; private set; } = [];
 
-        public GossipOutput Done() => new(_sends.ToImmutable(), Changed, _findings.ToImmutable());
+        public GossipOutput Done() => new(_sends.ToImmutable(), Changed, _problems.ToImmutable());
 
-        public void Find(GossipFinding finding) => _findings.Add(finding);
+        public void Find(GossipProblem problem) => _problems.Add(problem);
 
         public void Merge(IReadOnlyList<GossipItem> items)
         {
@@ -197,7 +197,7 @@ public sealed class Gossiper
             {
                 if (items.Any(item => gossiper.Table.Find(item) is null))
                 {
-                    Find(new GossipFinding.Full());
+                    Find(new GossipProblem.Full());
                 }
             }
 
@@ -205,7 +205,7 @@ public sealed class Gossiper
             {
                 foreach (var shard in gossiper.Table.Doubled.Except(before.Doubled))
                 {
-                    Find(new GossipFinding.DoubledShard(shard));
+                    Find(new GossipProblem.DoubledShard(shard));
                 }
             }
         }
@@ -320,7 +320,7 @@ public sealed class Gossiper
                 return;
             }
 
-            Find(new GossipFinding.Impostor(heard.Record));
+            Find(new GossipProblem.Impostor(heard.Record));
             Changed = [.. Changed.Where(item => !ReferenceEquals(item, heard))];
             gossiper._own = NodeItem.Of(own.Record with { Revision = heard.Record.Revision + 1 });
             Merge([gossiper._own]);

@@ -182,7 +182,7 @@ public sealed class SimulatedTopology
             After(_chance.Between(500, 20_000), TellRingsThatChanged);
         }
 
-        foreach (var superseded in output.Findings.OfType<GossipFinding.Superseded>())
+        foreach (var superseded in output.Problems.OfType<GossipProblem.Superseded>())
         {
             // A descriptor with a later version is already known. If this leader published it, the leader publishes again under a
             // later entry.

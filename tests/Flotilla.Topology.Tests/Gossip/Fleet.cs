@@ -39,7 +39,7 @@ internal sealed class Fleet
     /// <summary>The size of the longest message.</summary>
     public int LongestBytes { get; private set; }
 
-    public List<GossipFinding> Findings { get; } = [];
+    public List<GossipProblem> Findings { get; } = [];
 
     public static GossipOptions OptionsOf(int node) => new(7, Typical.NodeOf(node), (ulong)node + 1, 1);
 
@@ -54,7 +54,7 @@ internal sealed class Fleet
     /// <summary>Delivers the messages of a step.</summary>
     public void Carry(int from, GossipOutput output)
     {
-        Findings.AddRange(output.Findings);
+        Findings.AddRange(output.Problems);
         foreach (var send in output.Sends)
         {
             var length = GossipCodec.LengthOf(send.Message);

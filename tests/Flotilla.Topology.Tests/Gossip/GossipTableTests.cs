@@ -51,7 +51,7 @@ public sealed class GossipTableTests
         var gossiper = new Gossiper(new GossipOptions(1, null, 0, 0), GossipTable.Empty);
         var output = gossiper.Receive(
             "n", new GossipMessage.News(1, [.. Enumerable.Range(1, GossipTable.MaxNodes).Select(n => NodeItem.Of(Typical.Node(n)))]));
-        Assert.Empty(output.Findings);
+        Assert.Empty(output.Problems);
         Assert.Equal(GossipTable.MaxNodes, gossiper.Table.NodeCount);
         output = gossiper.Receive(
             "n",
@@ -60,7 +60,7 @@ public sealed class GossipTableTests
                 [
                     NodeItem.Of(Typical.Node(0)),
                     NodeItem.Of(Typical.Node(5) with { IsReluctant = true, Revision = ulong.MaxValue >> 2 })]));
-        Assert.Equal(new GossipFinding.Full(), Assert.Single(output.Findings));
+        Assert.Equal(new GossipProblem.Full(), Assert.Single(output.Problems));
         Assert.Equal("n5", Assert.IsType<NodeItem>(Assert.Single(output.Changed)).Record.Node);
         Assert.Null(gossiper.Table.FindNode("n0"));
     }

@@ -146,7 +146,7 @@ public sealed class GossiperTests
         Assert.All(fleet.Gossipers, g => Assert.Equal(ShardState.Retired, Assert.Single(g.Table.Shards).Descriptor.State));
         output = old.Publish(Shard(1, 902));
         Assert.Empty(output.Sends);
-        Assert.Equal(ShardState.Retired, Assert.IsType<GossipFinding.Superseded>(Assert.Single(output.Findings)).Standing.State);
+        Assert.Equal(ShardState.Retired, Assert.IsType<GossipProblem.Superseded>(Assert.Single(output.Problems)).Standing.State);
     }
 
     [Fact]
@@ -156,9 +156,9 @@ public sealed class GossiperTests
         a.Publish(Shard(1, 5));
         b.Publish(Shard(1, 5) with { Key = new ShardKey(new ShardId(1), 1000) });
         var output = a.Receive("n2", new GossipMessage.News(7, [.. b.Table.Shards]));
-        Assert.Equal(new GossipFinding.DoubledShard(new ShardId(1)), Assert.Single(output.Findings));
+        Assert.Equal(new GossipProblem.DoubledShard(new ShardId(1)), Assert.Single(output.Problems));
         Assert.Equal([new ShardId(1)], a.Table.Doubled);
-        Assert.Empty(a.Receive("n2", new GossipMessage.News(7, [.. b.Table.Shards])).Findings);
+        Assert.Empty(a.Receive("n2", new GossipMessage.News(7, [.. b.Table.Shards])).Problems);
     }
 
     [Fact]
@@ -169,7 +169,7 @@ public sealed class GossiperTests
         router.Receive("seed", new GossipMessage.News(7, [NodeItem.Of(Typical.Node(1))]));
         Assert.Equal(7UL, router.ClusterId);
         var output = router.Receive("other", new GossipMessage.News(8, [NodeItem.Of(Typical.Node(2))]));
-        Assert.Equal(new GossipFinding.Foreign("other", 8), Assert.Single(output.Findings));
+        Assert.Equal(new GossipProblem.Foreign("other", 8), Assert.Single(output.Problems));
         Assert.Equal("n1", Assert.Single(router.Others()).Node);
         Assert.Equal(["n1"], router.Exchange(5, ["n1"]).Sends[0].To);
     }
@@ -192,7 +192,7 @@ public sealed class GossiperTests
             fleet.Gossipers,
             g => Assert.Equal(
                 (77UL, Typical.AddressesOf(99)), (g.Table.FindNode("n3")!.Record.Incarnation, g.Table.FindNode("n3")!.Record.Addresses)));
-        Assert.Equal(40UL, Assert.IsType<GossipFinding.Impostor>(Assert.Single(fleet.Findings)).Heard.Boot);
+        Assert.Equal(40UL, Assert.IsType<GossipProblem.Impostor>(Assert.Single(fleet.Findings)).Heard.Boot);
     }
 
     [Fact]

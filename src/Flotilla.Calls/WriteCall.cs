@@ -113,7 +113,7 @@ public sealed class WriteCall : ClientCall
         _isBehindClosing = _closing is { IsDone: true };
         if (_doubt is null)
         {
-            TakeTheWayOf(Target);
+            TakeThePathOf(Target);
         }
 
         if (_needsSession && TakeSession(now) is { } other)
@@ -198,7 +198,7 @@ public sealed class WriteCall : ClientCall
     }
 
     /// <summary>Names a write that is not in doubt for the shard's log or for its registers, whichever the shard uses now.</summary>
-    private void TakeTheWayOf(in Target target)
+    private void TakeThePathOf(in Target target)
     {
         var shard = target.Route!.Shard;
         if (_ticket.Session is { } session && session.Shard != shard)

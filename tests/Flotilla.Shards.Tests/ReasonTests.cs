@@ -21,7 +21,7 @@ public sealed class ReasonTests
         (new Reason.Unclear(new(new(1, 2, 3, 4), 5)), "Indeterminate 1.2.3.4 0500000000000000"),
         (new Reason.KeyEnded(6), "KeyExpired 0.0.6.0 "),
         (new Reason.StretchEnded(new(1, 2, 0, 0)), "KeyExpired 1.2.0.0 "),
-        (new Reason.OtherWay(new(1, 2, 0, 0)), "InOtherMode 1.2.0.0 "),
+        (new Reason.OtherPath(new(1, 2, 0, 0)), "InOtherMode 1.2.0.0 "),
         (new Reason.NotRun(NotRunCause.Script), "Ok 4294967295.4294967295.2.18446744073709551615 "),
     ];
 

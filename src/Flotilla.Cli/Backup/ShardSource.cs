@@ -61,18 +61,18 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     {
         IsViewGone = false;
         var path = $"/backup?shard={shard.Shard}{(view is null ? "" : $"&view={view}")}";
-        var ways = options.Endpoints.Prepend(http).Distinct().ToList();
-        if (_unreached.IsSupersetOf(ways))
+        var endpoints = options.Endpoints.Prepend(http).Distinct().ToList();
+        if (_unreached.IsSupersetOf(endpoints))
         {
             _unreached.Clear(); // No node is left to try, so try the unreachable ones again.
         }
 
         string? reason = null;
         var errors = new List<CallError>();
-        foreach (var way in ways.Where(way => !_unreached.Contains(way)).ToList())
+        foreach (var endpoint in endpoints.Where(endpoint => !_unreached.Contains(endpoint)).ToList())
         {
-            var by = way == http && view is null ? "" : $"&node={Uri.EscapeDataString(node)}";
-            if (await TryFetchAsync(way, path + by, shard, into, cancel) is not { } failure)
+            var by = endpoint == http && view is null ? "" : $"&node={Uri.EscapeDataString(node)}";
+            if (await TryFetchAsync(endpoint, path + by, shard, into, cancel) is not { } failure)
             {
                 return null;
             }
@@ -89,7 +89,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
             }
         }
 
-        RefusedException.Check(errors, ways.Count);
+        RefusedException.Check(errors, endpoints.Count);
         return reason;
     }
 

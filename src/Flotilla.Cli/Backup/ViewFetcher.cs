@@ -33,15 +33,15 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     private long NowMs => _options.TimeProvider.MonotonicMs();
 
     /// <summary>The endpoints, then the living nodes. A node may reach leaders that an endpoint does not.</summary>
-    private IEnumerable<HostPort> Ways => _options.Endpoints.Union(AddressesOf(static node => node.Alive));
+    private IEnumerable<HostPort> Endpoints => _options.Endpoints.Union(AddressesOf(static node => node.Alive));
 
     /// <summary>Replaces all shards in the file. Returns null, or the reason for a failure.</summary>
     public async Task<string?> FetchAsync(ulong clusterId, CancellationToken stop)
     {
-        for (var views = 0; views < MaxViews && await CreateAsync(stop) is var (view, way); views++)
+        for (var views = 0; views < MaxViews && await CreateAsync(stop) is var (view, endpoint); views++)
         {
             using var timer = new PeriodicTimer(RenewEvery, _options.TimeProvider);
-            var renewing = RenewAsync(view, way, timer);
+            var renewing = RenewAsync(view, endpoint, timer);
             try
             {
                 source.Clear();
@@ -55,7 +55,7 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
             {
                 timer.Dispose();
                 await renewing;
-                await TellAsync(HttpMethod.Delete, view, way);
+                await TellAsync(HttpMethod.Delete, view, endpoint);
             }
         }
 
@@ -65,17 +65,17 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     /// <inheritdoc/>
     public void Dispose() => _http.Dispose();
 
-    private async Task<(BackupViewDocument View, HostPort Way)?> CreateAsync(CancellationToken stop)
+    private async Task<(BackupViewDocument View, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
     {
         _reason = null;
         for (var (begun, turn) = (NowMs, 0); ; turn++)
         {
             _status = RefusedException.Check(await client.StatusAsync(stop)).Document ?? _status;
-            var way = Ways.ElementAt(turn % Ways.Count());
-            using var answer = await SendAsync(HttpMethod.Post, $"http://{way}/backup", _options.Timeout, stop);
+            var endpoint = Endpoints.ElementAt(turn % Endpoints.Count());
+            using var answer = await SendAsync(HttpMethod.Post, $"http://{endpoint}/backup", _options.Timeout, stop);
             if (answer is { IsSuccessStatusCode: true } && await ViewOfAsync(answer, stop) is { Shards: not null } view)
             {
-                return (view, way);
+                return (view, endpoint);
             }
 
             var error = answer is null ? null : await RefusedException.ErrorOfAsync(answer, stop);
@@ -84,7 +84,7 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
                 throw new RefusedException(error);
             }
 
-            _reason = error is null ? _reason ?? $"{way} does not answer" : $"{error.Message} ({error.Code})";
+            _reason = error is null ? _reason ?? $"{endpoint} does not answer" : $"{error.Message} ({error.Code})";
 
             // One silent node may use up all the time, so a second one is always asked.
             if (turn > 0 && NowMs - begun > _options.Timeout.TotalMilliseconds)
@@ -136,9 +136,9 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     // Also after Ctrl+C. If it fails, the view ends by itself.
     private async Task TellAsync(HttpMethod method, BackupViewDocument view, HostPort first)
     {
-        foreach (var way in Ways.Prepend(first).Distinct().Take(2))
+        foreach (var endpoint in Endpoints.Prepend(first).Distinct().Take(2))
         {
-            using var answer = await SendAsync(method, $"http://{way}/backup?view={view.View}", NotifyTimeout, default);
+            using var answer = await SendAsync(method, $"http://{endpoint}/backup?view={view.View}", NotifyTimeout, default);
             if (answer is { IsSuccessStatusCode: true })
             {
                 return;

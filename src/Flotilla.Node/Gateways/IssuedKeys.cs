@@ -78,7 +78,7 @@ internal static class IssuedKeys
                     CultureInfo.InvariantCulture,
                     $"{Prefix}{name.Version}:{name.ExpiresAtMs}:{clock.GetUtcNow().ToUnixTimeMilliseconds()}:{command.Digest():x32}");
                 return outcome with { Result = new CommandResult(ResultCode.Ok, default, Encoding.ASCII.GetBytes(key)) };
-            case WriteIdentity.NameWanted when outcome.Result.Reason is Reason.OtherWay log:
+            case WriteIdentity.NameWanted when outcome.Result.Reason is Reason.OtherPath log:
                 byte[] drawn =
                 [
                     .. LogKeys.Draw(log.Stretch),

@@ -27,7 +27,8 @@ internal sealed partial class Pipeline
 
         foreach (ref readonly var command in Commands)
         {
-            if (command.Data.IsLogged || command.Way != Way.Piece || command.IsAnswered || command.Count > RedisBatch.MaxArguments
+            if (command.Data.IsLogged || command.Dispatch != DispatchKind.Piece || command.IsAnswered
+                || command.Count > RedisBatch.MaxArguments
                 || (_client.Served.Gate is not null && !_client.HasRights(in command)))
             {
                 return default;
@@ -75,7 +76,7 @@ internal sealed partial class Pipeline
         {
             await _client.FlushAsync();
             var options = _client.Options with { TimeoutMs = leftMs };
-            var running = _commands[_answered].Way == Way.Long || PlainRequests.IsByItself(in Commands[_answered])
+            var running = _commands[_answered].Dispatch == DispatchKind.Long || PlainRequests.IsByItself(in Commands[_answered])
                 ? RunByItselfAsync()
                 : RunRoundAsync(options);
             await (readsOn && _stream.SendsInBulk && WantsMore ? ReadDuringAsync(running.AsTask()) : running);
@@ -148,14 +149,14 @@ internal sealed partial class Pipeline
     {
         var isWrite = _commands[_answered].Data.IsWrite;
         var fits = isWrite
-            ? _commands[_answered].Way == Way.Plain || await _memory.TryFitLongestAsync()
+            ? _commands[_answered].Dispatch == DispatchKind.Plain || await _memory.TryFitLongestAsync()
             : _memory.TryFit(RedisBatch.MaxReplyBytes);
         using var turn = fits || isWrite ? null : await _client.Server.Options.Memory.BeginPageAsync();
         if (!fits && turn is null)
         {
             Commands[_answered].Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
         }
-        else if (_commands[_answered].Way == Way.Long)
+        else if (_commands[_answered].Dispatch == DispatchKind.Long)
         {
             _round.Plan(Commands.Slice(_answered, 1));
             var answer = await DataRequests.ExecuteAsync(_client, _round.Requests[0]);

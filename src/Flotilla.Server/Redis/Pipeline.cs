@@ -94,7 +94,7 @@ internal sealed partial class Pipeline
         var slot = _client.SlotOf(entry, command);
         var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
         var isLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
-        queued.Way = queued.Spans ? Way.Alone : WayOf(in queued);
+        queued.Dispatch = queued.Spans ? DispatchKind.Alone : DispatchOf(in queued);
         if (isLong || (queued.Spans && !SpanningCommands.Fits(_client, in queued)))
         {
             queued.Fail(ResultCode.BadRequest, isLong || !_client.HasUsualSizes(in queued) ? _client.SizeRefusal : _client.CrossSlot);
@@ -115,11 +115,11 @@ internal sealed partial class Pipeline
         return true;
     }
 
-    private Way WayOf(in QueuedCommand command) =>
+    private DispatchKind DispatchOf(in QueuedCommand command) =>
         (_client.Database is null && PlainRequests.Knows(command.Data) && _client.LevelOf(command.Slot) < FormatLevel.RedisDatabases)
-        || command is { SplitAt: > 0, Data.Joining: Joining.Values } ? Way.Plain
-        : _client.HasUsualSizes(in command) && _client.HasRights(in command) ? Way.Piece
-        : Way.Alone;
+        || command is { SplitAt: > 0, Data.Joining: Joining.Values } ? DispatchKind.Plain
+        : _client.HasUsualSizes(in command) && _client.HasRights(in command) ? DispatchKind.Piece
+        : DispatchKind.Alone;
 
     /// <summary>Replaces a command by one for each key, if it allows that. In a database every command is atomic instead.</summary>
     private void Split(int index)
@@ -147,7 +147,7 @@ internal sealed partial class Pipeline
             for (var at = 1; at < command.Count; at += entry.KeyStep)
             {
                 var part = new QueuedCommand(entry, command) { SplitAt = at, Slot = Slot.Of(command[at].Span) };
-                _commands[index++] = part with { Way = WayOf(in part) };
+                _commands[index++] = part with { Dispatch = DispatchOf(in part) };
             }
         }
     }

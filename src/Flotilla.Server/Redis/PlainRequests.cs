@@ -26,13 +26,13 @@ internal static class PlainRequests
     public static bool Knows(DataCommand command) => command.Level == FormatLevel.RedisCommands;
 
     /// <summary>Whether it needs <see cref="RunAsync"/>. The get of an earlier release does not tell the expiry.</summary>
-    public static bool IsByItself(in QueuedCommand command) => command.Way == Way.Plain
+    public static bool IsByItself(in QueuedCommand command) => command.Dispatch == DispatchKind.Plain
         && (command.Keys > 1 || command.Data is { MatchFrom: > 0 } or { Name: "ttl" or "pttl" or "expiretime" or "pexpiretime" });
 
     /// <summary>The request for a command; null if it must be a piece.</summary>
     public static Command? Of(RedisClient client, in QueuedCommand command)
     {
-        var (isPlain, level) = (command.Way == Way.Plain, client.LevelOf(command.Slot));
+        var (isPlain, level) = (command.Dispatch == DispatchKind.Plain, client.LevelOf(command.Slot));
         if (!isPlain && (level < FormatLevel.RedisDatabases || !Knows(command.Data)))
         {
             return null; // The replica says why it has no databases.
@@ -44,7 +44,7 @@ internal static class PlainRequests
             return isPlain || command.Data.Name == "get" ? Command.Get(key) : null;
         }
 
-        var hasUsualSizes = command.Way == Way.Piece || client.HasUsualSizes(in command);
+        var hasUsualSizes = command.Dispatch == DispatchKind.Piece || client.HasUsualSizes(in command);
         var write = hasUsualSizes ? WriteOf(in command, key, mayCount: level < FormatLevel.RedisCommands) : null;
         return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
     }

@@ -7,7 +7,7 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>How a command travels. A refusal may send it another way.</summary>
-internal enum Way : byte
+internal enum DispatchKind : byte
 {
     /// <summary>In one piece with its neighbours of the same slot.</summary>
     Piece,
@@ -42,7 +42,7 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     /// <summary>What it runs, if it is <c>EVAL</c> or one of its forms.</summary>
     public Script? Script { get; init; }
 
-    public Way Way { get; set; }
+    public DispatchKind Dispatch { get; set; }
 
     /// <summary>The number of its request in the present round; negative for none.</summary>
     public int Request { get; set; }
@@ -87,7 +87,7 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     {
         var arguments = new ReadOnlyMemory<byte>[Count];
         CopyTo(arguments);
-        return Way == Way.Long ? ScriptRequests.WithText(arguments, Data, Script) : arguments;
+        return Dispatch == DispatchKind.Long ? ScriptRequests.WithText(arguments, Data, Script) : arguments;
     }
 
     public readonly void CopyTo(Span<ReadOnlyMemory<byte>> arguments)

@@ -121,13 +121,13 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         var room = isRead && Spanning is not { HasReads: true } ? RedisBatch.MaxReplyBytes
             : command.Data.LastKey == 2 ? 3 * client.Server.Options.MaxValueBytes // RENAME and COPY pass their value through here.
             : 0;
-        var isPlaced = command.Way != Way.Plain
+        var isPlaced = command.Dispatch != DispatchKind.Plain
             && Array.TrueForAll(slots, slot => !_last.TryGetValue(slot, out var last) || (isRead && last == ReadTogether))
             && (room == 0 || memory.TryFit(bytes + room) || (!isRead && _count == 0))
             && (Spanning ??= new(client, memory)).TryAdd(_count, in command);
         Array.ForEach(slots, slot => _last[slot] = isPlaced && isRead ? ReadTogether : -1);
         (command.Request, bytes) = (-1, bytes + (isPlaced ? room : 0));
-        command.Way = isPlaced || _count > 0 ? command.Way : Way.Plain; // It waits for a turn, since there is no memory.
+        command.Dispatch = isPlaced || _count > 0 ? command.Dispatch : DispatchKind.Plain; // It waits for a turn, since there is no memory.
     }
 
     // Returns the number of the next command's request, or -1 if it must wait.
@@ -135,7 +135,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     {
         ref readonly var command = ref commands[_count];
         ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_last, command.Slot, out var follows);
-        if (last < 0 || (_count > 0 && (command.Way == Way.Long || PlainRequests.IsByItself(in command))))
+        if (last < 0 || (_count > 0 && (command.Dispatch == DispatchKind.Long || PlainRequests.IsByItself(in command))))
         {
             return last = -1;
         }
@@ -145,7 +145,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             last = _pieces.Count;
             _pieces.Add(new Piece { First = _count });
         }
-        else if (command.Way != Way.Piece || commands[_pieces[last].First].Way != Way.Piece || !HasRoom(_pieces[last], in command))
+        else if (command.Dispatch != DispatchKind.Piece || commands[_pieces[last].First].Dispatch != DispatchKind.Piece
+            || !HasRoom(_pieces[last], in command))
         {
             return last = -1;
         }
@@ -160,7 +161,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         piece.Arguments += command.Count;
         piece.Flags |= command.Data.Flags;
         piece.HasScripts |= command.Data.IsScript;
-        piece.Room = command.Way == Way.Long ? RedisBatch.MaxReplyBytes : Math.Min(piece.Room + room, RedisBatch.MaxReplyBytes);
+        piece.Room =
+            command.Dispatch == DispatchKind.Long ? RedisBatch.MaxReplyBytes : Math.Min(piece.Room + room, RedisBatch.MaxReplyBytes);
         return last;
     }
 
@@ -170,7 +172,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         && (piece.Several?.Count ?? 1) < _maxPieceCommands;
 
     private bool GoesBeside(in QueuedCommand before, in QueuedCommand command) =>
-        before.Way == Way.Plain && command.Way == Way.Plain && before.Data.IsWrite == command.Data.IsWrite
+        before.Dispatch == DispatchKind.Plain && command.Dispatch == DispatchKind.Plain && before.Data.IsWrite == command.Data.IsWrite
         && (client.LevelOf(command.Slot) < FormatLevel.RedisDatabases || (!command.Data.IsWrite && before[0].Equals(command[0])));
 
     private Command RequestOf(in Piece piece, in QueuedCommand first)
@@ -183,7 +185,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
     private void Take(ref QueuedCommand command, ref Piece piece, CommandKind kind, in Answer answer, bool isFirst)
     {
-        if (command.Way == Way.Plain || kind is not (CommandKind.RedisBatch or CommandKind.RedisRead))
+        if (command.Dispatch == DispatchKind.Plain || kind is not (CommandKind.RedisBatch or CommandKind.RedisRead))
         {
             PlainRequests.Take(client, ref command, kind, in answer);
         }
@@ -198,7 +200,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
         else if (isFirst)
         {
-            command.Way = Way.Long;
+            command.Dispatch = DispatchKind.Long;
         }
 
         // A get has no limit for its reply. Only it may be refused now: the error says that nothing was written.
@@ -220,12 +222,12 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
         else if (piece.Several is not null && (isUnfit || MayPassAlone(in command, answer.Result)))
         {
-            command.Way = Way.Alone;
+            command.Dispatch = DispatchKind.Alone;
         }
         else if (mayBePlain && (code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
             || (isUnfit && code != ResultCode.Forbidden && !command.Data.IsWrite)))
         {
-            command.Way = Way.Plain;
+            command.Dispatch = DispatchKind.Plain;
         }
         else if (code is not (ResultCode.Overloaded or ResultCode.ReplicaUnavailable) || NeedOf(command.Data.Flags) == NeedOf(piece.Flags))
         {

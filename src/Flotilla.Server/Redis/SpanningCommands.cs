@@ -8,7 +8,7 @@ namespace Flotilla.Server.Redis;
 
 /// <summary>
 /// The commands of a <see cref="Round"/> whose keys have several slots. Each write is a transaction. All reads share one moment. Reads
-/// that meet a limit, and commands for shards without transactions, are left for <see cref="Way.Plain"/>.
+/// that meet a limit, and commands for shards without transactions, are left for <see cref="DispatchKind.Plain"/>.
 /// </summary>
 internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory)
 {
@@ -85,7 +85,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
             isRefused |= _page.Code == ResultCode.Ok && (reply.IsEmpty || (bytes += reply.Length) > RedisBatch.MaxReplyBytes / 2);
             if (isRefused)
             {
-                command.Way = Way.Plain;
+                command.Dispatch = DispatchKind.Plain;
             }
             else if (_page.Code != ResultCode.Ok)
             {
@@ -117,7 +117,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
         }
         else if (command.Data.Joining != Joining.None && AllowsSplit(code, isWrite: true))
         {
-            command.Way = Way.Plain;
+            command.Dispatch = DispatchKind.Plain;
         }
         else
         {

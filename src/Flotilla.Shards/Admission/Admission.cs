@@ -91,7 +91,7 @@ public sealed class Admission : ReplicaPart
         ? Now
         : Instant.Earliest(_held.EarliestDeadline, Router.NextRelease, Path.NextDeadline, _reads.EarliestDeadline, _waiters.NextDeadline);
 
-    private bool ServesWaiters => Leads && Router.Way == CallWay.Log && !Context.AwaitsRecovery;
+    private bool ServesWaiters => Leads && Router.Path == CallPath.Log && !Context.AwaitsRecovery;
 
     /// <summary>
     /// Executes a write. Exactly one entry of <see cref="ReplicaOutput.Replies"/> answers it, by
@@ -147,9 +147,9 @@ public sealed class Admission : ReplicaPart
         {
             Output.Replies.Add((id, invalid));
         }
-        else if (Router.Way is var way && way != CallWay.Log)
+        else if (Router.Path is var path && path != CallPath.Log)
         {
-            Router.Route(RegisterCall.Get(id, key, stale, deadline), way, clock);
+            Router.Route(RegisterCall.Get(id, key, stale, deadline), path, clock);
         }
         else if (LeavesToOthers(stale, clock.Now))
         {
@@ -176,9 +176,9 @@ public sealed class Admission : ReplicaPart
         {
             Output.Pages.Add((id, new ScanPage(ResultCode.Overloaded, [], false)));
         }
-        else if (Router.Way is var way && way != CallWay.Log)
+        else if (Router.Path is var path && path != CallPath.Log)
         {
-            Router.Route(RegisterCall.Page(id, in request, stale, deadline), way, clock);
+            Router.Route(RegisterCall.Page(id, in request, stale, deadline), path, clock);
         }
         else if (LeavesToOthers(stale, clock.Now))
         {
@@ -386,8 +386,8 @@ public sealed class Admission : ReplicaPart
 
     private ResultCode? RefusalOfRedisRead(Instant now)
     {
-        var way = Router.Way;
-        if (way == CallWay.Registers)
+        var path = Router.Path;
+        if (path == CallPath.Registers)
         {
             return ResultCode.UnsupportedInMode;
         }
@@ -397,14 +397,14 @@ public sealed class Admission : ReplicaPart
             return Leads ? ResultCode.NeedsUpgrade : ResultCode.NotLeader;
         }
 
-        return way != CallWay.Log || LeavesToOthers(stale: false, now) ? ResultCode.NotLeader : null;
+        return path != CallPath.Log || LeavesToOthers(stale: false, now) ? ResultCode.NotLeader : null;
     }
 
     private CommandResult? RefusalOfWait(Slot slot)
     {
         if (!ServesWaiters)
         {
-            return CommandResult.Of(Router.Way == CallWay.Registers ? ResultCode.UnsupportedInMode : ResultCode.NotLeader);
+            return CommandResult.Of(Router.Path == CallPath.Registers ? ResultCode.UnsupportedInMode : ResultCode.NotLeader);
         }
 
         if (Machine.SlotRefusal(slot, stale: false) is { } away)

@@ -34,13 +34,13 @@ internal sealed class ModeRouter(
     private readonly BarrierQueue<HeldCall> _unsupported = new(barrier);
     private readonly List<PendingRead> _diverted = [];
 
-    public CallWay Way =>
-        registers.IsCatchingUp(LastApplied) ? CallWay.Held
-        : !Machine.Epochs.State.IsRunning ? CallWay.Log
-        : Raft.IsRolledBack ? CallWay.Elsewhere
-        : registers.IsOpen ? (Raft.IsListening ? CallWay.Held : CallWay.Registers)
-        : registers.HasPartIn(Machine.Epochs.State) ? CallWay.Held
-        : CallWay.Elsewhere;
+    public CallPath Path =>
+        registers.IsCatchingUp(LastApplied) ? CallPath.Held
+        : !Machine.Epochs.State.IsRunning ? CallPath.Log
+        : Raft.IsRolledBack ? CallPath.Elsewhere
+        : registers.IsOpen ? (Raft.IsListening ? CallPath.Held : CallPath.Registers)
+        : registers.HasPartIn(Machine.Epochs.State) ? CallPath.Held
+        : CallPath.Elsewhere;
 
     /// <summary>When a held request may go on, if nothing else happens before.</summary>
     public Instant NextRelease
@@ -59,11 +59,11 @@ internal sealed class ModeRouter(
     private bool HasHeld => held.CountOf(WaitReason.Mode) > 0;
 
     // A write behind an Open in the log would have no effect, and its client would have to retry.
-    private CallWay WayOfWrites => Way is var way && way == CallWay.Log && isEpochOpening() ? CallWay.Held : way;
+    private CallPath PathOfWrites => Path is var path && path == CallPath.Log && isEpochOpening() ? CallPath.Held : path;
 
     // A follower with a full disk may not receive the entries that held requests wait for.
-    private CallWay WayOfHeld =>
-        WayOfWrites is var way && way == CallWay.Held && Raft.HasNoRoom && !Leads ? CallWay.Elsewhere : way;
+    private CallPath PathOfHeld =>
+        PathOfWrites is var path && path == CallPath.Held && Raft.HasNoRoom && !Leads ? CallPath.Elsewhere : path;
 
     /// <summary>Sends a valid write on its way.</summary>
     public void RouteWrite(RequestId id, in ParsedCommand parsed, Instant deadline, ClockReading clock)
@@ -74,41 +74,41 @@ internal sealed class ModeRouter(
         }
         else
         {
-            Begin(id, in parsed, deadline, WayOfWrites, clock);
+            Begin(id, in parsed, deadline, PathOfWrites, clock);
         }
     }
 
     /// <summary>Sends a request that owns its memory on its way.</summary>
-    public void Route(RegisterCall call, CallWay way, ClockReading clock)
+    public void Route(RegisterCall call, CallPath path, ClockReading clock)
     {
-        switch (way)
+        switch (path)
         {
             case var _ when call.Retry is { } name && name.Version.ModeEpoch < Machine.Epochs.State.ModeEpoch:
                 SettleLate(call, name.Version);
                 break;
-            case CallWay.Held:
+            case CallPath.Held:
                 Hold(call, WaitReason.Mode);
                 break;
-            case CallWay.Elsewhere:
+            case CallPath.Elsewhere:
                 Output.Answer(call, CommandResult.Of(ResultCode.NotLeader));
                 break;
-            case CallWay.Registers when call.Scan is { Keys: not null }:
+            case CallPath.Registers when call.Scan is { Keys: not null }:
                 Hold(call, WaitReason.Confirmation);
                 break;
-            case CallWay.Registers when call.Scan is { Limit: < 1 or > ScanPages.MaxLimit }:
+            case CallPath.Registers when call.Scan is { Limit: < 1 or > ScanPages.MaxLimit }:
                 Output.Answer(call, CommandResult.Of(ResultCode.BadRequest));
                 break;
-            case CallWay.Registers when call.Name is { } name && !IsOfThisEpoch(name.Version, call.Command.Key.Span):
+            case CallPath.Registers when call.Name is { } name && !IsOfThisEpoch(name.Version, call.Command.Key.Span):
                 // The name is from an epoch that is over. The write needs a new one.
                 Output.Answer(call, CommandResult.Of(ResultCode.InOtherMode));
                 break;
-            case CallWay.Registers when call is { IsWrite: false, Scan: null } && !registers.Fetch(call.Command.Key.Span):
+            case CallPath.Registers when call is { IsWrite: false, Scan: null } && !registers.Fetch(call.Command.Key.Span):
                 Hold(call, WaitReason.Disk);
                 break;
-            case CallWay.Registers when room.RefusalForMemory(call.Command) is { } full:
+            case CallPath.Registers when room.RefusalForMemory(call.Command) is { } full:
                 Output.Answer(call, full);
                 break;
-            case CallWay.Registers:
+            case CallPath.Registers:
                 registers.Begin(call, clock);
                 break;
             default:
@@ -118,7 +118,7 @@ internal sealed class ModeRouter(
     }
 
     public bool MayRouteHeld(Instant now) =>
-        HasHeld && WayOfHeld is var way && way != CallWay.Held && !(way == CallWay.Log && modes.IsInDoubt(now));
+        HasHeld && PathOfHeld is var path && path != CallPath.Held && !(path == CallPath.Log && modes.IsInDoubt(now));
 
     /// <summary>Sends held requests on their way, once it is known.</summary>
     public void RouteHeldCalls(ClockReading clock)
@@ -128,17 +128,17 @@ internal sealed class ModeRouter(
             return;
         }
 
-        var way = WayOfHeld;
+        var path = PathOfHeld;
         foreach (var call in TakeAll(WaitReason.Mode))
         {
             if (call is { IsWrite: true, IsForRegisters: false })
             {
                 // The mode may have changed meanwhile, and may not support the write or its name.
-                Begin(call.Id, ParsedCommand.Of(call.Command), call.Deadline, way, clock);
+                Begin(call.Id, ParsedCommand.Of(call.Command), call.Deadline, path, clock);
             }
             else
             {
-                Route(call, way, clock);
+                Route(call, path, clock);
             }
         }
     }
@@ -187,7 +187,7 @@ internal sealed class ModeRouter(
             }
             else
             {
-                Route(call, WayOfWrites, clock);
+                Route(call, PathOfWrites, clock);
             }
         }
     }
@@ -226,7 +226,7 @@ internal sealed class ModeRouter(
             var call = read.Scan is { } request
                 ? RegisterCall.Page(read.Id, in request, stale: false, read.Deadline)
                 : RegisterCall.Get(read.Id, read.Key, stale: false, read.Deadline);
-            Route(call, Way, clock);
+            Route(call, Path, clock);
         }
 
         _diverted.Clear();
@@ -237,7 +237,7 @@ internal sealed class ModeRouter(
     {
         foreach (var call in TakeAll(WaitReason.Disk))
         {
-            Route(call, Way, clock);
+            Route(call, Path, clock);
         }
     }
 
@@ -323,10 +323,10 @@ internal sealed class ModeRouter(
             return RefusalInMode(call.Command);
         }
 
-        return Way == CallWay.Registers ? CommandResult.Of(ResultCode.UnsupportedInMode) : null;
+        return Path == CallPath.Registers ? CommandResult.Of(ResultCode.UnsupportedInMode) : null;
     }
 
-    private void Begin(RequestId id, in ParsedCommand parsed, Instant deadline, CallWay way, ClockReading clock)
+    private void Begin(RequestId id, in ParsedCommand parsed, Instant deadline, CallPath path, ClockReading clock)
     {
         ref readonly var proposed = ref parsed.Command;
         if (RefusalInMode(in proposed) is { } refusal)
@@ -344,13 +344,13 @@ internal sealed class ModeRouter(
             }
         }
         else if (proposed.WriteIdentity is not (WriteIdentity.ByRegister or WriteIdentity.NameWanted or WriteIdentity.SameWrite)
-            && (way == CallWay.Log || proposed.WriteIdentity is not null))
+            && (path == CallPath.Log || proposed.WriteIdentity is not null))
         {
             writes.Enter(new PendingWrite(id, parsed, deadline), clock);
         }
         else
         {
-            Route(RegisterCall.Write(id, in proposed, deadline), way, clock);
+            Route(RegisterCall.Write(id, in proposed, deadline), path, clock);
         }
     }
 
@@ -390,7 +390,7 @@ internal sealed class ModeRouter(
         else if (call.IsForRegisters)
         {
             // The write must not enter the log from here. Its gateway retries it under a name for the log, so that it happens once.
-            Output.Answer(call, CommandResult.Of(new Reason.OtherWay(Machine.StretchOf(Slot.Of(call.Command.Key.Span)))));
+            Output.Answer(call, CommandResult.Of(new Reason.OtherPath(Machine.StretchOf(Slot.Of(call.Command.Key.Span)))));
         }
         else
         {
@@ -400,7 +400,7 @@ internal sealed class ModeRouter(
 
     // In sync and chain, requests wait until the leader knows which members answer. Later requests queue behind them.
     private bool WaitsForMembers(Instant now) =>
-        Way == CallWay.Log && Leads && Ownership.NeedsAllInSync && (HasHeld || modes.IsInDoubt(now));
+        Path == CallPath.Log && Leads && Ownership.NeedsAllInSync && (HasHeld || modes.IsInDoubt(now));
 
     /// <summary>Refuses commands that the mode does not support.</summary>
     /// <remarks>

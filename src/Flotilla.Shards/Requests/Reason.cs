@@ -83,7 +83,7 @@ public abstract record Reason
 
     /// <summary>The shard takes such requests another way now: by its log instead of its registers, or the reverse.</summary>
     /// <param name="Stretch">If a write for the registers has met the log: the epochs of the log's present stretch. Otherwise none.</param>
-    public sealed record OtherWay(Version Stretch) : Reason;
+    public sealed record OtherPath(Version Stretch) : Reason;
 
     /// <summary>
     /// No command of a Redis batch has run, so it may be sent again under a new name. See <see cref="CommandResult.ReasonOfBatch"/>.

@@ -29,7 +29,7 @@ internal static class ReasonCodec
         Reason.Unclear unclear => EncodeName(ResultCode.Indeterminate, unclear.Name),
         Reason.KeyEnded ended => new(ResultCode.KeyExpired, Version.None with { Counter = (ulong)ended.LogTimeMs }, default),
         Reason.StretchEnded ended => new(ResultCode.KeyExpired, ended.Present, default),
-        Reason.OtherWay way => new(ResultCode.InOtherMode, way.Stretch, default),
+        Reason.OtherPath otherPath => new(ResultCode.InOtherMode, otherPath.Stretch, default),
         Reason.NotRun notRun => new(ResultCode.Ok, Marked((ulong)notRun.Cause), default),
         _ => throw new ArgumentOutOfRangeException(nameof(reason), reason, "This reason has no encoding."),
     };
@@ -53,7 +53,7 @@ internal static class ReasonCodec
             ResultCode.Indeterminate when DecodeName(in result) is { } name => new Reason.Unclear(name),
             ResultCode.KeyExpired when version.Counter > 0 => new Reason.KeyEnded((long)version.Counter),
             ResultCode.KeyExpired => new Reason.StretchEnded(version),
-            ResultCode.InOtherMode => new Reason.OtherWay(version),
+            ResultCode.InOtherMode => new Reason.OtherPath(version),
             _ => null,
         };
     }

@@ -57,7 +57,7 @@ public sealed class ReplicaRegisters : ReplicaPart
     public long OverlayBytes => _host.Registers.Overlay.Bytes;
 
     /// <summary>Whether the registers here serve requests now. Then the state of the log does not matter for them.</summary>
-    public bool ServesByRegisters => _router.Way == CallWay.Registers;
+    public bool ServesByRegisters => _router.Path == CallPath.Registers;
 
     internal EpochDriver Driver { get; }
 

@@ -38,8 +38,8 @@ internal sealed class Backups(WholeRun run)
     private async Task<string?> TryAsync(ulong cluster)
     {
         var begun = run.World.Now;
-        var way = run.AnyHttp();
-        var view = await HttpCall.SendAsync(way, HttpMethod.Post, "/backup");
+        var endpoint = run.AnyHttp();
+        var view = await HttpCall.SendAsync(endpoint, HttpMethod.Post, "/backup");
         var ended = run.World.Now;
         if (view.Status != 200)
         {
@@ -49,7 +49,7 @@ internal sealed class Backups(WholeRun run)
         await run.PauseAsync(0.5); // Writes and faults meet the open view.
         await using var file = new MemoryStream();
         var failure = await FetchAsync(cluster, view, file);
-        _ = await HttpCall.SendAsync(way, HttpMethod.Delete, $"/backup?view={view["view"]}");
+        _ = await HttpCall.SendAsync(endpoint, HttpMethod.Delete, $"/backup?view={view["view"]}");
         if (failure is null)
         {
             Made.Add(new MadeBackup(file.ToArray(), begun, ended));

@@ -1,7 +1,7 @@
 namespace Flotilla.Shards.Admission;
 
 /// <summary>Where a request goes.</summary>
-internal enum CallWay
+internal enum CallPath
 {
     /// <summary>Into the log: no epoch runs.</summary>
     Log = 0,

@@ -45,8 +45,8 @@ public sealed class EntryBudgetTests
         string[] copies = [.. Enumerable.Range(0, 6).Select(static i => $"COPY {{a}}list {{a}}{i} REPLACE")];
         Assert.Equal(":2 :1 :1 :1 :1 :1 :1", Replies(_replicas.Apply(Multi([Fill, .. copies]))[0]));
 
-        var piece = RedisBatch.Of([.. copies.Select(ArgumentsOf)], [], new BatchHead(BatchForm.Piece, default));
-        Assert.Equal(4, RedisBatch.CountOf(in piece, _replicas.Apply(piece)[0]));
+        var subBatch = RedisBatch.Of([.. copies.Select(ArgumentsOf)], [], new BatchHead(BatchForm.SubBatch, default));
+        Assert.Equal(4, RedisBatch.CountOf(in subBatch, _replicas.Apply(subBatch)[0]));
     }
 
     [Fact]

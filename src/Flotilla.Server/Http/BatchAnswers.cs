@@ -8,7 +8,7 @@ namespace Flotilla.Server.Http;
 /// <summary>Writes the answer to a batch, <c>{"results":[…]}</c>, in pieces, as fast as the client reads.</summary>
 internal static class BatchAnswers
 {
-    private const int PieceBytes = 32 << 10;
+    private const int ChunkBytes = 32 << 10;
 
     private static readonly JsonEncodedText Status = JsonEncodedText.Encode("status");
     private static readonly JsonEncodedText Deleted = JsonEncodedText.Encode("deleted");
@@ -47,7 +47,7 @@ internal static class BatchAnswers
                     writer.WriteNullValue();
                 }
 
-                if (writer.BytesCommitted + writer.BytesPending - sent >= PieceBytes)
+                if (writer.BytesCommitted + writer.BytesPending - sent >= ChunkBytes)
                 {
                     writer.Flush();
                     sent = writer.BytesCommitted;

@@ -16,7 +16,7 @@ internal sealed class LongRecord
     /// <summary>Memory for one such answer: the server's buffer for the connection, and one piece.</summary>
     public const int HeldBytes = 128 << 10;
 
-    private const int PieceBytes = 64 << 10;
+    private const int ChunkBytes = 64 << 10;
 
     private readonly ReadOnlyMemory<byte> _value;
     private readonly Form _form;
@@ -75,7 +75,7 @@ internal sealed class LongRecord
             output.Advance(written);
             rest = rest[read..];
             unsent += written;
-            if (unsent >= PieceBytes)
+            if (unsent >= ChunkBytes)
             {
                 unsent = 0;
                 if ((await output.FlushAsync()).IsCompleted)

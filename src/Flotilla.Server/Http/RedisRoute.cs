@@ -35,7 +35,8 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     /// <summary>Runs a command that reads. The value of the answer is its reply.</summary>
     public static async Task<Answer> ReadAsync(IGateway gateway, ReadOnlyMemory<byte>[] command, CallOptions call)
     {
-        var answer = await gateway.ExecuteAsync(RedisBatch.Of([command], [], new BatchHead(BatchForm.Piece, default, IsResp2: true)), call);
+        var answer =
+            await gateway.ExecuteAsync(RedisBatch.Of([command], [], new BatchHead(BatchForm.SubBatch, default, IsResp2: true)), call);
         var replies = answer.Result.Code == ResultCode.Ok ? answer.Result.Value : default;
         return WithReplies(answer, RedisBatch.TryTakeReply(ref replies, out var reply, out _) ? reply : default);
     }

@@ -36,7 +36,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private readonly long _ticket = client.Server.NewTicket();
     private readonly long _began = Machine.Current.GetTimestamp();
     private volatile TaskCompletionSource<Unblocking> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private Command _batch = RedisBatch.Of([arguments], [], client.HeadOf(BatchForm.Piece));
+    private Command _batch = RedisBatch.Of([arguments], [], client.HeadOf(BatchForm.SubBatch));
     private Task<Answer>? _request; // The last one that could take long.
     private long _place;
     private bool _hasFoundNothing;
@@ -182,7 +182,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     }
 
     private Command PopWith(int room) =>
-        RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.HeadOf(BatchForm.Piece, room)) with
+        RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.HeadOf(BatchForm.SubBatch, room)) with
         {
             Delta = _ticket,
         };

@@ -27,7 +27,7 @@ internal sealed partial class Pipeline
 
         foreach (ref readonly var command in Commands)
         {
-            if (command.Data.IsLogged || command.Dispatch != DispatchKind.Piece || command.IsAnswered
+            if (command.Data.IsLogged || command.Dispatch != DispatchKind.SubBatch || command.IsAnswered
                 || command.Count > RedisBatch.MaxArguments
                 || (_client.Served.Gate is not null && !_client.HasRights(in command)))
             {
@@ -48,7 +48,7 @@ internal sealed partial class Pipeline
             command.Request = number;
         }
 
-        return _reads.RunAsync(_client.HeadOf(BatchForm.Piece, each));
+        return _reads.RunAsync(_client.HeadOf(BatchForm.SubBatch, each));
     }
 
     /// <summary>Carries out the commands, and writes the replies.</summary>

@@ -44,7 +44,7 @@ internal static class PlainRequests
             return isPlain || command.Data.Name == "get" ? Command.Get(key) : null;
         }
 
-        var hasUsualSizes = command.Dispatch == DispatchKind.Piece || client.HasUsualSizes(in command);
+        var hasUsualSizes = command.Dispatch == DispatchKind.SubBatch || client.HasUsualSizes(in command);
         var write = hasUsualSizes ? WriteOf(in command, key, mayCount: level < FormatLevel.RedisCommands) : null;
         return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
     }

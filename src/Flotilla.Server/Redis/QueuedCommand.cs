@@ -10,7 +10,7 @@ namespace Flotilla.Server.Redis;
 internal enum DispatchKind : byte
 {
     /// <summary>In one piece with its neighbours of the same slot.</summary>
-    Piece,
+    SubBatch,
 
     /// <summary>In a piece of its own, because it may be refused.</summary>
     Alone,

@@ -22,7 +22,7 @@ namespace Flotilla.Server.Redis;
 internal sealed class Round(RedisClient client, PipelineMemory memory)
 {
     /// <summary>A piece has room for all that a pipeline gathers.</summary>
-    private const int MaxPieceBytes = 640 << 10;
+    private const int MaxSubBatchBytes = 640 << 10;
 
     private const int RetainedRequests = 32;
 
@@ -30,8 +30,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     private const int ReadTogether = -2;
 
     private readonly Dictionary<Slot, int> _last = []; // the last request of each slot; negative if later commands must wait
-    private readonly List<Piece> _pieces = [];
-    private int _maxPieceCommands = RedisBatch.MaxCommands; // fewer after a piece has named too many bytes of records
+    private readonly List<SubBatch> _subBatches = [];
+    private int _maxSubBatchCommands = RedisBatch.MaxCommands; // fewer after a piece has named too many bytes of records
     private int _count; // of the commands that it has looked at
 
     /// <summary>What to send.</summary>
@@ -67,10 +67,10 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             bytes += command.Request < 0 ? 0 : room;
         }
 
-        foreach (ref readonly var piece in CollectionsMarshal.AsSpan(_pieces))
+        foreach (ref readonly var subBatch in CollectionsMarshal.AsSpan(_subBatches))
         {
-            Requests.Add(RequestOf(in piece, in commands[piece.First]));
-            if (piece.HasScripts && Requests[^1].Value.Length > (WithScripts?.Value.Length ?? 0))
+            Requests.Add(RequestOf(in subBatch, in commands[subBatch.First]));
+            if (subBatch.HasScripts && Requests[^1].Value.Length > (WithScripts?.Value.Length ?? 0))
             {
                 WithScripts = Requests[^1];
             }
@@ -80,16 +80,16 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     /// <summary>Gives the same commands their replies or errors, or another way for the next round.</summary>
     public void End(Span<QueuedCommand> commands, ReadOnlySpan<Answer> answers)
     {
-        var pieces = CollectionsMarshal.AsSpan(_pieces);
+        var subBatches = CollectionsMarshal.AsSpan(_subBatches);
         for (var i = 0; i < _count; i++)
         {
             ref var command = ref commands[i];
             if (command.Request >= 0)
             {
-                ref var piece = ref pieces[command.Request];
+                ref var subBatch = ref subBatches[command.Request];
                 ref readonly var answer = ref answers[command.Request];
-                piece.Replies = i == piece.First ? answer.Result.Value : piece.Replies;
-                Take(ref command, ref piece, CollectionsMarshal.AsSpan(Requests)[command.Request].Kind, in answer, isFirst: i == 0);
+                subBatch.Replies = i == subBatch.First ? answer.Result.Value : subBatch.Replies;
+                Take(ref command, ref subBatch, CollectionsMarshal.AsSpan(Requests)[command.Request].Kind, in answer, isFirst: i == 0);
                 memory.Note(in command);
             }
         }
@@ -99,17 +99,17 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         WithScripts = null;
         memory.EndRound();
         _last.Clear();
-        _pieces.Clear();
+        _subBatches.Clear();
         Requests.Clear();
     }
 
     /// <summary>Frees and forgets what a long pipeline has needed.</summary>
     public void Trim()
     {
-        _maxPieceCommands = RedisBatch.MaxCommands;
-        if (_pieces.Capacity > RetainedRequests)
+        _maxSubBatchCommands = RedisBatch.MaxCommands;
+        if (_subBatches.Capacity > RetainedRequests)
         {
-            (_pieces.Capacity, Requests.Capacity) = (0, 0);
+            (_subBatches.Capacity, Requests.Capacity) = (0, 0);
             _last.TrimExcess();
         }
     }
@@ -140,50 +140,51 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             return last = -1;
         }
 
-        if (!follows || GoesBeside(in commands[_pieces[last].First], in command))
+        if (!follows || GoesBeside(in commands[_subBatches[last].First], in command))
         {
-            last = _pieces.Count;
-            _pieces.Add(new Piece { First = _count });
+            last = _subBatches.Count;
+            _subBatches.Add(new SubBatch { First = _count });
         }
-        else if (command.Dispatch != DispatchKind.Piece || commands[_pieces[last].First].Dispatch != DispatchKind.Piece
-            || !HasRoom(_pieces[last], in command))
+        else if (command.Dispatch != DispatchKind.SubBatch || commands[_subBatches[last].First].Dispatch != DispatchKind.SubBatch
+            || !HasRoom(_subBatches[last], in command))
         {
             return last = -1;
         }
 
-        ref var piece = ref CollectionsMarshal.AsSpan(_pieces)[last];
-        if (piece.First < _count)
+        ref var subBatch = ref CollectionsMarshal.AsSpan(_subBatches)[last];
+        if (subBatch.First < _count)
         {
-            (piece.Several ??= [commands[piece.First].Arguments()]).Add(command.Arguments());
+            (subBatch.Several ??= [commands[subBatch.First].Arguments()]).Add(command.Arguments());
         }
 
-        piece.Bytes += command.Bytes;
-        piece.Arguments += command.Count;
-        piece.Flags |= command.Data.Flags;
-        piece.HasScripts |= command.Data.IsScript;
-        piece.Room =
-            command.Dispatch == DispatchKind.Long ? RedisBatch.MaxReplyBytes : Math.Min(piece.Room + room, RedisBatch.MaxReplyBytes);
+        subBatch.Bytes += command.Bytes;
+        subBatch.Arguments += command.Count;
+        subBatch.Flags |= command.Data.Flags;
+        subBatch.HasScripts |= command.Data.IsScript;
+        subBatch.Room =
+            command.Dispatch == DispatchKind.Long ? RedisBatch.MaxReplyBytes : Math.Min(subBatch.Room + room, RedisBatch.MaxReplyBytes);
         return last;
     }
 
-    private bool HasRoom(in Piece piece, in QueuedCommand command) =>
-        piece.Bytes + command.Bytes <= MaxPieceBytes
-        && piece.Arguments + command.Count <= RedisBatch.MaxArguments
-        && (piece.Several?.Count ?? 1) < _maxPieceCommands;
+    private bool HasRoom(in SubBatch subBatch, in QueuedCommand command) =>
+        subBatch.Bytes + command.Bytes <= MaxSubBatchBytes
+        && subBatch.Arguments + command.Count <= RedisBatch.MaxArguments
+        && (subBatch.Several?.Count ?? 1) < _maxSubBatchCommands;
 
     private bool GoesBeside(in QueuedCommand before, in QueuedCommand command) =>
         before.Dispatch == DispatchKind.Plain && command.Dispatch == DispatchKind.Plain && before.Data.IsWrite == command.Data.IsWrite
         && (client.LevelOf(command.Slot) < FormatLevel.RedisDatabases || (!command.Data.IsWrite && before[0].Equals(command[0])));
 
-    private Command RequestOf(in Piece piece, in QueuedCommand first)
+    private Command RequestOf(in SubBatch subBatch, in QueuedCommand first)
     {
-        var room = Math.Max(piece.Room, RequestMemory.Small / _pieces.Count);
-        var head = client.HeadOf(BatchForm.Piece, room) with { Rights = piece.HasScripts ? ScriptRequests.RightsOf(client) : default };
-        return (piece.Several is null ? PlainRequests.Of(client, in first) : null)
-            ?? RedisBatch.Of(piece.Several ?? [first.Arguments()], [], head);
+        var room = Math.Max(subBatch.Room, RequestMemory.Small / _subBatches.Count);
+        var head =
+            client.HeadOf(BatchForm.SubBatch, room) with { Rights = subBatch.HasScripts ? ScriptRequests.RightsOf(client) : default };
+        return (subBatch.Several is null ? PlainRequests.Of(client, in first) : null)
+            ?? RedisBatch.Of(subBatch.Several ?? [first.Arguments()], [], head);
     }
 
-    private void Take(ref QueuedCommand command, ref Piece piece, CommandKind kind, in Answer answer, bool isFirst)
+    private void Take(ref QueuedCommand command, ref SubBatch subBatch, CommandKind kind, in Answer answer, bool isFirst)
     {
         if (command.Dispatch == DispatchKind.Plain || kind is not (CommandKind.RedisBatch or CommandKind.RedisRead))
         {
@@ -191,9 +192,9 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
         else if (answer.Result.Code != ResultCode.Ok)
         {
-            Refuse(ref command, in piece, in answer);
+            Refuse(ref command, in subBatch, in answer);
         }
-        else if (RedisBatch.TryTakeReply(ref piece.Replies, out var reply, out var found))
+        else if (RedisBatch.TryTakeReply(ref subBatch.Replies, out var reply, out var found))
         {
             command.Answer(reply);
             client.Meter.CountLookups(in command, found);
@@ -211,16 +212,16 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
     }
 
-    private void Refuse(ref QueuedCommand command, in Piece piece, in Answer answer)
+    private void Refuse(ref QueuedCommand command, in SubBatch subBatch, in Answer answer)
     {
         var (code, mayBePlain) = (answer.Result.Code, client.Database is null && PlainRequests.Knows(command.Data));
         var isUnfit = code is ResultCode.TooLarge or ResultCode.BadRequest or ResultCode.Forbidden
             || answer.Result.Reason is Reason.TooManyRecords;
-        if (piece.Several is not null && answer.Result.Reason is Reason.TooManyRecords)
+        if (subBatch.Several is not null && answer.Result.Reason is Reason.TooManyRecords)
         {
-            _maxPieceCommands = Math.Min(_maxPieceCommands, piece.Several.Count / 2);
+            _maxSubBatchCommands = Math.Min(_maxSubBatchCommands, subBatch.Several.Count / 2);
         }
-        else if (piece.Several is not null && (isUnfit || MayPassAlone(in command, answer.Result)))
+        else if (subBatch.Several is not null && (isUnfit || MayPassAlone(in command, answer.Result)))
         {
             command.Dispatch = DispatchKind.Alone;
         }
@@ -229,7 +230,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         {
             command.Dispatch = DispatchKind.Plain;
         }
-        else if (code is not (ResultCode.Overloaded or ResultCode.ReplicaUnavailable) || NeedOf(command.Data.Flags) == NeedOf(piece.Flags))
+        else if (code is not (ResultCode.Overloaded or ResultCode.ReplicaUnavailable)
+            || NeedOf(command.Data.Flags) == NeedOf(subBatch.Flags))
         {
             command.Fail(code, !command.Data.IsWrite && code.MayHaveWritten()
                 ? RedisErrors.Of(ResultCode.NoQuorum, "the writes that this command went with have no answer")
@@ -246,7 +248,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     // A shard that refuses to grow may still delete, and one that refuses all writes may still read.
     private static DataFlags NeedOf(DataFlags flags) => flags & (DataFlags.Write | DataFlags.Grows);
 
-    private struct Piece
+    private struct SubBatch
     {
         public int First;
         public List<ReadOnlyMemory<byte>[]>? Several; // null for one command

@@ -210,7 +210,7 @@ internal sealed class Transaction
         if (client.Database is not null && !client.IsLoading)
         {
             // The version of a read is the moment since which a key must stay missing.
-            var read = RedisBatch.Of([[Exists, command[1]]], [], new BatchHead(BatchForm.Piece, client.Prefix));
+            var read = RedisBatch.Of([[Exists, command[1]]], [], new BatchHead(BatchForm.SubBatch, client.Prefix));
             var moment = await client.Served.Gateway.ExecuteAsync(read, client.Options);
             if (moment.Result.Code != ResultCode.Ok)
             {

@@ -159,7 +159,7 @@ internal static class RequestRules
             || (!prefix.IsEmpty && decoded.Commands.Count(static one => one.Command.IsOfDatabase) > RedisBatch.MaxOfDatabase)
             || decoded.Head.Guard is not null || decoded.Commands.Any(static one => one.Command.Name == DataCommands.TraceName)
             || (decoded.IsLarge && decoded.Commands.Any(static one => one is { Command.IsScript: false, Arguments.Length: > MaxArguments }))
-            || (batch.IsRead && (form != BatchForm.Piece || decoded.Commands.Any(static one => one.Command.IsLogged))))
+            || (batch.IsRead && (form != BatchForm.SubBatch || decoded.Commands.Any(static one => one.Command.IsLogged))))
         {
             return ResultCode.BadRequest;
         }

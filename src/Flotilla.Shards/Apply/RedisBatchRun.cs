@@ -49,7 +49,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     /// <summary>All commands have run.</summary>
     public bool HasRunWhole => _next == batch.Commands.Count;
 
-    private bool IsPiece => batch.Head.Form == BatchForm.Piece;
+    private bool IsSubBatch => batch.Head.Form == BatchForm.SubBatch;
 
     // Below this level a batch that exceeds a limit loses its later commands or its long replies.
     private bool FailsWhole => records.Level >= FormatLevel.WholeTransactions;
@@ -60,7 +60,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     // The next command may list the database, or its changes are committed at once after it.
     private bool NeedsAll => _replay is not { HasEnded: false }
-        && (records.StoredKeys is not null || (!batch.FetchesAsItRuns && (IsPiece || _next == batch.Commands.Count - 1)));
+        && (records.StoredKeys is not null || (!batch.FetchesAsItRuns && (IsSubBatch || _next == batch.Commands.Count - 1)));
 
     /// <summary>The batch has paused, and the cache may have evicted its records meanwhile.</summary>
     public void NoteEviction() => _mayLackRecords = true;
@@ -76,7 +76,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         if (FailsWhole && LimitOfBatch() is { } limit)
         {
             // A refusal would say that the earlier commands of a piece have not run either.
-            return IsPiece && _next > 0 ? Replies() : ExceededLimit.Refusal(limit);
+            return IsSubBatch && _next > 0 ? Replies() : ExceededLimit.Refusal(limit);
         }
 
         _replay ??= ScriptTrace.Of(batch.Commands[_next]) is { } trace ? new ScriptReplay(trace, batch.Head.Guard is not null) : null;
@@ -113,7 +113,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
             return ExceededLimit.WritesTooMuch(records.Limits);
         }
 
-        if (_replay is null && records.Steps > (IsPiece ? records.Limits.CommandSteps : records.Limits.BatchSteps))
+        if (_replay is null && records.Steps > (IsSubBatch ? records.Limits.CommandSteps : records.Limits.BatchSteps))
         {
             return ExceededLimit.WorksTooMuch(records.Limits);
         }
@@ -129,7 +129,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
             return EndBefore(NotRunCause.Script);
         }
 
-        if (_replay is { Trace.IsStopped: true } && !IsPiece)
+        if (_replay is { Trace.IsStopped: true } && !IsSubBatch)
         {
             return ExceededLimit.Refusal(Encoding.ASCII.GetString(_replay.Trace.Reply.Span["-ERR ".Length..]).TrimEnd());
         }
@@ -176,7 +176,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     private CommandResult? RefusalAfterCommand()
     {
         // The other commands may rely on this one, which Redis would have run.
-        if (!IsPiece && records.Level >= FormatLevel.EntryLimits && _exceeded is not null)
+        if (!IsSubBatch && records.Level >= FormatLevel.EntryLimits && _exceeded is not null)
         {
             return ExceededLimit.Refusal(_exceeded);
         }
@@ -191,7 +191,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         var reply = records.Reply;
         if (FailsWhole && (reply.IsTooLong || (HasChanged && reply.KeptBytes + reply.Length > sessionRoom)))
         {
-            var canNeverFit = reply.IsTooLong && batch.Head.ReplyBytes >= records.Limits.ReplyBytes && (!IsPiece || _next == 0);
+            var canNeverFit = reply.IsTooLong && batch.Head.ReplyBytes >= records.Limits.ReplyBytes && (!IsSubBatch || _next == 0);
             return canNeverFit ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch) : EndBefore(NotRunCause.NoRoomForReply);
         }
 
@@ -202,16 +202,16 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     private CommandResult? EndCommand()
     {
         entry.Budget.SpendOnReply(records.Reply.Length);
-        records.Reply.Keep(IsPiece ? records.Found : null);
+        records.Reply.Keep(IsSubBatch ? records.Found : null);
         if (HasChanged)
         {
             BytesUpToLastChange = records.Reply.Kept.Length;
         }
 
         _next++;
-        _hasEnded = HasRunWhole || (IsPiece && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent));
+        _hasEnded = HasRunWhole || (IsSubBatch && (records.WrittenBytes > RedisBatch.MaxBytes || entry.Budget.IsSpent));
         records.BeginCommand(_next);
-        return _hasEnded || IsPiece ? Commit() : null;
+        return _hasEnded || IsSubBatch ? Commit() : null;
     }
 
     // Begins or continues to commit the changes. Returns the result if the batch has ended.
@@ -248,7 +248,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     // A piece keeps the commands that have run. A transaction has not run at all.
     private CommandResult EndBefore(NotRunCause cause)
     {
-        var replies = IsPiece ? records.Reply.Kept : default;
+        var replies = IsSubBatch ? records.Reply.Kept : default;
         return replies.IsEmpty && records.Level >= FormatLevel.EntryLimits
             ? CommandResult.Of(new Reason.NotRun(cause))
             : new CommandResult(ResultCode.Ok, records.Version, replies);

@@ -75,7 +75,7 @@ internal enum BlockKind : byte
     LargeRecord = 6,
 
     /// <summary>More of a large record's value.</summary>
-    Piece = 7,
+    Fragment = 7,
 
     /// <summary>No content: the image is complete.</summary>
     End = 8,

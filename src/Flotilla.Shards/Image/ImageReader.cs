@@ -82,7 +82,7 @@ public sealed class ImageReader
     public bool IsComplete => _isComplete;
 
     /// <summary>Whether all blocks so far come before the records.</summary>
-    public bool IsInHead => _last is not (BlockKind.Records or BlockKind.LargeRecord or BlockKind.Piece or BlockKind.End);
+    public bool IsInHead => _last is not (BlockKind.Records or BlockKind.LargeRecord or BlockKind.Fragment or BlockKind.End);
 
     /// <summary>The state machine from the image. Throws before <see cref="IsComplete"/>, and for <see cref="Passing"/>.</summary>
     public StateMachine Machine =>
@@ -198,8 +198,8 @@ public sealed class ImageReader
             case BlockKind.LargeRecord:
                 ReadLargeRecord(ref reader);
                 break;
-            case BlockKind.Piece:
-                ReadPiece(ref reader);
+            case BlockKind.Fragment:
+                ReadFragment(ref reader);
                 break;
             default:
                 Complete(ref reader);
@@ -216,7 +216,7 @@ public sealed class ImageReader
     {
         null => kind == BlockKind.Header,
         BlockKind.Header => kind == BlockKind.Slots,
-        _ when _large is not null => kind == BlockKind.Piece,
+        _ when _large is not null => kind == BlockKind.Fragment,
         BlockKind.Sessions when !_sessionBlocks!.IsComplete => kind == BlockKind.Sessions,
         BlockKind.Slots when _header.Format > 2 => kind == BlockKind.Ownership,
         BlockKind.Ownership when kind == BlockKind.Ownership => true,
@@ -268,10 +268,10 @@ public sealed class ImageReader
         var version = reader.Version();
         _large = (key, version, (long)reader.Varint(long.MaxValue), reader.Int32(1, int.MaxValue));
         _value.ResetWrittenCount();
-        ReadPiece(ref reader);
+        ReadFragment(ref reader);
     }
 
-    private void ReadPiece(ref EncodedReader<MalformedImageException> reader)
+    private void ReadFragment(ref EncodedReader<MalformedImageException> reader)
     {
         var (key, version, expiresAtMs, valueBytes) = _large!.Value;
         reader.Require(reader.Remaining <= valueBytes - _value.WrittenCount, "a value is longer than announced");

@@ -85,9 +85,9 @@ public sealed class ImageWriter
             {
                 BlockKind.Header => WriteHeader(block.Span, at),
                 BlockKind.Slots => WriteSlots(block.Span, at),
-                BlockKind.Ownership => WritePiece(block.Span, at, ref _ownership),
-                BlockKind.Transactions => WritePiece(block.Span, at, ref _transactions),
-                BlockKind.Guards => WritePiece(block.Span, at, ref _guards),
+                BlockKind.Ownership => WriteFragment(block.Span, at, ref _ownership),
+                BlockKind.Transactions => WriteFragment(block.Span, at, ref _transactions),
+                BlockKind.Guards => WriteFragment(block.Span, at, ref _guards),
                 BlockKind.Sessions => _sessions.Write(block.Span, at),
                 BlockKind.Keys => _keys.Write(block.Span, at),
                 BlockKind.Records => _records.Write(block, at),
@@ -151,7 +151,7 @@ public sealed class ImageWriter
         return at;
     }
 
-    private int WritePiece(Span<byte> to, int at, ref ReadOnlyMemory<byte> rest)
+    private int WriteFragment(Span<byte> to, int at, ref ReadOnlyMemory<byte> rest)
     {
         if (rest.IsEmpty)
         {
@@ -159,10 +159,10 @@ public sealed class ImageWriter
         }
 
         to[at++] = (byte)Order[_next];
-        var piece = rest.Span[..Math.Min(rest.Length, to.Length - at)];
-        piece.CopyTo(to[at..]);
-        rest = rest[piece.Length..];
-        return at + piece.Length;
+        var chunk = rest.Span[..Math.Min(rest.Length, to.Length - at)];
+        chunk.CopyTo(to[at..]);
+        rest = rest[chunk.Length..];
+        return at + chunk.Length;
     }
 
     private static int WriteEnd(Span<byte> to, int at)

@@ -37,8 +37,8 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
         ScannedBytes = 0;
         if (!_rest.IsEmpty)
         {
-            block.Span[at] = (byte)BlockKind.Piece;
-            return WritePiece(block.Span, at + 1);
+            block.Span[at] = (byte)BlockKind.Fragment;
+            return WriteFragment(block.Span, at + 1);
         }
 
         if (_isDone)
@@ -72,10 +72,10 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
         at = Encoded.WriteVarint(to, at, (uint)record.Value.Length);
         _rest = record.Value;
         _from = [.. _from, 0]; // the lowest key above this one
-        return WritePiece(to, at);
+        return WriteFragment(to, at);
     }
 
-    private int WritePiece(Span<byte> to, int at)
+    private int WriteFragment(Span<byte> to, int at)
     {
         var length = Math.Min(_rest.Length, to.Length - at);
         _rest.Span[..length].CopyTo(to[at..]);

@@ -154,8 +154,8 @@ public sealed class PeerFrame
                 }
 
                 break;
-            case InstallSnapshot piece:
-                bytes += piece.Data.Length;
+            case InstallSnapshot chunk:
+                bytes += chunk.Data.Length;
                 break;
             case RequestVoteReply vote:
                 bytes += vote.Known.Count * 48;

@@ -28,7 +28,7 @@ public sealed class ScriptRightsTests : RedisTest
         _ = await CallAsync(client, "SELECT 1", "EVAL return 0", "MULTI", "EVAL_RO return 0", "EXEC");
         var rights = Convert.ToHexString(ScriptRights.Of([(false, "r"u8.ToArray())]));
         Assert.Equal(
-            [(BatchForm.Piece, rights), (BatchForm.Transaction, rights)],
+            [(BatchForm.SubBatch, rights), (BatchForm.Transaction, rights)],
             heads.Where(static head => head.HasScripts).Select(static head => (head.Form, Convert.ToHexString(head.Rights.Span))));
     }
 }

@@ -163,7 +163,7 @@ public sealed class ShownValueTests
     {
         var machine = new StateMachine(new Data.BTree(), [Topology.Slot.Of("k"u8)], level: FormatLevel.Newest);
         var words = Array.ConvertAll(command.Split(' '), static word => (ReadOnlyMemory<byte>)Encoding.UTF8.GetBytes(word));
-        var batch = RedisBatch.Of([words], [], new BatchHead(BatchForm.Piece, default)) with { MaxValueBytes = 1 << 20 };
+        var batch = RedisBatch.Of([words], [], new BatchHead(BatchForm.SubBatch, default)) with { MaxValueBytes = 1 << 20 };
         new EntryRun(machine).Begin(new Raft.Entry(new(1), new(1), Raft.EntryKind.Command, CommandCodec.Encode(1, [batch])), results: null);
         Assert.True(machine.Records.TryGet("k"u8, out var record));
         return record.Value.ToArray();

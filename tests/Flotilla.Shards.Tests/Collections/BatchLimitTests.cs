@@ -25,8 +25,8 @@ public sealed class BatchLimitTests
         _replicas.Run($"RPUSH k {string.Join(' ', Enumerable.Repeat('a', 40_000))}");
         var searches = Enumerable.Repeat("LREM k 0 b", 200);
         Assert.Equal("its commands would take more than four million steps", RefusalOf(searches));
-        var piece = Of(BatchForm.Piece, searches);
-        Assert.InRange(RedisBatch.CountOf(in piece, _replicas.Apply(piece)[0]), 2, 30);
+        var subBatch = Of(BatchForm.SubBatch, searches);
+        Assert.InRange(RedisBatch.CountOf(in subBatch, _replicas.Apply(subBatch)[0]), 2, 30);
     }
 
     [Fact]
@@ -41,8 +41,8 @@ public sealed class BatchLimitTests
     {
         var (cold, budget, tries) = (new TwoReplicas(), int.MaxValue, 0);
         cold.Run($"RPUSH k {string.Join(' ', Enumerable.Repeat(Batches.Long(1000), 500))}");
-        var piece = Of(BatchForm.Piece, ["LPOS k b"]);
-        var read = new RedisRead(RedisBatch.Decode(in piece), Topology.Slot.Of(piece.Key.Span)) { LacksTurn = true };
+        var subBatch = Of(BatchForm.SubBatch, ["LPOS k b"]);
+        var read = new RedisRead(RedisBatch.Decode(in subBatch), Topology.Slot.Of(subBatch.Key.Span)) { LacksTurn = true };
         cold.Until(() => read.Run(cold.Cold, cold.NowMs, ref budget, out _).State == ReadState.Answered || ++tries == 100);
         Assert.Equal(0, read.Answered);
         Assert.InRange(cold.Cold.Store.Cache!.CachedBytes, 0, 4096);

@@ -294,7 +294,7 @@ internal sealed class Fleet
                 node.Base = new LogBase(release.Through, node.Replica!.Raft.Log.TermAt(release.Through)!.Value);
                 break;
             case Effect.ReadSnapshot read:
-                var piece = _files[read.Snapshot.Id].Piece(read.Offset, read.MaxBytes);
+                var piece = _files[read.Snapshot.Id].Chunk(read.Offset, read.MaxBytes);
                 Later(
                     node, SyncMicroseconds,
                     (replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, piece, 0, clock.Now));

@@ -26,7 +26,7 @@ internal sealed class SnapshotFileOf
 
     public SnapshotMeta Meta { get; }
 
-    public byte[] Piece(long offset, int maxBytes) => [.. _blocks.SelectMany(block => block).Skip((int)offset).Take(maxBytes)];
+    public byte[] Chunk(long offset, int maxBytes) => [.. _blocks.SelectMany(block => block).Skip((int)offset).Take(maxBytes)];
 
     public (StateMachine? State, Configuration? Configuration) Load()
     {

@@ -92,18 +92,18 @@ internal sealed class LogPlayer
     {
         var commands = new List<Command>();
         _ = CommandCodec.Decode(payload, commands, out var limits);
-        if (commands is not [var piece, ..] || RedisBatch.FormOf(in piece) != BatchForm.Piece)
+        if (commands is not [var subBatch, ..] || RedisBatch.FormOf(in subBatch) != BatchForm.SubBatch)
         {
             return 0;
         }
 
-        var batch = RedisBatch.Decode(in piece);
+        var batch = RedisBatch.Decode(in subBatch);
         var records = new Workspace(Machine.Store, new ChangeSet(Machine.Store))
         {
             Prefix = batch.Head.Prefix,
-            Slot = Slot.Of(piece.Key.Span),
+            Slot = Slot.Of(subBatch.Key.Span),
             NowMs = Machine.LogTimeMs,
-            MaxValueBytes = piece.MaxValueBytes,
+            MaxValueBytes = subBatch.MaxValueBytes,
             Version = new Version(0, 0, ulong.MaxValue, 0),
             Level = Machine.Level,
             Limits = limits,

@@ -147,7 +147,7 @@ public sealed partial class CollectionCommandTests
     [Fact]
     public void The_patterns_of_a_sort_stay_in_its_slot()
     {
-        _replicas.Head = new BatchHead(BatchForm.Piece, default);
+        _replicas.Head = new BatchHead(BatchForm.SubBatch, default);
         _replicas.Multi("RPUSH {a}l 1 2", "MSET {a}1 9 {a}2 8");
         Assert.Equal("*2 $1 2 $1 1", Run("SORT_RO {a}l BY {a}*"));
         Assert.StartsWith("-ERR BY and GET of SORT", Run("SORT {a}l GET {b}* STORE {a}l"), StringComparison.Ordinal);

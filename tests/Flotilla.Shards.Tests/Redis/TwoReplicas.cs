@@ -37,7 +37,7 @@ internal sealed class TwoReplicas
 
     public EntryLimits Limits { get; set; } = EntryLimits.Unnamed;
 
-    public BatchHead Head { get; set; } = new(BatchForm.Piece, "{redis:1}"u8.ToArray());
+    public BatchHead Head { get; set; } = new(BatchForm.SubBatch, "{redis:1}"u8.ToArray());
 
     public Term Term { get; set; } = new(1);
 
@@ -53,13 +53,13 @@ internal sealed class TwoReplicas
     /// <summary>The reply as a replica gives it. A read stays out of the log.</summary>
     public ReadOnlyMemory<byte> Run(ReadOnlyMemory<byte>[] arguments)
     {
-        var piece = RedisBatch.Of([arguments], [], Head);
-        if (NowMs > Warm.LogTimeMs && piece.IsRead)
+        var subBatch = RedisBatch.Of([arguments], [], Head);
+        if (NowMs > Warm.LogTimeMs && subBatch.IsRead)
         {
             Apply();
         }
 
-        var result = piece.IsRead ? Read(piece) : Apply(piece)[0];
+        var result = subBatch.IsRead ? Read(subBatch) : Apply(subBatch)[0];
         var replies = result.Value;
         Assert.Equal(ResultCode.Ok, result.Code);
         Assert.True(RedisBatch.TryTakeReply(ref replies, out var reply, out _));
@@ -98,8 +98,8 @@ internal sealed class TwoReplicas
     /// <summary>Whether a read at the replica with the small cache gets no answer, although it has all that it asks of the disk.</summary>
     public bool ReadWaits(string command)
     {
-        var piece = RedisBatch.Of([Batches.ArgumentsOf(command)], [], Head);
-        var read = new RedisRead(RedisBatch.Decode(in piece), Topology.Slot.Of(piece.Key.Span));
+        var subBatch = RedisBatch.Of([Batches.ArgumentsOf(command)], [], Head);
+        var read = new RedisRead(RedisBatch.Decode(in subBatch), Topology.Slot.Of(subBatch.Key.Span));
         var budget = int.MaxValue;
         return read.Run(Cold, NowMs, ref budget, out _).State != ReadState.Answered && _disk.Serve() == 0;
     }
@@ -128,9 +128,9 @@ internal sealed class TwoReplicas
         while (!isDone());
     }
 
-    private CommandResult Read(Command piece)
+    private CommandResult Read(Command subBatch)
     {
-        var (batch, slot) = (RedisBatch.Decode(in piece), Topology.Slot.Of(piece.Key.Span));
+        var (batch, slot) = (RedisBatch.Decode(in subBatch), Topology.Slot.Of(subBatch.Key.Span));
         var (read, picks, budget, cold) = (new RedisRead(batch, slot), Warm.ReadPicks, int.MaxValue, default(CommandResult));
         Assert.Equal(ReadState.Answered, new RedisRead(batch, slot).Run(Warm, NowMs, ref budget, out var warm).State);
         Until(() =>

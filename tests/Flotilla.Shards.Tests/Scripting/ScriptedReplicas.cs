@@ -17,7 +17,7 @@ internal sealed class ScriptedReplicas(ScriptEngine? engine = null, int level = 
     private ulong _rounds;
     private ScriptRound? _round;
 
-    public TwoReplicas Replicas { get; } = new(level: level) { Head = new(BatchForm.Piece, "{redis:1}"u8.ToArray(), IsResp2: true) };
+    public TwoReplicas Replicas { get; } = new(level: level) { Head = new(BatchForm.SubBatch, "{redis:1}"u8.ToArray(), IsResp2: true) };
 
     public static Command Eval(string script, BatchHead head, string key = "key") => RedisBatch.Of(
         [[.. new[] { "EVAL", script, "1", key, "argument" }.Select(static word => (ReadOnlyMemory<byte>)Encoding.UTF8.GetBytes(word))]],

@@ -16,7 +16,7 @@ public sealed class TraceTests
 {
     private const string Count = "local n = (redis.call('get', KEYS[1]) or 0) + 1 redis.call('set', KEYS[1], n) return n";
 
-    private static readonly BatchHead Sharded = new(BatchForm.Piece, default);
+    private static readonly BatchHead Sharded = new(BatchForm.SubBatch, default);
 
     private readonly ScriptedReplicas _shard = new();
 

@@ -91,7 +91,7 @@ public sealed class StepTests
     [InlineData("RPUSH {t}l more", "{t}l", ":0")]
     public void A_locked_list_on_disk_expires_only_after_its_Finish(string commands, string key, string left)
     {
-        var two = new TwoReplicas { Head = new BatchHead(BatchForm.Piece, default) };
+        var two = new TwoReplicas { Head = new BatchHead(BatchForm.SubBatch, default) };
         two.Multi($"RPUSH {{t}}l {string.Join(' ', Enumerable.Range(0, 3000))}", "PEXPIRE {t}l 10");
         var share = RedisBatch.Of([.. commands.Split(',').Select(Batches.ArgumentsOf)], [], new BatchHead(BatchForm.Transaction, default));
         var prepared = two.Apply(Prepare(1, share))[0];

@@ -84,13 +84,13 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
     });
 
     /// <summary>Stores a received piece. After the last one, verifies and loads the whole snapshot.</summary>
-    public void Store(HostedReplica hosted, Effect.StoreSnapshot piece) => After(hosted, node.Timing.ReadUs(), () =>
+    public void Store(HostedReplica hosted, Effect.StoreSnapshot chunk) => After(hosted, node.Timing.ReadUs(), () =>
     {
-        var id = piece.Snapshot.Id;
+        var id = chunk.Snapshot.Id;
         try
         {
-            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, piece.Snapshot);
-            _ = receiver.Write(piece.Offset, piece.Data.Span, piece.Crc);
+            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, chunk.Snapshot);
+            _ = receiver.Write(chunk.Offset, chunk.Data.Span, chunk.Crc);
             var next = receiver.NextOffset;
             node.Post(hosted, (replica, _) => replica.Raft.Files.ChunkStored(id, next));
             if (receiver.IsWhole)

@@ -46,7 +46,7 @@ internal sealed class RandomCommands(Random random)
     }
 
     /// <summary>Gives the length of the next piece of a stream. Some streams arrive byte by byte, and some as a whole.</summary>
-    public static int Piece(Random random, int manner, int rest) => Math.Min(rest, (manner % 4) switch
+    public static int SubBatch(Random random, int manner, int rest) => Math.Min(rest, (manner % 4) switch
     {
         0 => 1,
         1 => random.Next(1, 8),

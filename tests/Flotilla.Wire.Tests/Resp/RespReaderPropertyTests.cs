@@ -19,7 +19,7 @@ public sealed class RespReaderPropertyTests
             var read = 0;
             for (var at = 0; at < bytes.Length;)
             {
-                at += Put(reader, bytes.AsSpan(at, RandomCommands.Piece(random, input, bytes.Length - at)));
+                at += Put(reader, bytes.AsSpan(at, RandomCommands.SubBatch(random, input, bytes.Length - at)));
                 while (reader.TryRead(out var command))
                 {
                     Assert.True(read < source.Commands.Count && IsSame(source.Commands[read], command), $"input {input}, command {read}");
@@ -62,7 +62,7 @@ public sealed class RespReaderPropertyTests
         var commands = 0;
         for (var at = 0; at < bytes.Length && reader.Error is null;)
         {
-            at += Put(reader, bytes.AsSpan(at, RandomCommands.Piece(random, manner, bytes.Length - at)));
+            at += Put(reader, bytes.AsSpan(at, RandomCommands.SubBatch(random, manner, bytes.Length - at)));
             while (reader.TryRead(out _))
             {
                 commands++;

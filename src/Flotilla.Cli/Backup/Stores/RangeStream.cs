@@ -3,10 +3,10 @@ namespace Flotilla.Cli.Backup.Stores;
 /// <summary>Reads a part of a file in large pieces, since each may be a request to an object store.</summary>
 internal sealed class RangeStream(IStoredFile file, long offset, long end) : Stream
 {
-    private const int MaxPieceBytes = 4 << 20;
-    private const int LeastPieceBytes = 512 << 10;
+    private const int MaxChunkBytes = 4 << 20;
+    private const int LeastChunkBytes = 512 << 10;
 
-    private readonly Queue<(ArraySegment<byte> Piece, Task Reading)> _requested = new();
+    private readonly Queue<(ArraySegment<byte> Chunk, Task Reading)> _requested = new();
     private readonly CancellationTokenSource _closed = new();
     private ArraySegment<byte> _unread;
     private long _next = offset;
@@ -37,14 +37,14 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
     {
         if (_unread.Count == 0)
         {
-            RequestPieces(cancellationToken);
+            RequestChunks(cancellationToken);
             if (!_requested.TryDequeue(out var next))
             {
                 return 0;
             }
 
             await next.Reading;
-            _unread = next.Piece;
+            _unread = next.Chunk;
         }
 
         var count = Math.Min(buffer.Length, _unread.Count);
@@ -82,22 +82,22 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
         base.Dispose(disposing);
     }
 
-    private void RequestPieces(CancellationToken stop)
+    private void RequestChunks(CancellationToken stop)
     {
         var free = _unread.Array;
         while (_next < end && _requested.Count < (ReadsAhead ? file.MaxReads : 1))
         {
-            var length = (int)Math.Min(Math.Max(LeastPieceBytes, MaxPieceBytes / Together), end - _next);
-            var piece = new ArraySegment<byte>(free ?? new byte[length], 0, length);
-            _requested.Enqueue((piece, ReadPieceAsync(_next, piece, stop)));
+            var length = (int)Math.Min(Math.Max(LeastChunkBytes, MaxChunkBytes / Together), end - _next);
+            var chunk = new ArraySegment<byte>(free ?? new byte[length], 0, length);
+            _requested.Enqueue((chunk, ReadChunkAsync(_next, chunk, stop)));
             _next += length;
             free = null;
         }
     }
 
-    private async Task ReadPieceAsync(long at, Memory<byte> piece, CancellationToken stop)
+    private async Task ReadChunkAsync(long at, Memory<byte> chunk, CancellationToken stop)
     {
         using var cancel = CancellationTokenSource.CreateLinkedTokenSource(stop, _closed.Token);
-        await file.ReadAsync(at, piece, cancel.Token);
+        await file.ReadAsync(at, chunk, cancel.Token);
     }
 }

@@ -82,9 +82,9 @@ internal sealed class S3Replacement(S3Store store, string name, string? temporar
             var buffer = new byte[CopyBytes];
             for (var offset = 0L; offset < source.Bytes; offset += CopyBytes)
             {
-                var piece = buffer.AsMemory(0, (int)Math.Min(CopyBytes, source.Bytes - offset));
-                await source.ReadAsync(offset, piece, stop);
-                await copy.WriteAsync(piece, stop);
+                var chunk = buffer.AsMemory(0, (int)Math.Min(CopyBytes, source.Bytes - offset));
+                await source.ReadAsync(offset, chunk, stop);
+                await copy.WriteAsync(chunk, stop);
             }
 
             await copy.CompleteAsync(stop);

@@ -57,7 +57,7 @@ internal sealed class Line(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMe
     {
         if (_read is null)
         {
-            _read = new RedisRead { Head = new BatchHead(BatchForm.Piece, default), FirstBlockedAt = machine.LastApplied };
+            _read = new RedisRead { Head = new BatchHead(BatchForm.SubBatch, default), FirstBlockedAt = machine.LastApplied };
             _read.Add(new DataCommand("look", 2, DataFlags.None, (1, 1, 1), Refresh), Slot.Of(key.Span), 2)[1] = key;
         }
 

@@ -14,7 +14,8 @@ namespace Flotilla.Shards.Admission.Reads;
 
 /// <summary>
 /// Redis commands that only read, at a replica after a read index. Each reads one state, and none an earlier state than the one before. So
-/// they may wait in between, for the disk or for their turn. The result is that of a <see cref="BatchForm.Piece"/>. It ends before a slot
+/// they may wait in between, for the disk or for their turn. The result is that of a <see cref="BatchForm.SubBatch"/>. It ends before a
+/// slot
 /// that is not served here, or a reply without room. It can be used again after <see cref="Clear"/>, and then allocates nothing.
 /// </summary>
 public sealed class RedisRead : IDataRecords

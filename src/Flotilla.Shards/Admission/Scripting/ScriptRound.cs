@@ -187,7 +187,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         for (var i = 0; i < logged.Length && !_isSpoilt; i++)
         {
             var call = new ScriptCall(batch.Commands[i].Command, logged[i], batch.Head.IsResp2);
-            if (call.Command.IsScript && batch.Head.Form == BatchForm.Piece && i > 0 && IsOver)
+            if (call.Command.IsScript && batch.Head.Form == BatchForm.SubBatch && i > 0 && IsOver)
             {
                 _isSpoilt = true;
                 break;
@@ -200,7 +200,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
                 yield return pause;
             }
 
-            if (_namesTooMuch && !call.Command.IsScript && batch.Head.Form != BatchForm.Piece)
+            if (_namesTooMuch && !call.Command.IsScript && batch.Head.Form != BatchForm.SubBatch)
             {
                 Refusal = ExceededLimit.Refusal(NamesTooMuch);
             }

@@ -14,7 +14,7 @@ public enum BatchForm : byte
     Transaction = 1,
 
     /// <summary>A part of a pipeline: each takes effect by itself, as long as there is room for its reply.</summary>
-    Piece = 2,
+    SubBatch = 2,
 
     /// <summary>None: the leader has found that a watched key was written meanwhile (<c>MissingKeys</c>).</summary>
     Spoilt = 3,

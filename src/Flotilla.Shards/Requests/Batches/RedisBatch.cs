@@ -76,7 +76,7 @@ public static class RedisBatch
         ArgumentNullException.ThrowIfNull(watched);
         var key = RedisDatabase.KeyOf(head.Prefix, FirstKeyOf(commands) ?? (head.Prefix.IsEmpty ? NoKey : default));
         head = head with { HasScripts = commands.Any(static one => one.Count > 0 && DataCommand.Find(one[0].Span) is { IsScript: true }) };
-        var kind = head.Form == BatchForm.Piece && commands.All(static one => DataCommand.Find(one[0].Span) is { IsLogged: false })
+        var kind = head.Form == BatchForm.SubBatch && commands.All(static one => DataCommand.Find(one[0].Span) is { IsLogged: false })
             ? CommandKind.RedisRead
             : CommandKind.RedisBatch;
         return new Command(kind, key, RedisBatchCodec.Encode(head, commands, watched), default, 0, 0);
@@ -120,7 +120,7 @@ public static class RedisBatch
     /// <summary>How many requests of a client a result answers: more than one only for a piece.</summary>
     public static int CountOf(in Command command, in CommandResult result)
     {
-        var (count, replies) = (0, result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.Piece ? result.Value : default);
+        var (count, replies) = (0, result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.SubBatch ? result.Value : default);
         while (!replies.IsEmpty && TryTakeReply(ref replies, out _, out _))
         {
             count++;

@@ -92,7 +92,7 @@ internal static class RedisBatchCodec
             watched.Add((key, version));
         }
 
-        var maxCommands = head.Form is BatchForm.Earlier or BatchForm.Piece ? RedisBatch.MaxCommands : LargeBatch.MaxCommands;
+        var maxCommands = head.Form is BatchForm.Earlier or BatchForm.SubBatch ? RedisBatch.MaxCommands : LargeBatch.MaxCommands;
         var maxArguments = head.Form == BatchForm.Earlier ? RedisBatch.MaxArguments : LargeBatch.MaxArguments;
         var allArguments = 0;
         do
@@ -144,7 +144,7 @@ internal static class RedisBatchCodec
         var command = DataCommand.Find(name.Span);
         reader.Require(command is not null, "there is no such Redis command");
         reader.Require(command!.Accepts(count), "a Redis command has a wrong number of arguments");
-        reader.Require(!command.IsOfDatabase || head is { Prefix.IsEmpty: false, Form: not BatchForm.Piece }, "a command has no keys");
+        reader.Require(!command.IsOfDatabase || head is { Prefix.IsEmpty: false, Form: not BatchForm.SubBatch }, "a command has no keys");
         into[0] = name;
         for (var at = 1; at < count; at++)
         {

@@ -21,11 +21,11 @@ public static class StoredScripts
     public static bool Owns(DataCommand command) => command.Name.StartsWith(DataCommands.StoredScriptsPrefix, StringComparison.Ordinal);
 
     /// <summary>Removes all.</summary>
-    public static Command Flush() => Batch(BatchForm.Piece, Of("del"));
+    public static Command Flush() => Batch(BatchForm.SubBatch, Of("del"));
 
     /// <summary>Reads the generation, and the texts that may have a SHA-1 unless that is null.</summary>
     public static Command Read(string? sha) =>
-        Batch(BatchForm.Piece, sha is null ? Of("hmget", Generation) : Of("hmget", Generation, sha, sha[..SharedDigits]));
+        Batch(BatchForm.SubBatch, sha is null ? Of("hmget", Generation) : Of("hmget", Generation, sha, sha[..SharedDigits]));
 
     /// <summary>Stores a script, begins a generation if there is none, and reads it.</summary>
     public static Command Write(Script script, bool isLoaded, string generation) => Batch(
@@ -37,7 +37,7 @@ public static class StoredScripts
     public static List<ReadOnlyMemory<byte>> FieldsOf(in Command request, in CommandResult result)
     {
         var (fields, replies) = (new List<ReadOnlyMemory<byte>>(), result.Value);
-        if (RedisBatch.FormOf(in request) != BatchForm.Piece || !RedisBatch.TryTakeReply(ref replies, out var rest, out _))
+        if (RedisBatch.FormOf(in request) != BatchForm.SubBatch || !RedisBatch.TryTakeReply(ref replies, out var rest, out _))
         {
             rest = RedisBatch.RepliesOf(in result)[^1];
         }

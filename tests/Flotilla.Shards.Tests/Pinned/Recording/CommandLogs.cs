@@ -39,11 +39,11 @@ internal static class CommandLogs
             log.Head = log.Head with { IsResp2 = random.Chance(0.5) };
             log.Log(random.Below(100) switch
             {
-                0 => log.Piece($"PEXPIRE {(log.Head.Prefix.IsEmpty ? "{t}hash1" : "zset1")} 20"),
-                < 10 => log.Piece(Next(), Next(), Next()),
+                0 => log.SubBatch($"PEXPIRE {(log.Head.Prefix.IsEmpty ? "{t}hash1" : "zset1")} 20"),
+                < 10 => log.SubBatch(Next(), Next(), Next()),
                 < 20 => log.Multi(Next(), Next(), Next()),
                 < 40 when log.HasScripts => log.Script(Next(), Next(), Next()),
-                _ => log.Piece(Next()),
+                _ => log.SubBatch(Next()),
             });
         }
 

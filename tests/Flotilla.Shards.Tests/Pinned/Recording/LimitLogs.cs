@@ -72,7 +72,7 @@ internal static class LimitLogs
         const string tooMany = "LCS short over LEN";
         log.Each("SETRANGE short 14 x", $"SETRANGE over {MiB - 1} x", $"SETRANGE most {MiB - 2} x", $"SETRANGE rest {MiB - 5} x");
         log.InEveryForm(tooMany);
-        log.Log(log.Piece("INCR n", "LCS short most LEN", "INCR n", "LCS short none", "INCR n"));
+        log.Log(log.SubBatch("INCR n", "LCS short most LEN", "INCR n", "LCS short none", "INCR n"));
         log.Log(log.Multi(tooMany, tooMany, tooMany, "LCS short rest LEN", "INCR n"));
         log.Log(log.Multi(tooMany, tooMany, tooMany, "LCS short rest LEN", "LCS short none", "INCR n"));
         log.InEveryForm(Enumerable.Repeat(tooMany, 5));
@@ -94,7 +94,7 @@ internal static class LimitLogs
         log.InEveryForm("LRANGE l 0 -1", "LTRIM l 1 -1");
         log.Log(log.Multi(Enumerable.Range(0, 17).Select(static index => $"LSET l {index} short").Append("INCR n")));
         log.Each("LTRIM l 0 0");
-        log.Log(Enumerable.Range(0, 40).Select(number => log.Piece($"COPY l copy{number}")));
+        log.Log(Enumerable.Range(0, 40).Select(number => log.SubBatch($"COPY l copy{number}")));
         log.Each($"DEL l {string.Join(' ', Enumerable.Range(0, 40).Select(static number => $"copy{number}"))}");
         log.NowMs += 10;
         log.Each(Enumerable.Repeat($"XADD x * f {new string('x', 400_000)}", 4));
@@ -143,7 +143,7 @@ internal static class LimitLogs
         foreach (var limits in variants)
         {
             log.Limits = limits;
-            log.Log(copies.Select(line => log.Piece(line)).Append(Command.Put(Harness.Words.B("plain"), default)));
+            log.Log(copies.Select(line => log.SubBatch(line)).Append(Command.Put(Harness.Words.B("plain"), default)));
             log.Log(log.Multi(copies));
             log.Log(log.Multi("INCR n", "GET big", "GET copy0"));
             log.Log(log.Multi("INCR n", "LPOS l none", "SORT l STORE sorted", "INCR n"));

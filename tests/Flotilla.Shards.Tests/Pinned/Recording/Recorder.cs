@@ -41,7 +41,7 @@ internal sealed class Recorder(int level)
 
     public int MaxValueBytes { get; set; } = 1 << 20;
 
-    public BatchHead Head { get; set; } = new(BatchForm.Piece, "{redis:1}"u8.ToArray());
+    public BatchHead Head { get; set; } = new(BatchForm.SubBatch, "{redis:1}"u8.ToArray());
 
     /// <summary>The limits that its entries carry; null for none.</summary>
     public EntryLimits? Limits { get; set; } = level >= FormatLevel.EntryLimits ? EntryLimits.Default : null;
@@ -69,7 +69,7 @@ internal sealed class Recorder(int level)
     {
         foreach (var line in lines)
         {
-            Log(Piece(line));
+            Log(SubBatch(line));
         }
     }
 
@@ -77,7 +77,7 @@ internal sealed class Recorder(int level)
     public void InEveryForm(params IEnumerable<string> lines)
     {
         string[] all = ["INCR {t}before", .. lines, "INCR {t}after"];
-        Log(Piece(all));
+        Log(SubBatch(all));
         if (HasScripts)
         {
             Log(Multi(all));
@@ -85,7 +85,7 @@ internal sealed class Recorder(int level)
         }
     }
 
-    public Command Piece(params IEnumerable<string> lines) => Batch(BatchForm.Piece, lines.Select(RecordedLine.ArgumentsOf));
+    public Command SubBatch(params IEnumerable<string> lines) => Batch(BatchForm.SubBatch, lines.Select(RecordedLine.ArgumentsOf));
 
     public Command Multi(params IEnumerable<string> lines) => Batch(BatchForm.Transaction, lines.Select(RecordedLine.ArgumentsOf));
 
@@ -99,7 +99,7 @@ internal sealed class Recorder(int level)
             eval.AddRange(arguments);
         }
 
-        return Traced(Batch(BatchForm.Piece, [[.. eval]]));
+        return Traced(Batch(BatchForm.SubBatch, [[.. eval]]));
     }
 
     /// <summary>What a leader logs for a batch with scripts.</summary>

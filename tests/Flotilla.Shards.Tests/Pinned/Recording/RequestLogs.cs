@@ -38,7 +38,7 @@ internal static class RequestLogs
             foreach (var write in writes)
             {
                 log.NowMs += 2;
-                log.Log(log.Piece("DEL typed", maker, "PEXPIRE typed 50"), write);
+                log.Log(log.SubBatch("DEL typed", maker, "PEXPIRE typed 50"), write);
             }
         }
     }
@@ -49,7 +49,7 @@ internal static class RequestLogs
         log.Each("SETRANGE {t}long 20000 x", "SETRANGE {t}big 1000000 x");
         List<Command> batches =
         [
-            log.Piece("INCR {t}n", "GET {t}n"), log.Piece("GET {t}long", "INCR {t}n", "GET {t}long"), log.Multi("GET {t}long"),
+            log.SubBatch("INCR {t}n", "GET {t}n"), log.SubBatch("GET {t}long", "INCR {t}n", "GET {t}long"), log.Multi("GET {t}long"),
             log.Multi("INCR {t}n", "GET {t}long", "HGET {t}n f"), Batches.Batch("SETRANGE k 20000 x", "GET k", "STRLEN k"),
         ];
         if (log.HasScripts)
@@ -58,7 +58,7 @@ internal static class RequestLogs
 
             // Their stored replies fill the session.
             batches.AddRange(Enumerable.Repeat(log.Multi([.. Enumerable.Repeat("GET {t}big", 7), "INCR {t}n"]), 2));
-            batches.Add(log.Piece(["INCR {t}n", .. Enumerable.Repeat("GET {t}big", 7), "INCR {t}n"]));
+            batches.Add(log.SubBatch(["INCR {t}n", .. Enumerable.Repeat("GET {t}big", 7), "INCR {t}n"]));
         }
 
         var sequence = 0UL;
@@ -95,7 +95,7 @@ internal static class RequestLogs
             var script = log.Script("GET t", "INCR {t}other");
             var prepared = log.Log(Prepare(++attempt, share))[0];
             log.NowMs += 10;
-            log.Log(script, Command.Put(B("t"), B("1")), log.Piece("SORT {t}l BY {t}* STORE {t}m"), Prepare(attempt, share));
+            log.Log(script, Command.Put(B("t"), B("1")), log.SubBatch("SORT {t}l BY {t}* STORE {t}m"), Prepare(attempt, share));
             log.Log(Commit(attempt, prepared), Commit(attempt, prepared));
             log.Log(Prepare(++attempt, share), Drop(attempt), Abort(attempt), Decide(attempt, share), Forget(attempt, default));
             var decide = Decide(++attempt, share).In(session, attempt);
@@ -138,12 +138,12 @@ internal static class RequestLogs
         foreach (var script in scripts)
         {
             string[] lines = ["INCR before", "SRANDMEMBER s", $"EVAL \"{script}\" 0", "INCR after"];
-            log.Log(log.Traced(log.Piece(lines)));
+            log.Log(log.Traced(log.SubBatch(lines)));
             log.Log(log.Traced(log.Multi(lines)));
 
             // Another write comes between the leader's run and the trace.
-            log.Log(log.Piece("INCR n"), log.Traced(log.Piece(lines)), log.Traced(log.Multi(lines)));
-            log.Log(log.Piece(lines), log.Multi(lines));
+            log.Log(log.SubBatch("INCR n"), log.Traced(log.SubBatch(lines)), log.Traced(log.Multi(lines)));
+            log.Log(log.SubBatch(lines), log.Multi(lines));
         }
 
         // A trace with a guard has only the commands that have changed something.
@@ -154,7 +154,7 @@ internal static class RequestLogs
             log.Each("SET lock mine PX 10");
             var late = log.Script("PTTL lock", "PEXPIRE lock 100", "XADD x * f v", "SET brief v PX 5", "GET brief");
             log.NowMs += delayMs;
-            log.Log(late, log.Piece("PTTL lock", "GET brief"));
+            log.Log(late, log.SubBatch("PTTL lock", "GET brief"));
         }
     }
 }

@@ -12,17 +12,17 @@ using static Flotilla.Shards.Tests.Redis.Batches;
 namespace Flotilla.Shards.Tests.Redis;
 
 /// <summary>Pieces of pipelines, in a state machine and at replicas.</summary>
-public sealed class PieceTests
+public sealed class SubBatchTests
 {
     private readonly LogOf _log = new();
 
-    public PieceTests() => _log.Machine.Level = FormatLevel.RedisDatabases;
+    public SubBatchTests() => _log.Machine.Level = FormatLevel.RedisDatabases;
 
     [Fact]
     public void Watchers_see_every_write_of_a_piece_and_each_has_a_higher_version()
     {
         _log.Machine.Events = new EventLog(1 << 20, default);
-        _log.Apply(0, Piece("SET k 1", "INCR k", "GET k", "INCR k"), Command.Put(B("k"), B("4")), Piece("INCR k", "INCR k"));
+        _log.Apply(0, SubBatch("SET k 1", "INCR k", "GET k", "INCR k"), Command.Put(B("k"), B("4")), SubBatch("INCR k", "INCR k"));
         var events = new List<ShardEvent>();
         Assert.True(_log.Machine.Events.Read(EventPosition.Zero, _log.Machine.LastApplied, default, 1 << 20, 1 << 20, events, out _));
         Assert.Equal("123456", string.Concat(events.Select(static one => Text(one.Value))));
@@ -32,8 +32,8 @@ public sealed class PieceTests
     [Fact]
     public void A_piece_ends_before_the_command_whose_reply_has_no_room()
     {
-        var piece = Piece(replyBytes: 50, $"SET k {Long(50)}", "GETDEL k", "SET {k}2 v");
-        Assert.Equal("+OK", Shown(_log.One(0, piece)));
+        var subBatch = SubBatch(replyBytes: 50, $"SET k {Long(50)}", "GETDEL k", "SET {k}2 v");
+        Assert.Equal("+OK", Shown(_log.One(0, subBatch)));
         Assert.Equal((Long(50), 1L), (_log.Get("k"), _log.Machine.Records.Count));
     }
 
@@ -45,8 +45,8 @@ public sealed class PieceTests
     public void A_stored_reply_is_whole_in_an_image_too(int bytes)
     {
         _log.Apply(0, Command.Put(B("k"), B(Long(bytes))));
-        var pop = Piece("GETDEL k", "INCR k").In(_log.Open(0), 1);
-        _log.Apply(0, pop, Piece("INCR k").In(_log.Open(0), 1));
+        var pop = SubBatch("GETDEL k", "INCR k").In(_log.Open(0), 1);
+        _log.Apply(0, pop, SubBatch("INCR k").In(_log.Open(0), 1));
         var (restored, results) = (Images.Restored(_log.Machine), new List<CommandResult>());
         new EntryRun(restored).Begin(
             new Entry(restored.LastApplied.Next, new Term(1), EntryKind.Command, CommandCodec.Encode(0, [pop])), results);
@@ -58,19 +58,19 @@ public sealed class PieceTests
     public void A_session_with_many_long_replies_gets_no_more_until_its_mark_frees_them()
     {
         _log.Apply(0, Command.Put(B("k"), B(Long(1 << 20))));
-        var (session, piece) = (_log.Open(0, SessionTerms.Default with { MaxResults = 20_000 }), Piece("GETEX k EX 100"));
-        Assert.Equal(3, Enumerable.Range(1, 9).Count(n => !_log.One(0, piece.In(session, (ulong)n, mark: 1)).Value.IsEmpty));
-        Assert.Equal($":1 \"{Long(1 << 20)}\"", Shown(_log.One(0, Piece("INCR n", "GET k").In(session, 11, mark: 1))));
-        Assert.False(_log.One(0, piece.In(_log.Open(0), 1)).Value.IsEmpty);
-        Assert.False(_log.One(0, piece.In(session, 12, mark: 12)).Value.IsEmpty);
+        var (session, subBatch) = (_log.Open(0, SessionTerms.Default with { MaxResults = 20_000 }), SubBatch("GETEX k EX 100"));
+        Assert.Equal(3, Enumerable.Range(1, 9).Count(n => !_log.One(0, subBatch.In(session, (ulong)n, mark: 1)).Value.IsEmpty));
+        Assert.Equal($":1 \"{Long(1 << 20)}\"", Shown(_log.One(0, SubBatch("INCR n", "GET k").In(session, 11, mark: 1))));
+        Assert.False(_log.One(0, subBatch.In(_log.Open(0), 1)).Value.IsEmpty);
+        Assert.False(_log.One(0, subBatch.In(session, 12, mark: 12)).Value.IsEmpty);
     }
 
     [Fact]
     public void A_retry_takes_the_commands_behind_the_last_change_as_not_run()
     {
-        var piece = Piece("GET n", "INCR n", "SETNX n 5", "GET n").In(_log.Open(0), 1);
-        Assert.Equal("_ :1 :0 \"1\"", Shown(_log.One(0, piece)));
-        Assert.Equal("_ :1", Shown(_log.One(0, piece)));
+        var subBatch = SubBatch("GET n", "INCR n", "SETNX n 5", "GET n").In(_log.Open(0), 1);
+        Assert.Equal("_ :1 :0 \"1\"", Shown(_log.One(0, subBatch)));
+        Assert.Equal("_ :1", Shown(_log.One(0, subBatch)));
     }
 
     [Fact]
@@ -79,7 +79,7 @@ public sealed class PieceTests
     {
         var fleet = Fleet.Led(3);
         fleet.Raise(FormatLevel.RedisCommands);
-        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, Piece("INCR n"))).Code);
+        Assert.Equal(ResultCode.NeedsUpgrade, fleet.Result(fleet.Execute(fleet.Leader, SubBatch("INCR n"))).Code);
         Assert.Equal(ResultCode.NeedsUpgrade, Read(fleet, fleet.Leader, "GET n").Code);
     }
 
@@ -89,7 +89,7 @@ public sealed class PieceTests
         var fleet = Fleet.Led(3);
         fleet.Raise(FormatLevel.RedisDatabases);
         var leader = fleet.Leader;
-        _ = fleet.Result(fleet.Execute(leader, Piece($"HSET h f v long {Long(900_000)}")));
+        _ = fleet.Result(fleet.Execute(leader, SubBatch($"HSET h f v long {Long(900_000)}")));
         var (end, many) = (leader.Replica!.Raft.Log.LastIndex, Enumerable.Repeat("HLEN h", 50).ToArray());
         Assert.All(fleet.Nodes, node => Assert.Equal("\"v\" :-1 _", Shown(Read(fleet, node, "HGET h f", "TTL h", "GET {h}2"))));
         Assert.Equal(string.Join(' ', Enumerable.Repeat(":2", 50)), Shown(Read(fleet, leader, many))); // They take several flushes.
@@ -101,15 +101,15 @@ public sealed class PieceTests
     private static CommandResult Read(Fleet fleet, FleetNode node, params string[] commands)
     {
         var id = fleet.NextId();
-        node.Replica!.Admission.Read(id, Piece(commands), fleet.Now.PlusMs(5000), fleet.Clock(node));
+        node.Replica!.Admission.Read(id, SubBatch(commands), fleet.Now.PlusMs(5000), fleet.Clock(node));
         _ = fleet.Step(node);
         return fleet.Result(id);
     }
 
-    private static Command Piece(params string[] commands) => Piece(RedisBatch.MaxReplyBytes, commands);
+    private static Command SubBatch(params string[] commands) => SubBatch(RedisBatch.MaxReplyBytes, commands);
 
-    private static Command Piece(int replyBytes, params string[] commands) =>
-        RedisBatch.Of([.. commands.Select(ArgumentsOf)], [], new(BatchForm.Piece, default, replyBytes)) with { MaxValueBytes = 1 << 20 };
+    private static Command SubBatch(int replyBytes, params string[] commands) =>
+        RedisBatch.Of([.. commands.Select(ArgumentsOf)], [], new(BatchForm.SubBatch, default, replyBytes)) with { MaxValueBytes = 1 << 20 };
 
     private static string Shown(CommandResult result)
     {

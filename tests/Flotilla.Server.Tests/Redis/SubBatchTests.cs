@@ -6,9 +6,9 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Server.Tests.Redis;
 
 /// <summary>What becomes of a pipeline if its shard runs only a part of a piece, or refuses it.</summary>
-public sealed class PieceTests : RedisTest
+public sealed class SubBatchTests : RedisTest
 {
-    private readonly List<string> _pieces = [];
+    private readonly List<string> _subBatches = [];
 
     [Fact]
     public async Task Each_slot_gets_one_piece_and_then_what_has_not_run()
@@ -16,15 +16,15 @@ public sealed class PieceTests : RedisTest
         Answer(static _ => null, most: 2);
         var replies = await CallAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a", "EXISTS b");
         Assert.Equal(":1 :1 :1 :1 :1 :1", replies);
-        Assert.Equal(["incr strlen decr exists", "hlen exists", "decr exists"], _pieces);
+        Assert.Equal(["incr strlen decr exists", "hlen exists", "decr exists"], _subBatches);
     }
 
     [Fact]
     public async Task A_full_shard_still_deletes_and_reads()
     {
-        Answer(static piece => piece.Contains("append", StringComparison.Ordinal) ? ResultCode.Overloaded : null);
+        Answer(static subBatch => subBatch.Contains("append", StringComparison.Ordinal) ? ResultCode.Overloaded : null);
         Assert.Equal(":1 -OOM :1", await CallAsync(await StartAsync(), "HLEN a", "APPEND a x", "HDEL a f"));
-        Assert.Equal(["hlen append hdel", "hlen hdel"], _pieces);
+        Assert.Equal(["hlen append hdel", "hlen hdel"], _subBatches);
     }
 
     [Theory]
@@ -32,9 +32,9 @@ public sealed class PieceTests : RedisTest
     [InlineData(ResultCode.Forbidden, "-NOPERM")]
     public async Task A_command_that_is_refused_does_not_fail_its_neighbours(ResultCode code, string error)
     {
-        Answer(piece => piece.Contains("hset", StringComparison.Ordinal) ? code : null);
+        Answer(subBatch => subBatch.Contains("hset", StringComparison.Ordinal) ? code : null);
         Assert.Equal($":1 {error} :1", await CallAsync(await StartAsync(), "INCR a", "HSET a f v", "DECR a"));
-        Assert.Equal(["incr hset decr", "incr", "hset", "decr"], _pieces);
+        Assert.Equal(["incr hset decr", "incr", "hset", "decr"], _subBatches);
     }
 
     [Fact]
@@ -42,7 +42,7 @@ public sealed class PieceTests : RedisTest
     {
         Answer(static _ => ResultCode.Indeterminate);
         Assert.Equal("-UNAVAILABLE -UNCERTAIN -CLUSTERDOWN", await CallAsync(await StartAsync(), "GET a", "INCR a", "GET a"));
-        Assert.Single(_pieces);
+        Assert.Single(_subBatches);
     }
 
     // Every reply is 1.
@@ -52,9 +52,9 @@ public sealed class PieceTests : RedisTest
         Store.OnExecute = (command, _) =>
         {
             var commands = RedisBatch.Decode(in command).Commands;
-            _pieces.Add(string.Join(' ', commands.Select(static one => one.Command.Name)));
+            _subBatches.Add(string.Join(' ', commands.Select(static one => one.Command.Name)));
             var replies = commands.Take(most).SelectMany(static _ => "\u0004:1\r\n\0"u8.ToArray()).ToArray();
-            return new(refusal(_pieces[^1]) is { } code
+            return new(refusal(_subBatches[^1]) is { } code
                 ? FakeGateway.Answered(code)
                 : FakeGateway.Answered(ResultCode.Ok) with { Result = new(ResultCode.Ok, default, replies) });
         };

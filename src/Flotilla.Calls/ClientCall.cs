@@ -29,7 +29,7 @@ public enum Step : byte
 public abstract class ClientCall
 {
     private readonly ITargets _targets;
-    private Course? _course;
+    private RetryPolicy? _retryPolicy;
     private Target _target;
     private ReplicaRequest _attempt;
     private Outcome _outcome;
@@ -65,13 +65,13 @@ public abstract class ClientCall
     private protected ReplicaRequest Wanted { get; set; }
 
     /// <summary>What earlier attempts have taught.</summary>
-    private protected Course Course => _course ??= new Course();
+    private protected RetryPolicy RetryPolicy => _retryPolicy ??= new RetryPolicy();
 
     /// <summary>Begins, or goes on after a wait. A time after the deadline ends it as soon as nothing is under way.</summary>
     public Step Next(Instant now)
     {
-        _attempt = _course?.Next(Wanted) ?? Wanted;
-        _target = _targets.Choose(in _attempt, _course?.Hint ?? default, _course?.Attempts ?? 0);
+        _attempt = _retryPolicy?.Next(Wanted) ?? Wanted;
+        _target = _targets.Choose(in _attempt, _retryPolicy?.Hint ?? default, _retryPolicy?.Attempts ?? 0);
         return _target.IsReachable ? Send(now) : Rest(now);
     }
 
@@ -83,13 +83,14 @@ public abstract class ClientCall
             return decided;
         }
 
-        Course.Note(in _target, in outcome);
+        RetryPolicy.Note(in _target, in outcome);
         if (Ends(in outcome) is { } end)
         {
             return End(in end, now);
         }
 
-        if (!Wanted.Forward && _targets.Choose(Course.Next(Wanted), default, Course.Attempts) is { Location: Location.Elsewhere } elsewhere)
+        if (!Wanted.Forward
+            && _targets.Choose(RetryPolicy.Next(Wanted), default, RetryPolicy.Attempts) is { Location: Location.Elsewhere } elsewhere)
         {
             _target = elsewhere;
         }
@@ -112,7 +113,7 @@ public abstract class ClientCall
     /// <summary>Asks for what is wanted now, at the same place as before.</summary>
     private protected Step Retry()
     {
-        _attempt = _course?.Next(Wanted) ?? Wanted;
+        _attempt = _retryPolicy?.Next(Wanted) ?? Wanted;
         return Step.Send;
     }
 
@@ -136,14 +137,14 @@ public abstract class ClientCall
         if (_target.Location == Location.Elsewhere)
         {
             var refusal = _target.Leader.IsNone
-                ? Course.Leaderless(_target.Route!)
+                ? RetryPolicy.Leaderless(_target.Route!)
                 : Calls.Outcome.Of(ResultCode.NotLeader, _target.Why, _target.Leader);
             return End(GivenUp(refusal), now);
         }
 
         if (_target.Location == Location.Nowhere)
         {
-            Course.NoteNowhere(in _target);
+            RetryPolicy.NoteNowhere(in _target);
         }
 
         return Pause(now);
@@ -154,11 +155,11 @@ public abstract class ClientCall
     {
         if (now >= Deadline)
         {
-            return End(GivenUp(Course.OutOfTime()), now);
+            return End(GivenUp(RetryPolicy.OutOfTime()), now);
         }
 
-        WaitMs = Math.Min(Course.NextPause(), Deadline.MsSince(now));
-        (News, WaitsForSession) = (Course.News, false);
+        WaitMs = Math.Min(RetryPolicy.NextPause(), Deadline.MsSince(now));
+        (News, WaitsForSession) = (RetryPolicy.News, false);
         return WaitMs > 0 ? Step.Wait : Next(now);
     }
 }

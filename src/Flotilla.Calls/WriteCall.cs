@@ -175,7 +175,7 @@ public sealed class WriteCall : ClientCall
     }
 
     private protected override Outcome? Ends(in Outcome outcome) =>
-        _doubt is null && Course.NobodyHasRoom ? Calls.Outcome.Of(ResultCode.Overloaded, outcome.Detail, outcome.Leader) : null;
+        _doubt is null && RetryPolicy.NobodyHasRoom ? Calls.Outcome.Of(ResultCode.Overloaded, outcome.Detail, outcome.Leader) : null;
 
     // With an attempt in doubt, a refusal would wrongly tell the client that nothing was written.
     private protected override Outcome GivenUp(in Outcome refusal) =>
@@ -245,7 +245,7 @@ public sealed class WriteCall : ClientCall
         _awaited = null;
         if (hasWaited && sessions.IsInOtherMode)
         {
-            Course.NoteOtherMode(Target, sessions.LastRefusal);
+            RetryPolicy.NoteOtherMode(Target, sessions.LastRefusal);
             return Pause(now);
         }
 
@@ -254,7 +254,7 @@ public sealed class WriteCall : ClientCall
             case TicketAnswer.Full:
                 return End(Calls.Outcome.OfFullQueue(TooMany, Target.Leader), now);
             case TicketAnswer.Opening when now >= Deadline:
-                return End(Course.OutOfTime(Target.Route, sessions.LastRefusal), now);
+                return End(RetryPolicy.OutOfTime(Target.Route, sessions.LastRefusal), now);
             case TicketAnswer.Opening:
                 // The target may change before the session is open.
                 _awaited = (sessions, sessions.Openings);

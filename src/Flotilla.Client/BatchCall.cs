@@ -135,7 +135,7 @@ internal sealed class BatchCall(
             }
 
             indexes = Unended(indexes, CallOutcome.Unavailable);
-            var least = request.IsRepeatable ? ShortestAttempt : RequestCourse.LeastForAnswer(options);
+            var least = request.IsRepeatable ? ShortestAttempt : RequestRetryPolicy.LeastForAnswer(options);
             if (OnEnded is not null || (indexes.Length > 0 && !await PauseAsync(round, least)))
             {
                 return;
@@ -294,7 +294,7 @@ internal sealed class BatchCall(
 
     private async Task<bool> PauseAsync(int round, TimeSpan leastForAttempt)
     {
-        var pause = RequestCourse.Backoff(round, options.TimeProvider.Jitter());
+        var pause = RequestRetryPolicy.Backoff(round, options.TimeProvider.Jitter());
         if (pause + leastForAttempt >= Left || cancel.IsCancellationRequested)
         {
             return false;

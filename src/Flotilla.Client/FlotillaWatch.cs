@@ -113,7 +113,7 @@ public sealed class FlotillaWatch : IDisposable
         [EnumeratorCancellation] CancellationToken cancel)
     {
         var began = _time.GetTimestamp();
-        var course = new WatchCourse(_options);
+        var retryPolicy = new WatchRetryPolicy(_options);
         while (true)
         {
             var (reader, error) = await ConnectAsync(_endpoint, cancel);
@@ -135,7 +135,7 @@ public sealed class FlotillaWatch : IDisposable
 
                     bool? isLed =
                         reported.Event == "heartbeat" ? reported.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal) : null;
-                    course.Heard(_time.GetElapsedTime(began), isLed);
+                    retryPolicy.Heard(_time.GetElapsedTime(began), isLed);
                     if (isLed is not null)
                     {
                         yield return (null, isLed.Value);
@@ -147,7 +147,7 @@ public sealed class FlotillaWatch : IDisposable
                         break;
                     }
 
-                    if (search is not { IsCompleted: false } && course.TriesAnother(_time.GetElapsedTime(began)))
+                    if (search is not { IsCompleted: false } && retryPolicy.TriesAnother(_time.GetElapsedTime(began)))
                     {
                         other += (other + 1 - _endpoint) % _options.Endpoints.Count == 0 ? 2 : 1;
                         search = ServesAsync(other, cancel);
@@ -155,13 +155,14 @@ public sealed class FlotillaWatch : IDisposable
                 }
             }
 
-            if (course.Lost(_time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch broke", 0)) is { } over)
+            if (retryPolicy.Lost(
+                _time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch broke", 0)) is { } over)
             {
                 throw over;
             }
 
             _endpoint++;
-            await Task.Delay(course.Pause, _time, cancel);
+            await Task.Delay(retryPolicy.Pause, _time, cancel);
         }
     }
 

@@ -6,7 +6,7 @@ using Flotilla.Contracts.Http;
 namespace Flotilla.Client;
 
 /// <summary>
-/// Sends one request until it ends. <see cref="NodeDirectory"/> chooses the endpoints, and <see cref="RequestCourse"/> decides about
+/// Sends one request until it ends. <see cref="NodeDirectory"/> chooses the endpoints, and <see cref="RequestRetryPolicy"/> decides about
 /// retries (hazard 34). Thread-safe.
 /// </summary>
 internal sealed class RequestSender : IDisposable
@@ -75,83 +75,84 @@ internal sealed class RequestSender : IDisposable
         }
 
         var turn = _options.Spread ? Interlocked.Increment(ref _turn) : 0;
-        var course = new RequestCourse(request, _keys, _options, _jitter);
-        while (course.Begins(_time.GetElapsedTime(started)))
+        var retryPolicy = new RequestRetryPolicy(request, _keys, _options, _jitter);
+        while (retryPolicy.Begins(_time.GetElapsedTime(started)))
         {
             var permit = Limit.TryAcquire(GroupOf(request, slot)) ?? await WaitForPermitAsync(request, slot, started, cancel);
             var elapsed = _time.GetElapsedTime(started);
             if (cancel.IsCancellationRequested)
             {
                 permit?.Dispose();
-                return request.IsWrite && course.Doubt is { } doubt
+                return request.IsWrite && retryPolicy.Doubt is { } doubt
                     ? fail(CallOutcome.Unknown, Interrupted(doubt), null)
                     : throw new OperationCanceledException(cancel);
             }
 
             if (permit is null)
             {
-                course.FoundNoConnection();
+                retryPolicy.FoundNoConnection();
                 break;
             }
 
             // The process may have been paused during the wait.
-            if (!course.Begins(elapsed))
+            if (!retryPolicy.Begins(elapsed))
             {
                 permit.Value.Dispose();
                 break;
             }
 
-            var (pool, forward) = Choose(course, routed, turn);
+            var (pool, forward) = Choose(retryPolicy, routed, turn);
             var left = _options.Timeout - elapsed;
-            if (course.Prepares)
+            if (retryPolicy.Prepares)
             {
                 var requesting =
-                    new Attempt<string?>(course.Next, pool, _options, KeyIn) { Forward = forward, Permit = permit, Keys = _keys };
+                    new Attempt<string?>(retryPolicy.Next, pool, _options, KeyIn) { Forward = forward, Permit = permit, Keys = _keys };
                 var (refusal, issued) = await requesting.RunAsync(left, cancel);
                 if (refusal is null)
                 {
-                    course.Issued(issued, pool.Endpoint);
+                    retryPolicy.Issued(issued, pool.Endpoint);
                     continue;
                 }
 
-                _ = course.Answered(refusal, pool.Endpoint, _time.GetElapsedTime(started));
+                _ = retryPolicy.Answered(refusal, pool.Endpoint, _time.GetElapsedTime(started));
             }
             else
             {
-                var attempt = new Attempt<T>(course.Next, pool, _options, read) { Forward = forward, Permit = permit, Keys = _keys };
+                var attempt = new Attempt<T>(retryPolicy.Next, pool, _options, read) { Forward = forward, Permit = permit, Keys = _keys };
                 var (reply, value) = await attempt.RunAsync(left, cancel);
                 if (reply is null)
                 {
                     return value!;
                 }
 
-                var goesOn = course.Answered(reply, pool.Endpoint, _time.GetElapsedTime(started));
-                if (goesOn && request.IsWrite && reply.Said == Said.Nothing && course.Doubt is not null && cancel.IsCancellationRequested)
+                var goesOn = retryPolicy.Answered(reply, pool.Endpoint, _time.GetElapsedTime(started));
+                if (goesOn && request.IsWrite && reply.Said == Said.Nothing && retryPolicy.Doubt is not null
+                    && cancel.IsCancellationRequested)
                 {
                     return fail(CallOutcome.Unknown, reply.Error with { Code = "interrupted" }, null);
                 }
             }
 
-            if (course.Hint is { } leader && routed is not null)
+            if (retryPolicy.Hint is { } leader && routed is not null)
             {
                 Nodes.Learn(routed.Value, leader);
             }
 
             if (forward == false && !cancel.IsCancellationRequested)
             {
-                Nodes.Refresh(hasHint: course.Hint is not null);
+                Nodes.Refresh(hasHint: retryPolicy.Hint is not null);
             }
 
-            if (course.End is not null)
+            if (retryPolicy.End is not null)
             {
                 break;
             }
 
             // A cancellation only ends the pause. The next round handles it.
-            await Task.Delay(course.Pause, _time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.Delay(retryPolicy.Pause, _time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
-        var (outcome, error, version) = course.End!.Value;
+        var (outcome, error, version) = retryPolicy.End!.Value;
         return fail(outcome, error, version);
     }
 
@@ -165,16 +166,16 @@ internal sealed class RequestSender : IDisposable
         new("interrupted", $"interrupted while the outcome of an earlier attempt was being asked for: {doubt.Message}", 0);
 
     /// <summary>The endpoint for the next attempt, and whether it may forward the request. A known leader may not.</summary>
-    private (ConnectionPool Pool, bool? Forward) Choose(RequestCourse course, int? slot, uint turn)
+    private (ConnectionPool Pool, bool? Forward) Choose(RequestRetryPolicy retryPolicy, int? slot, uint turn)
     {
-        if (course.Hint is { } address && Nodes.Pool(address) is { IsBeyondReach: false } hinted)
+        if (retryPolicy.Hint is { } address && Nodes.Pool(address) is { IsBeyondReach: false } hinted)
         {
             return (hinted, null);
         }
 
-        return slot is not null && Nodes.TryLeader(slot.Value, course.Attempts) is { } leader
+        return slot is not null && Nodes.TryLeader(slot.Value, retryPolicy.Attempts) is { } leader
             ? (leader, false)
-            : (Nodes.Any(turn, course.Attempts), course.Hint is null ? null : true);
+            : (Nodes.Any(turn, retryPolicy.Attempts), retryPolicy.Hint is null ? null : true);
     }
 
     private RequestGroup GroupOf(KvRequest request, int? slot)
@@ -200,7 +201,7 @@ internal sealed class RequestSender : IDisposable
     {
         var began = _time.GetTimestamp();
         await Nodes.LearnShardsAsync().WaitAsync(cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        var timeout = _options.Timeout - _time.GetElapsedTime(started) - RequestCourse.LeastForAnswer(_options);
+        var timeout = _options.Timeout - _time.GetElapsedTime(started) - RequestRetryPolicy.LeastForAnswer(_options);
         var permit = await Limit.AcquireAsync(GroupOf(request, slot), timeout, cancel);
         Telemetry.ConnectionWaits.Record(_time.GetElapsedTime(began).TotalSeconds);
         return permit;

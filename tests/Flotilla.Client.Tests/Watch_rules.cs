@@ -17,47 +17,47 @@ public sealed class Watch_rules : ClientTest
     [Fact]
     public void The_time_for_finding_another_endpoint_counts_from_the_loss_and_not_from_the_last_event()
     {
-        var course = new WatchCourse(Three);
-        course.Heard(Seconds(100), isLed: true);
-        Assert.Null(course.Lost(Seconds(115), Broken));
-        Assert.Null(course.Lost(Seconds(121), Refused));
-        Assert.Null(course.Lost(Seconds(124.9), Refused));
-        Assert.Equal(CallOutcome.Unavailable, course.Lost(Seconds(125.1), Refused)!.Outcome);
+        var retryPolicy = new WatchRetryPolicy(Three);
+        retryPolicy.Heard(Seconds(100), isLed: true);
+        Assert.Null(retryPolicy.Lost(Seconds(115), Broken));
+        Assert.Null(retryPolicy.Lost(Seconds(121), Refused));
+        Assert.Null(retryPolicy.Lost(Seconds(124.9), Refused));
+        Assert.Equal(CallOutcome.Unavailable, retryPolicy.Lost(Seconds(125.1), Refused)!.Outcome);
     }
 
     [Fact]
     public void Every_endpoint_is_tried_however_long_the_others_were_silent()
     {
-        var course = new WatchCourse(Three);
-        Assert.Null(course.Lost(Seconds(6), Broken));
-        Assert.Null(course.Lost(Seconds(12), Broken));
-        Assert.Equal(CallOutcome.Unavailable, course.Lost(Seconds(18), Broken)!.Outcome);
+        var retryPolicy = new WatchRetryPolicy(Three);
+        Assert.Null(retryPolicy.Lost(Seconds(6), Broken));
+        Assert.Null(retryPolicy.Lost(Seconds(12), Broken));
+        Assert.Equal(CallOutcome.Unavailable, retryPolicy.Lost(Seconds(18), Broken)!.Outcome);
     }
 
     [Fact]
     public void A_refusal_that_other_endpoints_would_repeat_ends_the_watch()
     {
-        Assert.Equal(CallOutcome.Failed, new WatchCourse(Three).Lost(Seconds(0), new CallError("compacted", "", 410))!.Outcome);
-        var (course, untrusted) = (new WatchCourse(Three), new CallError("tls_failed", "", 0));
-        Assert.Null(course.Lost(Seconds(0), untrusted));
-        Assert.Null(course.Lost(Seconds(0), untrusted));
-        Assert.Equal(CallOutcome.Failed, course.Lost(Seconds(0), untrusted)!.Outcome);
+        Assert.Equal(CallOutcome.Failed, new WatchRetryPolicy(Three).Lost(Seconds(0), new CallError("compacted", "", 410))!.Outcome);
+        var (retryPolicy, untrusted) = (new WatchRetryPolicy(Three), new CallError("tls_failed", "", 0));
+        Assert.Null(retryPolicy.Lost(Seconds(0), untrusted));
+        Assert.Null(retryPolicy.Lost(Seconds(0), untrusted));
+        Assert.Equal(CallOutcome.Failed, retryPolicy.Lost(Seconds(0), untrusted)!.Outcome);
     }
 
     [Fact]
     public void A_node_that_is_cut_off_from_the_leaders_is_left_if_another_one_serves()
     {
-        var course = new WatchCourse(Three);
-        course.Heard(Seconds(0), isLed: false);
-        course.Heard(Seconds(5), isLed: true); // An election was under way.
-        course.Heard(Seconds(10), isLed: false);
-        course.Heard(Seconds(24), isLed: null); // Other shards have news.
-        Assert.False(course.TriesAnother(Seconds(24)));
-        Assert.True(course.TriesAnother(Seconds(25)));
-        Assert.False(course.TriesAnother(Seconds(26)));
-        Assert.True(course.TriesAnother(Seconds(40)));
+        var retryPolicy = new WatchRetryPolicy(Three);
+        retryPolicy.Heard(Seconds(0), isLed: false);
+        retryPolicy.Heard(Seconds(5), isLed: true); // An election was under way.
+        retryPolicy.Heard(Seconds(10), isLed: false);
+        retryPolicy.Heard(Seconds(24), isLed: null); // Other shards have news.
+        Assert.False(retryPolicy.TriesAnother(Seconds(24)));
+        Assert.True(retryPolicy.TriesAnother(Seconds(25)));
+        Assert.False(retryPolicy.TriesAnother(Seconds(26)));
+        Assert.True(retryPolicy.TriesAnother(Seconds(40)));
 
-        var alone = new WatchCourse(Three with { Endpoints = [new HostPort("a", 1)] });
+        var alone = new WatchRetryPolicy(Three with { Endpoints = [new HostPort("a", 1)] });
         alone.Heard(Seconds(0), isLed: false);
         Assert.False(alone.TriesAnother(Seconds(100)));
     }

@@ -13,7 +13,7 @@ namespace Flotilla.Simulation.Workload;
 
 /// <summary>
 /// A client that writes through the .NET library. The library names writes with idempotency keys, and retries them through any
-/// gateway when an answer is lost. Its own code (<see cref="RequestCourse"/>, <see cref="WriteKeys"/>) decides about retries.
+/// gateway when an answer is lost. Its own code (<see cref="RequestRetryPolicy"/>, <see cref="WriteKeys"/>) decides about retries.
 /// HTTP is not simulated.
 /// </summary>
 internal sealed class LibraryClient(World world, Workload workload, Chance chance, int number)
@@ -36,19 +36,19 @@ internal sealed class LibraryClient(World world, Workload workload, Chance chanc
     public void Carry(ClientRequest request, Action<CommandResult?> done, SimulatedNode? first)
     {
         _keys ??= new WriteKeys(Options, $"c{number}-", WallMs);
-        var course = new RequestCourse(RequestOf(request), _keys, Options, _pauses.NextDouble);
-        Send(new Call(request, course, new WriteStory(world, request), done), first);
+        var retryPolicy = new RequestRetryPolicy(RequestOf(request), _keys, Options, _pauses.NextDouble);
+        Send(new Call(request, retryPolicy, new WriteStory(world, request), done), first);
     }
 
     private void Send(Call call, SimulatedNode? first = null)
     {
-        if (!call.Course.Begins(Since(call)))
+        if (!call.RetryPolicy.Begins(Since(call)))
         {
             End(call, null);
             return;
         }
 
-        var (attempt, sent) = (++call.Attempts, call.Course.Next);
+        var (attempt, sent) = (++call.Attempts, call.RetryPolicy.Next);
         var command = call.Request.ToCommand() with { WriteIdentity = KeyOf(sent.IdempotencyKey!) };
         var left = Options.Timeout - Since(call);
         chance.Pick(workload.Gateways).Carry(
@@ -63,7 +63,7 @@ internal sealed class LibraryClient(World world, Workload workload, Chance chanc
 
     private void Answered(Call call, int attempt, KvRequest sent, Outcome? outcome)
     {
-        if (attempt != call.Attempts || call.Course.End is not null || call.Answered == attempt)
+        if (attempt != call.Attempts || call.RetryPolicy.End is not null || call.Answered == attempt)
         {
             return;
         }
@@ -84,19 +84,19 @@ internal sealed class LibraryClient(World world, Workload workload, Chance chanc
                 }));
         }
 
-        if (outcome is { Code: ResultCode.Ok } || !call.Course.Answered(reply, Options.Endpoints[0], Since(call)))
+        if (outcome is { Code: ResultCode.Ok } || !call.RetryPolicy.Answered(reply, Options.Endpoints[0], Since(call)))
         {
             End(call, outcome);
         }
         else
         {
-            world.Scheduler.After((long)call.Course.Pause.TotalMicroseconds + 1, () => Send(call));
+            world.Scheduler.After((long)call.RetryPolicy.Pause.TotalMicroseconds + 1, () => Send(call));
         }
     }
 
     private static void End(Call call, Outcome? outcome)
     {
-        var result = call.Course.End?.Outcome switch
+        var result = call.RetryPolicy.End?.Outcome switch
         {
             CallOutcome.Unknown => null,
             CallOutcome.Unavailable => CommandResult.Of(ResultCode.NoQuorum),
@@ -153,11 +153,11 @@ internal sealed class LibraryClient(World world, Workload workload, Chance chanc
         return Reply.Of(sent, new CallError(code, "", status), problem);
     }
 
-    private sealed class Call(ClientRequest request, RequestCourse course, WriteStory story, Action<CommandResult?> done)
+    private sealed class Call(ClientRequest request, RequestRetryPolicy retryPolicy, WriteStory story, Action<CommandResult?> done)
     {
         public ClientRequest Request => request;
 
-        public RequestCourse Course => course;
+        public RequestRetryPolicy RetryPolicy => retryPolicy;
 
         public WriteStory Story => story;
 

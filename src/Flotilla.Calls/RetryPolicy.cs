@@ -7,7 +7,7 @@ namespace Flotilla.Calls;
 
 /// <summary>What a call has learned from attempts that gave no answer: whom to ask next, and after what pause. Most calls need
 /// none.</summary>
-internal sealed class Course
+internal sealed class RetryPolicy
 {
     private const string NothingKnown = "this process has not learned yet which shards there are: no node of the cluster has answered it";
     private const string TimeRanOut = "time ran out; nothing was written: ";

@@ -18,7 +18,7 @@ namespace Flotilla.Client;
 /// another mode. If a write is in doubt when the shard enters or leaves such a mode, it starts anew if the shard says that it was
 /// not executed and never will be. If the shard can't say so, the outcome is unknown.</para>
 /// </remarks>
-internal sealed class RequestCourse(KvRequest request, WriteKeys keys, FlotillaClientOptions options, Func<double> jitter)
+internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, FlotillaClientOptions options, Func<double> jitter)
 {
     // Two nodes with stale routes may name each other as leader (hazard 54). So only a few hints are followed at once, and later
     // ones after a pause.

@@ -6,7 +6,7 @@ namespace Flotilla.Client;
 /// Decides when a watch continues at another endpoint, and when it ends. <see cref="FlotillaWatch"/> has the connections and the clock:
 /// times count from the beginning of the watch.
 /// </summary>
-internal sealed class WatchCourse(FlotillaClientOptions options)
+internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
 {
     private TimeSpan _lostAt;
     private TimeSpan? _leaderlessAt;

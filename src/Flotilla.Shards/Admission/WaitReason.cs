@@ -17,10 +17,10 @@ public enum WaitReason
     /// <summary>A cache must evict first, or the writes under way may fill its quota (<see cref="QuotaGate"/>).</summary>
     Quota,
 
-    /// <summary>Scripts of its slot run or wait (<see cref="ScriptLines"/>).</summary>
+    /// <summary>Scripts of its slot run or wait (<see cref="ScriptQueues"/>).</summary>
     Scripts,
 
-    /// <summary>A transaction holds one of its keys (for a write: <see cref="LockLine"/>).</summary>
+    /// <summary>A transaction holds one of its keys (for a write: <see cref="LockQueue"/>).</summary>
     Lock,
 
     /// <summary>It takes much work, or follows a write to its slot that does (<see cref="HeavyWrites"/>).</summary>

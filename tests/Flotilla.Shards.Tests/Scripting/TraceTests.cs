@@ -11,7 +11,7 @@ using static Flotilla.Shards.Tests.Scripting.ScriptedReplicas;
 
 namespace Flotilla.Shards.Tests.Scripting;
 
-/// <summary>The invariants of <see cref="ScriptTrace"/> and <see cref="ScriptLines"/>.</summary>
+/// <summary>The invariants of <see cref="ScriptTrace"/> and <see cref="ScriptQueues"/>.</summary>
 public sealed class TraceTests
 {
     private const string Count = "local n = (redis.call('get', KEYS[1]) or 0) + 1 redis.call('set', KEYS[1], n) return n";

@@ -31,7 +31,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     /// <summary>An attempt is slow if it takes this part of its patience. Leaders end a wait a little before the whole.</summary>
     private const double SlowPart = 0.9;
 
-    private readonly TransactionLine _line = new();
+    private readonly TransactionQueue _queue = new();
     private readonly ulong _process = Machine.Current.UniqueNumber();
     private ulong _attempts;
     private long _aheadMs = Math.Max(0, NodeClock.Read().WallMs) - Machine.Current.NowMs;
@@ -97,7 +97,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     private async ValueTask<Outcome> RunInLineAsync(Run run, Plan plan, bool mayMerge)
     {
-        var turn = _line.Join(plan.Keys, NodeClock.Now);
+        var turn = _queue.Join(plan.Keys, NodeClock.Now);
         var hasResult = false;
         try
         {
@@ -107,20 +107,20 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
         finally
         {
-            _line.Leave(turn, hasResult, NodeClock.Now);
+            _queue.Leave(turn, hasResult, NodeClock.Now);
         }
     }
 
-    private async ValueTask<Outcome> RunInTurnAsync(Run run, Plan plan, TransactionLine.Turn turn, bool mayMerge)
+    private async ValueTask<Outcome> RunInTurnAsync(Run run, Plan plan, TransactionQueue.Turn turn, bool mayMerge)
     {
         if (!mayMerge || turn.Begun.IsCompleted || BlindWrite.Of(run.Request) is not { } write)
         {
             return await TryWaitAsync(run, turn) ? await RepeatAsync(run, plan, turn) : run.Obstacle;
         }
 
-        _line.Offer(turn, write, run.Deadline);
+        _queue.Offer(turn, write, run.Deadline);
         var isInTime = await TryWaitAsync(run, turn);
-        var takenAlong = _line.Withdraw(turn);
+        var takenAlong = _queue.Withdraw(turn);
         if (takenAlong is null && !isInTime)
         {
             return run.Obstacle;
@@ -130,10 +130,10 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         return await (takenAlong ?? RunMergedAsync(run, write, turn));
     }
 
-    private async Task<Outcome> RunMergedAsync(Run run, BlindWrite own, TransactionLine.Turn turn)
+    private async Task<Outcome> RunMergedAsync(Run run, BlindWrite own, TransactionQueue.Turn turn)
     {
         var ended = new TaskCompletionSource<Outcome>(TaskCreationOptions.RunContinuationsAsynchronously);
-        BlindWrite[] writes = [own, .. _line.TakeAlong(turn, own, ended.Task)];
+        BlindWrite[] writes = [own, .. _queue.TakeAlong(turn, own, ended.Task)];
         var outcome = Outcome.Of(ResultCode.Indeterminate, "an internal error has ended the transaction");
         try
         {
@@ -147,7 +147,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     }
 
     // False if its time has run out in the line.
-    private async ValueTask<bool> TryWaitAsync(Run run, TransactionLine.Turn turn)
+    private async ValueTask<bool> TryWaitAsync(Run run, TransactionQueue.Turn turn)
     {
         var timeMs = run.Deadline.MsSince(run.Born.Now);
         var lastStart = run.Deadline.PlusMs(-timeMs * LastPart);
@@ -159,20 +159,20 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 return false;
             }
 
-            if (_line.StandsStill(turn, NodeClock.Now.PlusMs(-standstillMs)))
+            if (_queue.StandsStill(turn, NodeClock.Now.PlusMs(-standstillMs)))
             {
-                _line.Advise(turn, Locking.FirstThenRest, NodeClock.Now);
+                _queue.Advise(turn, Locking.FirstThenRest, NodeClock.Now);
                 break;
             }
 
             await runner.UntilAsync(turn.Begun, Math.Min(standstillMs, lastStart.MsSince(NodeClock.Now)));
         }
 
-        run.Locking = _line.AdviceFor(turn, NodeClock.Now);
+        run.Locking = _queue.AdviceFor(turn, NodeClock.Now);
         return true;
     }
 
-    private async ValueTask<Outcome> RepeatAsync(Run run, Plan? unused, TransactionLine.Turn? turn)
+    private async ValueTask<Outcome> RepeatAsync(Run run, Plan? unused, TransactionQueue.Turn? turn)
     {
         for (var pauseMs = 1; ; pauseMs = Math.Min(2 * pauseMs, MaxPauseMs))
         {
@@ -198,7 +198,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
             if (turn is not null)
             {
-                _line.Advise(turn, run.Locking, NodeClock.Now);
+                _queue.Advise(turn, run.Locking, NodeClock.Now);
             }
 
             run.TimeoutMs = Math.Min(wasSlow ? 2 * run.TimeoutMs : run.TimeoutMs, TransactionAttempt.MaxTimeoutMs);

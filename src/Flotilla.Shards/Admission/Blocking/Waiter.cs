@@ -35,7 +35,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     public bool IsNew { get; set; }
 
     /// <summary>The line of each of its keys.</summary>
-    public List<Line> Lines { get; } = [];
+    public List<WaiterQueue> Queues { get; } = [];
 
     /// <summary>Its request without an answer.</summary>
     public RequestId? Request { get; set; }
@@ -44,7 +44,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     public Instant Deadline { get; set; }
 
     /// <summary>The lines whose elements are kept for it during its turn; null at other times.</summary>
-    public List<Line>? Turn { get; set; }
+    public List<WaiterQueue>? Turn { get; set; }
 
     /// <summary>Its pop, from its arrival to its answer.</summary>
     public (RequestId Id, Command Command, Instant Deadline)? Pop { get; set; }
@@ -56,19 +56,19 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
     public ReadOnlyMemory<byte> KeyOf(int number) => RedisDatabase.KeyOf(batch.Head.Prefix, Arguments[command.Keys[number]]);
 
     /// <summary>The lines that it would take from now; null if it must wait.</summary>
-    public List<Line>? FindTurn()
+    public List<WaiterQueue>? FindTurn()
     {
         if (command.GroupAt > 0)
         {
-            return IsNew || Lines.Exists(static line => line.Free > 0) ? Lines : null;
+            return IsNew || Queues.Exists(static queue => queue.Free > 0) ? Queues : null;
         }
 
-        foreach (var (number, line) in Lines.Index())
+        foreach (var (number, queue) in Queues.Index())
         {
             // As in Redis, a key of another type is an error at first, and ignored later.
-            if ((IsNew && line.HasOtherType) || (line.Free > 0 && (command.Demand > 0 || line.TopId > LastReadOf(number))))
+            if ((IsNew && queue.HasOtherType) || (queue.Free > 0 && (command.Demand > 0 || queue.TopId > LastReadOf(number))))
             {
-                return [line];
+                return [queue];
             }
         }
 
@@ -83,9 +83,9 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
             return [];
         }
 
-        foreach (var (number, line) in Lines.Index())
+        foreach (var (number, queue) in Queues.Index())
         {
-            IdOf(number) = (StreamId.Parse(IdOf(number).Span) ?? line.LastId).ToText();
+            IdOf(number) = (StreamId.Parse(IdOf(number).Span) ?? queue.LastId).ToText();
         }
 
         return RedisBatchCodec.Encode(batch.Head, [Arguments], []);

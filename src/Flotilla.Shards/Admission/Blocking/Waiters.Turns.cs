@@ -33,11 +33,11 @@ internal sealed partial class Waiters
             return [];
         }
 
-        var (turns, heldUp, pops) = (_turns, new HashSet<Line>(), new List<(RequestId, Command, Instant)>());
+        var (turns, heldUp, pops) = (_turns, new HashSet<WaiterQueue>(), new List<(RequestId, Command, Instant)>());
         (_turns, _mayRelease) = ([], false);
         foreach (var waiter in turns)
         {
-            if (waiter.Pop is { } pop && (waiter.Turn is null || !heldUp.Overlaps(waiter.Lines)))
+            if (waiter.Pop is { } pop && (waiter.Turn is null || !heldUp.Overlaps(waiter.Queues)))
             {
                 _popping[pop.Id] = waiter;
                 pops.Add(pop);
@@ -45,7 +45,7 @@ internal sealed partial class Waiters
             else if (waiter.Turn is not null)
             {
                 _turns.Add(waiter);
-                heldUp.UnionWith(waiter.Lines);
+                heldUp.UnionWith(waiter.Queues);
             }
         }
 
@@ -53,12 +53,12 @@ internal sealed partial class Waiters
     }
 
     // A waiter that is next in two lines takes from one. That leaves the element of the other for a further pass.
-    private void GiveTurns(List<Line> changed)
+    private void GiveTurns(List<WaiterQueue> changed)
     {
         for (var hasGiven = true; hasGiven;)
         {
             hasGiven = false;
-            foreach (var waiter in changed.SelectMany(static line => line.Next()).Order(Waiter.ByPlace))
+            foreach (var waiter in changed.SelectMany(static queue => queue.Next()).Order(Waiter.ByPlace))
             {
                 hasGiven |= TryGiveTurn(waiter);
             }
@@ -77,7 +77,7 @@ internal sealed partial class Waiters
 
     private bool TryGiveTurn(Waiter waiter)
     {
-        if (waiter.Turn is not null || !IsHere(waiter) || waiter.FindTurn() is not { } lines)
+        if (waiter.Turn is not null || !IsHere(waiter) || waiter.FindTurn() is not { } queues)
         {
             return false;
         }
@@ -89,8 +89,8 @@ internal sealed partial class Waiters
         }
         else
         {
-            waiter.Turn = lines;
-            lines.ForEach(line => line.Promised += waiter.Command.Demand);
+            waiter.Turn = queues;
+            queues.ForEach(queue => queue.Promised += waiter.Command.Demand);
             _turns.Add(waiter);
         }
 
@@ -123,10 +123,10 @@ internal sealed partial class Waiters
 
     private void EndTurn(Waiter waiter)
     {
-        foreach (var line in waiter.Turn ?? [])
+        foreach (var queue in waiter.Turn ?? [])
         {
-            line.Promised -= waiter.Command.Demand;
-            _lines.Forget(line);
+            queue.Promised -= waiter.Command.Demand;
+            _queues.Forget(queue);
             _mayRelease |= _turns.Count > 0;
         }
 

@@ -37,7 +37,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     private readonly Dictionary<long, Waiter> _byTicket = [];
     private readonly SortedSet<Waiter> _byDeadline = new(Waiter.ByDeadline);
     private readonly List<Waiter> _arrived = [];
-    private readonly Lines _lines = new();
+    private readonly WaiterQueues _queues = new();
     private long _lastPlace;
     private long _bytes;
     private Instant _now;
@@ -47,7 +47,8 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     public BarrierQueue<Waiter> Newcomers { get; } = new(barrier);
 
     /// <summary>When a flush has work, if nothing else happens before.</summary>
-    public Instant NextDeadline => _lines.IsDue || Newcomers.MustRequest || _mayRelease ? _now : _byDeadline.Min?.Deadline ?? Instant.Never;
+    public Instant NextDeadline =>
+        _queues.IsDue || Newcomers.MustRequest || _mayRelease ? _now : _byDeadline.Min?.Deadline ?? Instant.Never;
 
     /// <summary>Takes a <see cref="CommandKind.RedisWait"/>. Returns why it is refused; null if it gets another answer.</summary>
     public ResultCode? SendRequest(RequestId id, in Command request, Instant deadline, ClockReading clock)
@@ -92,7 +93,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     public void Serve(StateMachine machine, bool leads, bool hasFetched, List<(RequestId, CommandResult)> replies, Instant now)
     {
         _now = now;
-        machine.Store.Listener = _lines;
+        machine.Store.Listener = _queues;
         EndPops(replies);
         if (!leads && _byTicket.Count > 0)
         {
@@ -101,13 +102,13 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
 
         if (FollowMoves(machine) || hasFetched)
         {
-            _lines.Retry();
+            _queues.Retry();
         }
 
         Expire();
-        if (_lines.IsDue || _arrived.Count > 0)
+        if (_queues.IsDue || _arrived.Count > 0)
         {
-            GiveTurns(_lines.Refresh(machine, options.ReadBytesPerFlush));
+            GiveTurns(_queues.Refresh(machine, options.ReadBytesPerFlush));
         }
 
         if (Newcomers.HasAnswer)
@@ -120,7 +121,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     {
         // Those that are no longer new have an answer by now.
         _ = Newcomers.Take(static waiter => !waiter.IsNew);
-        foreach (var waiter in Newcomers.Take(one => Newcomers.HasFailed || one.Lines.TrueForAll(static line => line.IsKnown)))
+        foreach (var waiter in Newcomers.Take(one => Newcomers.HasFailed || one.Queues.TrueForAll(static queue => queue.IsKnown)))
         {
             if (Newcomers.HasFailed)
             {
@@ -171,7 +172,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
         var place = message.Place > 0 ? message.Place : Math.Max(_lastPlace + 1, wallMs * PlacesPerMs);
         _byTicket[request.Delta] = waiter = new Waiter(request.Delta, place, Slot.Of(request.Key.Span), batch, command) { Bytes = bytes };
         (_lastPlace, _bytes) = (Math.Max(_lastPlace, place), _bytes + bytes);
-        _lines.Join(waiter);
+        _queues.Join(waiter);
         return null;
     }
 
@@ -211,7 +212,8 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     }
 
     private static Waiter[] SilentWith(Waiter waiter) =>
-        [.. waiter.Lines.Distinct().SelectMany(static line => line.Waiters).Where(one => one.Process == waiter.Process && one.Pop is null)];
+        [.. waiter.Queues.Distinct().SelectMany(
+            static queue => queue.Waiters).Where(one => one.Process == waiter.Process && one.Pop is null)];
 
     private void Tell(Waiter waiter, WaitStep step, byte[]? batch = null)
     {
@@ -246,7 +248,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
             {
                 Answer(waiter, in result);
                 EndTurn(waiter);
-                _lines.Leave(waiter);
+                _queues.Leave(waiter);
                 _byDeadline.Remove(waiter);
                 _byTicket.Remove(waiter.Ticket);
                 _bytes -= waiter.Bytes;

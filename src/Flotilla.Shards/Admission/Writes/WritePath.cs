@@ -31,8 +31,8 @@ internal sealed class WritePath : ReplicaPart
         _modes = modes;
         _room = room;
         Quotas = new QuotaGate(context, this, room.Quotas);
-        Scripts = new ScriptLines(context, this, room, claim);
-        Locks = new LockLine(context, this);
+        Scripts = new ScriptQueues(context, this, room, claim);
+        Locks = new LockQueue(context, this);
         Heavy = new HeavyWrites(context, this);
         _stages = [Quotas, Scripts, Locks, Heavy];
         Proposals = new Proposals(Options);
@@ -40,9 +40,9 @@ internal sealed class WritePath : ReplicaPart
 
     public QuotaGate Quotas { get; }
 
-    public ScriptLines Scripts { get; }
+    public ScriptQueues Scripts { get; }
 
-    public LockLine Locks { get; }
+    public LockQueue Locks { get; }
 
     public HeavyWrites Heavy { get; }
 
@@ -113,7 +113,7 @@ internal sealed class WritePath : ReplicaPart
     /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
     public bool IsLocked(Slot slot) => Locks.Holds(slot);
 
-    /// <inheritdoc cref="LockLine.HasReserved"/>
+    /// <inheritdoc cref="LockQueue.HasReserved"/>
     public bool HasReserved(in ParsedCommand command) => Locks.HasReserved(command.Step);
 
     /// <summary>Whether a write to a slot may have passed the locks, and not be in the log yet.</summary>

@@ -11,7 +11,7 @@ namespace Flotilla.Shards.Drivers.Memory;
 /// one has changed nothing yet, and tries again in the flush after an answer from the disk. Only then are records evicted. Who gets no
 /// turn in that flush may have to ask again.
 /// </summary>
-internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, ScriptLines scripts, CommittedEntries committed)
+internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, ScriptQueues scripts, CommittedEntries committed)
     : ReplicaPart(context)
 {
     // Watches the memory of the paused entry.

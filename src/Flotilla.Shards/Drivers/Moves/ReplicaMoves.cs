@@ -23,10 +23,10 @@ public sealed class ReplicaMoves : ReplicaPart
     private readonly EpochDriver _epochs;
     private readonly SyncModes _modes;
     private readonly RoomRules _room;
-    private readonly LockLine _locks;
+    private readonly LockQueue _locks;
     private readonly List<MoveMessage> _heldMessages = [];
 
-    internal ReplicaMoves(ReplicaContext context, MoveHost host, EpochDriver epochs, SyncModes modes, RoomRules room, LockLine locks)
+    internal ReplicaMoves(ReplicaContext context, MoveHost host, EpochDriver epochs, SyncModes modes, RoomRules room, LockQueue locks)
         : base(context)
     {
         _host = host;

@@ -11,10 +11,10 @@ namespace Flotilla.Shards.Drivers.Saving;
 public sealed class ReplicaBackups : ReplicaPart
 {
     private readonly EpochDriver _epochs;
-    private readonly LockLine _locks;
+    private readonly LockQueue _locks;
     private readonly List<(ulong View, Instant Until)> _holds = [];
 
-    internal ReplicaBackups(ReplicaContext context, EpochDriver epochs, LockLine locks)
+    internal ReplicaBackups(ReplicaContext context, EpochDriver epochs, LockQueue locks)
         : base(context)
     {
         _epochs = epochs;

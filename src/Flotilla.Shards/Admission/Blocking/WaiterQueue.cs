@@ -9,7 +9,7 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Blocking;
 
 /// <summary>The waiters for the elements of one key, or of one group of a stream, and what the applied state has for them.</summary>
-internal sealed class Line(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMemory<byte>? group)
+internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMemory<byte>? group)
 {
     private RedisRead? _read; // While it waits for the disk.
     private long _supply;

@@ -18,7 +18,7 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// <item>A waiting <see cref="BlindWrite"/> is either taken along by one turn, or withdrawn by its own, so it takes effect once.</item>
 /// </list>
 /// </remarks>
-internal sealed class TransactionLine
+internal sealed class TransactionQueue
 {
     /// <summary>For this long after a conflict, the following turns expect other gateways at their keys.</summary>
     private const double ContendedMs = 1000;

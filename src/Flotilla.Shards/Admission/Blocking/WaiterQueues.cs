@@ -7,13 +7,13 @@ using Flotilla.Shards.State.Records;
 namespace Flotilla.Shards.Admission.Blocking;
 
 /// <summary>The lines of a leader. It hears of every change of a record, and reads only the keys that have changed.</summary>
-internal sealed class Lines : IKeyListener
+internal sealed class WaiterQueues : IKeyListener
 {
     private const int WorkOfRefresh = 1024;
 
-    private readonly Dictionary<ReadOnlyMemory<byte>, List<Line>> _byKey = new(SameBytes.Instance);
-    private readonly Queue<Line> _unknown = [];
-    private readonly List<Line> _postponed = [];
+    private readonly Dictionary<ReadOnlyMemory<byte>, List<WaiterQueue>> _byKey = new(SameBytes.Instance);
+    private readonly Queue<WaiterQueue> _unknown = [];
+    private readonly List<WaiterQueue> _postponed = [];
     private byte[] _key = []; // Has room for the longest key of a line.
 
     /// <summary><see cref="Refresh"/> has work.</summary>
@@ -24,26 +24,26 @@ internal sealed class Lines : IKeyListener
         for (var number = 0; number < waiter.Command.Keys.Count; number++)
         {
             var key = waiter.KeyOf(number).ToArray();
-            var lines = CollectionsMarshal.GetValueRefOrAddDefault(_byKey, key, out _) ??= [];
-            if (lines.Find(one => one.IsFor(waiter)) is not { } line)
+            var queues = CollectionsMarshal.GetValueRefOrAddDefault(_byKey, key, out _) ??= [];
+            if (queues.Find(one => one.IsFor(waiter)) is not { } queue)
             {
-                lines.Add(line = new Line(key, waiter.Command.Type, waiter.Group));
-                _unknown.Enqueue(line);
+                queues.Add(queue = new WaiterQueue(key, waiter.Command.Type, waiter.Group));
+                _unknown.Enqueue(queue);
                 _key = _key.Length < key.Length ? new byte[key.Length] : _key;
             }
 
-            line.Waiters.Add(waiter);
-            waiter.Lines.Add(line);
+            queue.Waiters.Add(waiter);
+            waiter.Queues.Add(queue);
         }
     }
 
     public void Leave(Waiter waiter)
     {
-        foreach (var line in waiter.Lines)
+        foreach (var queue in waiter.Queues)
         {
-            if (line.Waiters.Remove(waiter) && line.Waiters.Count == 0 && _byKey[line.Key].Remove(line) && _byKey[line.Key].Count == 0)
+            if (queue.Waiters.Remove(waiter) && queue.Waiters.Count == 0 && _byKey[queue.Key].Remove(queue) && _byKey[queue.Key].Count == 0)
             {
-                _byKey.Remove(line.Key);
+                _byKey.Remove(queue.Key);
             }
         }
     }
@@ -51,19 +51,19 @@ internal sealed class Lines : IKeyListener
     /// <summary>A record is written or removed.</summary>
     public void Note(ReadOnlySpan<byte> key)
     {
-        if (_byKey.Count > 0 && key.TryCopyTo(_key) && _byKey.TryGetValue(_key.AsMemory(0, key.Length), out var lines))
+        if (_byKey.Count > 0 && key.TryCopyTo(_key) && _byKey.TryGetValue(_key.AsMemory(0, key.Length), out var queues))
         {
-            lines.ForEach(Forget);
+            queues.ForEach(Forget);
         }
     }
 
     /// <summary>Has the next <see cref="Refresh"/> return a line.</summary>
-    public void Forget(Line line)
+    public void Forget(WaiterQueue queue)
     {
-        if (line.IsKnown)
+        if (queue.IsKnown)
         {
-            line.IsKnown = false;
-            _unknown.Enqueue(line);
+            queue.IsKnown = false;
+            _unknown.Enqueue(queue);
         }
     }
 
@@ -75,14 +75,14 @@ internal sealed class Lines : IKeyListener
     }
 
     /// <summary>Reads keys that have changed, within a budget of <see cref="Work"/>, and returns their lines.</summary>
-    public List<Line> Refresh(StateMachine machine, int budget)
+    public List<WaiterQueue> Refresh(StateMachine machine, int budget)
     {
-        var known = new List<Line>();
-        for (; budget > 0 && _unknown.TryDequeue(out var line); budget -= WorkOfRefresh)
+        var known = new List<WaiterQueue>();
+        for (; budget > 0 && _unknown.TryDequeue(out var queue); budget -= WorkOfRefresh)
         {
-            if (line.Waiters.Count > 0)
+            if (queue.Waiters.Count > 0)
             {
-                (line.TryRefresh(machine, ref budget) ? known : _postponed).Add(line);
+                (queue.TryRefresh(machine, ref budget) ? known : _postponed).Add(queue);
             }
         }
 

@@ -27,7 +27,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
 /// </list>
 /// </remarks>
-internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRules room, MemoryClaim claim)
+internal sealed class ScriptQueues(ReplicaContext context, WritePath path, RoomRules room, MemoryClaim claim)
     : ReplicaPart(context), IWriteStage
 {
     private const double MsPerFlush = 2;
@@ -45,14 +45,14 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>Once the rounds hold so many bytes together, they finish one by one.</summary>
     private const int MaxRunningBytes = 8 << 20;
 
-    private readonly Dictionary<Slot, Line> _lines = [];
-    private readonly Queue<Line> _turns = new();
+    private readonly Dictionary<Slot, SlotQueue> _queues = [];
+    private readonly Queue<SlotQueue> _turns = new();
     private readonly SpanningWrites _spanning = new();
-    private readonly List<Line> _running = []; // Those with a round, oldest first.
+    private readonly List<SlotQueue> _running = []; // Those with a round, oldest first.
     private readonly ListingCursors _cursors = new();
     private readonly OpenRounds _open = new();
     private readonly HashSet<Slot> _demanded = [];
-    private Line? _needsMuch; // Only its round may keep many pages in memory.
+    private SlotQueue? _needsMuch; // Only its round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
     private long _stampMs;
@@ -62,13 +62,13 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     public WaitReason WaitsFor => WaitReason.Scripts;
 
     /// <summary>Scripts run or wait.</summary>
-    public bool HasScripts => _lines.Count > 0;
+    public bool HasScripts => _queues.Count > 0;
 
     /// <summary>A round has begun, and not ended.</summary>
     public bool IsRunning => _running.Count > 0;
 
     /// <summary>The memory of these rounds.</summary>
-    public long RunningBytes => IsRunning ? _running.Sum(static line => line.Round!.HeldBytes) : 0;
+    public long RunningBytes => IsRunning ? _running.Sum(static queue => queue.Round!.HeldBytes) : 0;
 
     public Instant NextRelease => HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
 
@@ -89,7 +89,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         }
 
         var slots = command.Slots();
-        if (!isScript && !Array.Exists(slots, _lines.ContainsKey))
+        if (!isScript && !Array.Exists(slots, _queues.ContainsKey))
         {
             return Verdict.Pass;
         }
@@ -102,12 +102,12 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         var held = new HeldWrite(write, write.Deadline);
         if (command.Step is not null)
         {
-            _spanning.Add(held, slots, slots.Where(_lines.ContainsKey));
+            _spanning.Add(held, slots, slots.Where(_queues.ContainsKey));
         }
         else
         {
-            var line = LineOf(slots[0]);
-            (isScript ? line.Scripts : line.Others).Enqueue(held);
+            var queue = LineOf(slots[0]);
+            (isScript ? queue.Scripts : queue.Others).Enqueue(held);
         }
 
         return new Verdict.Wait(held);
@@ -116,7 +116,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>A write that has passed goes into a later entry, so the next rounds of its slots must wait for that.</summary>
     public void AwaitAgain(Slot slot)
     {
-        _lines.GetValueOrDefault(slot)?.Awaited = null;
+        _queues.GetValueOrDefault(slot)?.Awaited = null;
         _ = _open.Take(slot);
     }
 
@@ -126,9 +126,9 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// </summary>
     public bool Demand(Slot slot)
     {
-        var line = _lines.GetValueOrDefault(slot);
-        var isFree = line?.Round is null && !path.HasUnproposed(slot);
-        if (!isFree && line is not null)
+        var queue = _queues.GetValueOrDefault(slot);
+        var isFree = queue?.Round is null && !path.HasUnproposed(slot);
+        if (!isFree && queue is not null)
         {
             _demanded.Add(slot);
         }
@@ -141,9 +141,9 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     /// <summary>Records have come from the disk, or a count of subscribers from the other nodes.</summary>
     public void Fetched()
     {
-        foreach (var line in _turns)
+        foreach (var queue in _turns)
         {
-            line.IsWaiting = false;
+            queue.IsWaiting = false;
         }
     }
 
@@ -169,13 +169,13 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         var usedMs = 0.0;
         for (var left = _turns.Count; left > 0 && usedMs < MsPerFlush; left--)
         {
-            var line = _turns.Dequeue();
-            if (MayRun(line) && !Continue(line, ref usedMs))
+            var queue = _turns.Dequeue();
+            if (MayRun(queue) && !Continue(queue, ref usedMs))
             {
-                EndRound(line);
+                EndRound(queue);
             }
 
-            Requeue(line);
+            Requeue(queue);
         }
 
         if (usedMs > LongTurnMs)
@@ -190,18 +190,18 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         _spanning.ForgetRefused();
         for (var left = _turns.Count; left > 0; left--)
         {
-            var line = _turns.Dequeue();
-            var endsRound = !line.Scripts.Peek().IsHeld;
-            HeldRequests.ForgetRefused(line.Traced);
-            HeldRequests.ForgetRefused(line.Scripts);
-            HeldRequests.ForgetRefused(line.Others);
+            var queue = _turns.Dequeue();
+            var endsRound = !queue.Scripts.Peek().IsHeld;
+            HeldRequests.ForgetRefused(queue.Traced);
+            HeldRequests.ForgetRefused(queue.Scripts);
+            HeldRequests.ForgetRefused(queue.Others);
             if (endsRound)
             {
-                EndRound(line);
-                _ = _open.Take(line.Slot); // It may have the changes of half a script.
+                EndRound(queue);
+                _ = _open.Take(queue.Slot); // It may have the changes of half a script.
             }
 
-            Requeue(line);
+            Requeue(queue);
         }
     }
 
@@ -215,64 +215,64 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         }
 
         _lockWaitEnd = Instant.Never;
-        foreach (var line in _turns)
+        foreach (var queue in _turns)
         {
-            if (line.Awaited is not null || _spanning.HoldsUp(line.Slot))
+            if (queue.Awaited is not null || _spanning.HoldsUp(queue.Slot))
             {
                 continue;
             }
 
-            if (path.IsLocked(line.Slot) && Now < (line.LockWaitEnd ??= Now.PlusMs(LockWaitMs)))
+            if (path.IsLocked(queue.Slot) && Now < (queue.LockWaitEnd ??= Now.PlusMs(LockWaitMs)))
             {
-                _lockWaitEnd = Instant.Min(_lockWaitEnd, line.LockWaitEnd.Value);
+                _lockWaitEnd = Instant.Min(_lockWaitEnd, queue.LockWaitEnd.Value);
                 continue;
             }
 
-            line.Awaited = path.HasUnproposed(line.Slot) ? null : Raft.Log.LastIndex;
+            queue.Awaited = path.HasUnproposed(queue.Slot) ? null : Raft.Log.LastIndex;
         }
     }
 
-    private Line LineOf(Slot slot)
+    private SlotQueue LineOf(Slot slot)
     {
-        if (!_lines.TryGetValue(slot, out var line))
+        if (!_queues.TryGetValue(slot, out var queue))
         {
-            line = _lines[slot] = new Line(slot);
-            _turns.Enqueue(line);
+            queue = _queues[slot] = new SlotQueue(slot);
+            _turns.Enqueue(queue);
         }
 
-        return line;
+        return queue;
     }
 
-    private bool MayRun(Line line) => !claim.Waits
-        && (line.Round is null ? MayBegin(line) && _running.Count < MaxRounds && !claim.IsOverdue : !line.IsWaiting)
-        && (RunningBytes <= MaxRunningBytes || line == (_needsMuch ?? _running[0]));
+    private bool MayRun(SlotQueue queue) => !claim.Waits
+        && (queue.Round is null ? MayBegin(queue) && _running.Count < MaxRounds && !claim.IsOverdue : !queue.IsWaiting)
+        && (RunningBytes <= MaxRunningBytes || queue == (_needsMuch ?? _running[0]));
 
-    private bool MayBegin(Line line) => !_demanded.Contains(line.Slot)
-        && (line.Awaited <= LastApplied || (line is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _open.Has(line.Slot)));
+    private bool MayBegin(SlotQueue queue) => !_demanded.Contains(queue.Slot)
+        && (queue.Awaited <= LastApplied || (queue is { Awaited: not null, Scripts.Count: >= LeastToContinue } && _open.Has(queue.Slot)));
 
     // False if the round has ended.
-    private bool Continue(Line line, ref double usedMs)
+    private bool Continue(SlotQueue queue, ref double usedMs)
     {
-        if (line.Round is null)
+        if (queue.Round is null)
         {
-            var open = _open.Take(line.Slot);
-            if (TryHold(line))
+            var open = _open.Take(queue.Slot);
+            if (TryHold(queue))
             {
                 return true;
             }
 
-            line.Round = line.Awaited <= LastApplied ? NewRound(line.Slot) : open!.Reopen();
-            line.Steps = StepsOf(line, line.Round);
-            _running.Add(line);
+            queue.Round = queue.Awaited <= LastApplied ? NewRound(queue.Slot) : open!.Reopen();
+            queue.Steps = StepsOf(queue, queue.Round);
+            _running.Add(queue);
         }
 
-        var beforeMs = usedMs - line.Round.UsedMs;
+        var beforeMs = usedMs - queue.Round.UsedMs;
         var goesOn = true;
-        while (goesOn && usedMs < MsPerFlush && !line.IsWaiting)
+        while (goesOn && usedMs < MsPerFlush && !queue.IsWaiting)
         {
-            goesOn = line.Steps!.MoveNext();
-            usedMs = beforeMs + line.Round.UsedMs;
-            line.IsWaiting = line.Steps.Current is Pause.ForRecords or Pause.ForSubscribers;
+            goesOn = queue.Steps!.MoveNext();
+            usedMs = beforeMs + queue.Round.UsedMs;
+            queue.IsWaiting = queue.Steps.Current is Pause.ForRecords or Pause.ForSubscribers;
         }
 
         return goesOn;
@@ -282,32 +282,32 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     {
         Name = (Raft.Term, ++_rounds),
         Cursors = _cursors,
-        MayNeedMuch = () => MayNeedMuch(_lines[slot]),
+        MayNeedMuch = () => MayNeedMuch(_queues[slot]),
         Request = count => Output.Counts.Add(count),
         Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
         MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
         Shortage = room.ShortageForScripts(),
     };
 
-    private bool MayNeedMuch(Line line) => (_needsMuch ??= line) == line;
+    private bool MayNeedMuch(SlotQueue queue) => (_needsMuch ??= queue) == queue;
 
     // Proposes a hold if the first script needs one. The round begins when that is applied.
-    private bool TryHold(Line line)
+    private bool TryHold(SlotQueue queue)
     {
-        var first = line.Scripts.Peek();
+        var first = queue.Scripts.Peek();
         if (first.Script is not { NeedsHold: true } script)
         {
             return false;
         }
 
         script.NeedsHold = false;
-        if (ProposeHold(line.Slot, untilMs: _stampMs + (long)first.Deadline.MsSince(Now)) is not { } index)
+        if (ProposeHold(queue.Slot, untilMs: _stampMs + (long)first.Deadline.MsSince(Now)) is not { } index)
         {
             return false;
         }
 
-        line.Awaited = index;
-        line.HeldFor = first;
+        queue.Awaited = index;
+        queue.HeldFor = first;
         return true;
     }
 
@@ -315,16 +315,16 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
         ? Context.Propose(ShardLogCodec.Encode(_stampMs, new ShardLogEntry.Hold(slot, untilMs)), _stampMs, Now)
         : null;
 
-    private IEnumerator<Pause> StepsOf(Line line, ScriptRound round)
+    private IEnumerator<Pause> StepsOf(SlotQueue queue, ScriptRound round)
     {
         // A script that needs a hold begins the next round. So does one that came after this round has counted subscribers.
         int? left = null;
-        for (; !round.IsOver && left != 0 && line.Scripts.TryPeek(out var next) && next.Script is not { NeedsHold: true }; left--)
+        for (; !round.IsOver && left != 0 && queue.Scripts.TryPeek(out var next) && next.Script is not { NeedsHold: true }; left--)
         {
-            var isHeld = line.HeldFor == next && Machine.Guards.Holds.Has(line.Slot);
-            foreach (var pause in round.Run(next.Parsed, isHeld ? Machine.Guards.Holds.TimeOf(line.Slot) : _stampMs))
+            var isHeld = queue.HeldFor == next && Machine.Guards.Holds.Has(queue.Slot);
+            foreach (var pause in round.Run(next.Parsed, isHeld ? Machine.Guards.Holds.TimeOf(queue.Slot) : _stampMs))
             {
-                left ??= pause == Pause.ForSubscribers ? line.Scripts.Count : null;
+                left ??= pause == Pause.ForSubscribers ? queue.Scripts.Count : null;
                 yield return pause;
             }
 
@@ -334,7 +334,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
                 yield break;
             }
 
-            line.Scripts.Dequeue();
+            queue.Scripts.Dequeue();
             if (round.Refusal is { } refusal)
             {
                 path.Refuse(next, refusal);
@@ -344,7 +344,7 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
                 var traced = ParsedCommand.Of(round.Result);
                 next.Script = traced.Redis!.Head.Guard is null ? null : next.Script ?? new ScriptRequest(next.Command);
                 next.Parsed = traced;
-                line.Traced.Enqueue(next);
+                queue.Traced.Enqueue(next);
             }
         }
     }
@@ -352,47 +352,47 @@ internal sealed class ScriptLines(ReplicaContext context, WritePath path, RoomRu
     // Scripts use TIME as a unique name, so those of one millisecond get different microseconds.
     private long MicrosecondsAt(long nowMs) => _lastMicroseconds = Math.Clamp(_lastMicroseconds + 1, nowMs * 1000, (nowMs * 1000) + 999);
 
-    private void EndRound(Line line)
+    private void EndRound(SlotQueue queue)
     {
-        if (_needsMuch == line)
+        if (_needsMuch == queue)
         {
             _needsMuch = null;
             Fetched();
         }
 
         // A script that goes into the log ends its hold itself.
-        if (line.HeldFor is not null && line.Traced.Count == 0)
+        if (queue.HeldFor is not null && queue.Traced.Count == 0)
         {
-            _ = ProposeHold(line.Slot, untilMs: 0);
+            _ = ProposeHold(queue.Slot, untilMs: 0);
         }
 
-        _spanning.TakeAfterRound(line.Slot).ForEach(line.Others.Enqueue);
-        if (line is { Round.MayContinue: true, Traced.Count: > 0, Others.Count: 0, HeldFor: null })
+        _spanning.TakeAfterRound(queue.Slot).ForEach(queue.Others.Enqueue);
+        if (queue is { Round.MayContinue: true, Traced.Count: > 0, Others.Count: 0, HeldFor: null })
         {
-            _open.Add(line.Slot, line.Round);
+            _open.Add(queue.Slot, queue.Round);
         }
 
-        line.ForgetRound();
-        _running.Remove(line);
-        while (line.Traced.TryDequeue(out var next) || line.Others.TryDequeue(out next))
+        queue.ForgetRound();
+        _running.Remove(queue);
+        while (queue.Traced.TryDequeue(out var next) || queue.Others.TryDequeue(out next))
         {
             path.Pass(this, next);
         }
     }
 
-    private void Requeue(Line line)
+    private void Requeue(SlotQueue queue)
     {
-        if (line.Scripts.Count > 0)
+        if (queue.Scripts.Count > 0)
         {
-            _turns.Enqueue(line);
+            _turns.Enqueue(queue);
         }
         else
         {
-            _lines.Remove(line.Slot);
+            _queues.Remove(queue.Slot);
         }
     }
 
-    private sealed class Line(Slot slot)
+    private sealed class SlotQueue(Slot slot)
     {
         public Slot Slot => slot;
 

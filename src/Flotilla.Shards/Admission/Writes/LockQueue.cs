@@ -23,7 +23,7 @@ namespace Flotilla.Shards.Admission.Writes;
 /// <item>The room for parts is waited for like a key. Only the log knows the size of a part, so such waiters pass one at a time.</item>
 /// </list>
 /// </remarks>
-internal sealed class LockLine(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
+internal sealed class LockQueue(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
 {
     /// <summary>A write is refused this long before its deadline, so that its gateway still hears that nothing was written.</summary>
     private const double AnswerMs = 50;
@@ -31,7 +31,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
     /// <summary>A command that needs its whole slot free is repeated within this time.</summary>
     private const double RepeatMs = 300;
 
-    private readonly List<Waiter> _line = [];
+    private readonly List<Waiter> _queue = [];
     private readonly HashSet<ReadOnlyMemory<byte>> _wanted = new(SameBytes.Instance);
 
     // Steps that have passed, and have no answer yet.
@@ -53,7 +53,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
 
     public WaitReason WaitsFor => WaitReason.Lock;
 
-    public Instant NextRelease => _line.Count > 0 && _isWoken ? Now : _reservations.NextExpiry;
+    public Instant NextRelease => _queue.Count > 0 && _isWoken ? Now : _reservations.NextExpiry;
 
     /// <summary>Until then all new parts are refused, for a backup.</summary>
     public Instant HeldUntil { get; set; }
@@ -66,7 +66,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
 
     private TransactionTable Table => Machine.Transactions;
 
-    private bool IsIdle => !Table.HasParts && _prepares.Count == 0 && _line.Count == 0 && _reservations.Count == 0;
+    private bool IsIdle => !Table.HasParts && _prepares.Count == 0 && _queue.Count == 0 && _reservations.Count == 0;
 
     /// <summary>Refuses new parts in these slots for a while, so that they can be frozen.</summary>
     public void Drain(SlotSet slots, Instant until) => _draining = (_draining.Slots.Union(slots), until);
@@ -105,7 +105,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         foreach (var (attempt, _) in finish.Attempts)
         {
             _reservations.Remove(attempt);
-            if (_line.Count > 0)
+            if (_queue.Count > 0)
             {
                 _abandoned.Add(attempt);
             }
@@ -143,7 +143,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
             _isWoken = true;
         }
 
-        if (_line.Count == 0 || !_isWoken)
+        if (_queue.Count == 0 || !_isWoken)
         {
             return;
         }
@@ -182,7 +182,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
             }
             else
             {
-                Insert(_line.Count, waiter);
+                Insert(_queue.Count, waiter);
             }
         }
 
@@ -195,7 +195,7 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         {
             if (waiter.IsHeld)
             {
-                Insert(_line.Count, waiter);
+                Insert(_queue.Count, waiter);
             }
             else
             {
@@ -213,12 +213,12 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
             return Verdict.Pass;
         }
 
-        if (_line.Count > Options.MaxWaiting / 4)
+        if (_queue.Count > Options.MaxWaiting / 4)
         {
             return Verdict.QueueFull;
         }
 
-        Insert(_line.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
+        Insert(_queue.FindLastIndex(other => other.BornMs <= waiter.BornMs) + 1, waiter);
         _isWoken = true;
         return new Verdict.Wait(waiter);
     }
@@ -232,13 +232,13 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
         }
         else
         {
-            Insert(_line.Count, waiter);
+            Insert(_queue.Count, waiter);
         }
     }
 
     private void Insert(int place, Waiter waiter)
     {
-        _line.Insert(place, waiter);
+        _queue.Insert(place, waiter);
 
         // A step that waits for room must not keep plain writes from keys that nobody has locked.
         if (!LacksRoom(waiter))
@@ -249,8 +249,8 @@ internal sealed class LockLine(ReplicaContext context, WritePath path) : Replica
 
     private Waiter[] TakeLine()
     {
-        var waiters = _line.ToArray();
-        _line.Clear();
+        var waiters = _queue.ToArray();
+        _queue.Clear();
         _wanted.Clear();
         return waiters;
     }

@@ -253,7 +253,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     /// </summary>
     public Task HandOverAsync()
     {
-        _cluster.SetReluctance(Reluctance.Leaves, true);
+        _cluster.SetAvoidsLeadership(AvoidanceReason.Leaves, true);
         _gossip.Announce();
         var handover = _replicas.Handover.FinishAsync(HandoverTimeout);
 

@@ -56,7 +56,7 @@ public sealed partial class Raft
         Math.Max(_options.ElectionTimeoutMs, _options.LongestElectionTimeoutMs));
 
     private void RestartElectionTimer() =>
-        _electionDeadline = _now.PlusMs(ElectionTimeoutMs + RandomMs(ElectionTimeoutMs) + ReluctanceMs);
+        _electionDeadline = _now.PlusMs(ElectionTimeoutMs + RandomMs(ElectionTimeoutMs) + AvoidanceDelayMs);
 
     /// <summary>
     /// A candidate retries sooner than a follower starts an election. If one of three voters is dead, a candidate cannot detect a

@@ -92,7 +92,7 @@ public sealed partial class Raft
         if (IsQuiet && Role == Role.Follower)
         {
             WakeAndSay(default);
-            _electionDeadline = now.PlusMs(RandomMs(ElectionTimeoutMs) + ReluctanceMs);
+            _electionDeadline = now.PlusMs(RandomMs(ElectionTimeoutMs) + AvoidanceDelayMs);
         }
     }
 

@@ -12,7 +12,7 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     /// <summary>The number of additional election timeouts that a reluctant replica waits before it requests votes.</summary>
-    private const int ReluctanceTimeouts = 4;
+    private const int AvoidanceTimeouts = 4;
 
     private LeadershipTransfer? _transfer;
 
@@ -31,9 +31,9 @@ public sealed partial class Raft
     /// transfers, and requests votes some election timeouts later than others. It votes and acknowledges as usual. Takes effect
     /// with the next election timer.
     /// </summary>
-    public bool Reluctant { get; set; }
+    public bool AvoidsLeadership { get; set; }
 
-    private int ReluctanceMs => Reluctant ? ReluctanceTimeouts * ElectionTimeoutMs : 0;
+    private int AvoidanceDelayMs => AvoidsLeadership ? AvoidanceTimeouts * ElectionTimeoutMs : 0;
 
     /// <summary>
     /// Transfers leadership to <paramref name="target"/>. With no target, it goes to the live voter with the longest log, and to
@@ -127,7 +127,7 @@ public sealed partial class Raft
 
     private void OnTimeoutNow(TimeoutNow request)
     {
-        if (Role == Role.Follower && MayCampaign && !DiskIsStalled && !Reluctant)
+        if (Role == Role.Follower && MayCampaign && !DiskIsStalled && !AvoidsLeadership)
         {
             Campaign(transfer: true, request.Lease);
         }

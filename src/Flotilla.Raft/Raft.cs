@@ -387,7 +387,7 @@ public sealed partial class Raft
             Leader = default;
             IsQuiet = false;
             FailForwardedReads();
-            _electionDeadline = now.PlusMs(RandomMs(HintSpreadMs) + ReluctanceMs);
+            _electionDeadline = now.PlusMs(RandomMs(HintSpreadMs) + AvoidanceDelayMs);
         }
     }
 

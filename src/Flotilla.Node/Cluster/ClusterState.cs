@@ -23,7 +23,7 @@ public sealed record RedisAddresses(string? Single, string? Cluster, string? Sen
 
 /// <summary>Why this node would rather not lead.</summary>
 [Flags]
-internal enum Reluctance
+internal enum AvoidanceReason
 {
     /// <summary>It is about to stop.</summary>
     Leaves = 1,
@@ -52,7 +52,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     private const int MaxRouters = 64;
 
     private ImmutableSortedDictionary<NodeId, NodeAddresses> _nodes = ImmutableSortedDictionary<NodeId, NodeAddresses>.Empty;
-    private ImmutableHashSet<NodeId> _reluctant = [];
+    private ImmutableHashSet<NodeId> _avoidingLeadership = [];
     private ImmutableHashSet<NodeId> _shuttingDown = [];
     private ImmutableHashSet<NodeId> _single = [];
     private ImmutableDictionary<NodeId, NodeLoad> _loads = ImmutableDictionary<NodeId, NodeLoad>.Empty;
@@ -62,7 +62,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     private ImmutableHashSet<ShardKey> _retired = [];
     private ImmutableDictionary<GroupId, ILocalReplica> _replicas = ImmutableDictionary<GroupId, ILocalReplica>.Empty;
     private RoutingTable _table = RoutingTable.Empty;
-    private int _ownReluctance;
+    private int _ownAvoidanceReasons;
     private TaskCompletionSource _tableChanged = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <summary>This node.</summary>
@@ -150,25 +150,25 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     }
 
     /// <summary>This node would rather not lead.</summary>
-    public bool IsReluctantHere => Volatile.Read(ref _ownReluctance) != 0;
+    public bool AvoidsLeadershipHere => Volatile.Read(ref _ownAvoidanceReasons) != 0;
 
     /// <summary>This node makes no progress.</summary>
-    public bool IsStalledHere => (Volatile.Read(ref _ownReluctance) & (int)Reluctance.IsStalled) != 0;
+    public bool IsStalledHere => (Volatile.Read(ref _ownAvoidanceReasons) & (int)AvoidanceReason.IsStalled) != 0;
 
     /// <summary>Gives the present state of this node to the gossiper, and returns what that sends.</summary>
     public GossipOutput AnnounceThrough(Gossiper gossiper, Flotilla.Topology.Descriptors.NodeAddresses addresses) =>
-        gossiper.Announce(addresses, IsReluctantHere, LoadOf(Self), TraitsOf(Self) ?? default, IsShuttingDown(Self));
+        gossiper.Announce(addresses, AvoidsLeadershipHere, LoadOf(Self), TraitsOf(Self) ?? default, IsShuttingDown(Self));
 
     /// <summary>Adds or removes a reason of this node. Other nodes hear of it within a second.</summary>
-    public void SetReluctance(Reluctance why, bool isSo)
+    public void SetAvoidsLeadership(AvoidanceReason why, bool isSo)
     {
         if (isSo)
         {
-            Interlocked.Or(ref _ownReluctance, (int)why);
+            Interlocked.Or(ref _ownAvoidanceReasons, (int)why);
         }
         else
         {
-            Interlocked.And(ref _ownReluctance, ~(int)why);
+            Interlocked.And(ref _ownAvoidanceReasons, ~(int)why);
         }
     }
 
@@ -187,8 +187,8 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     }
 
     /// <summary>Stores whether another node would rather not lead.</summary>
-    public void LearnReluctance(NodeId node, bool isReluctant) =>
-        ImmutableInterlocked.Update(ref _reluctant, (seen, node) => isReluctant ? seen.Add(node) : seen.Remove(node), node);
+    public void LearnAvoidsLeadership(NodeId node, bool avoidsLeadership) =>
+        ImmutableInterlocked.Update(ref _avoidingLeadership, (seen, node) => avoidsLeadership ? seen.Add(node) : seen.Remove(node), node);
 
     /// <summary>Stores whether another node is shutting down.</summary>
     public void LearnShutdown(NodeId node, bool isSo) =>
@@ -196,7 +196,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
 
     /// <summary>Whether this or another node has begun a graceful shutdown. Releases before 1.10.0 do not say.</summary>
     public bool IsShuttingDown(NodeId node) => node == Self
-        ? (Volatile.Read(ref _ownReluctance) & (int)Reluctance.Leaves) != 0
+        ? (Volatile.Read(ref _ownAvoidanceReasons) & (int)AvoidanceReason.Leaves) != 0
         : Volatile.Read(ref _shuttingDown).Contains(node);
 
     /// <summary>Stores whether another node's process is for one shard only.</summary>
@@ -264,7 +264,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public Incarnation DirectoryOf(NodeId node) => Volatile.Read(ref _directories).GetValueOrDefault(node);
 
     /// <summary>The peer would rather not lead, because its disk is nearly full or it is about to stop.</summary>
-    public bool IsReluctant(NodeId node) => Volatile.Read(ref _reluctant).Contains(node);
+    public bool AvoidsLeadership(NodeId node) => Volatile.Read(ref _avoidingLeadership).Contains(node);
 
     /// <summary>A node's HTTP address, or null.</summary>
     public string? HttpOf(NodeId node) =>

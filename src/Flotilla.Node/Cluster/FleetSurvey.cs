@@ -112,9 +112,9 @@ internal sealed class FleetSurvey(
     }
 
     private bool IsWilling(NodeId node) => node == cluster.Self
-        ? !cluster.IsReluctantHere && Replicas is not null
+        ? !cluster.AvoidsLeadershipHere && Replicas is not null
         : transport.IsAlive(node)
-            && !cluster.IsReluctant(node)
+            && !cluster.AvoidsLeadership(node)
             && transport.LinkOf(node)?.Session is { MemoryPercent: < MemoryLevels.WarningPercent } session
             && session.Remote is { Rpc: not null, OnlyShard: null };
 }

@@ -393,7 +393,7 @@ internal sealed partial class Gossip : IAsyncDisposable
             {
                 news |= _cluster.Learn(node, NodeAddresses.Of(record));
                 _cluster.LearnShutdown(node, record.IsShuttingDown);
-                _cluster.LearnReluctance(node, record.IsReluctant);
+                _cluster.LearnAvoidsLeadership(node, record.AvoidsLeadership);
                 _cluster.LearnLoad(node, record.Load);
                 _isStale |= _cluster.ZoneOf(node) != record.Traits.Zone; // So the table is stored.
                 _cluster.LearnTraits(node, record.Traits);

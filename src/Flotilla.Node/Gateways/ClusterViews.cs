@@ -140,7 +140,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
     /// <summary>The node is down and in no shard: it was removed or replaced, or has stopped cleanly.</summary>
     private bool IsGone(RoutingTable table, NodeId node) =>
         !cluster.IsAlive(node)
-        && (cluster.IsReluctant(node)
+        && (cluster.AvoidsLeadership(node)
             || (cluster.ZoneOf(node) is not null && survey.Silences.IsGone(node))
             || table.Shards.Any(route => route.Members.Removed.Any(member => member.Id == node)))
         && !table.Shards.Any(route => route.Members.Contains(node));

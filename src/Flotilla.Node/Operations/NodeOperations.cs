@@ -85,7 +85,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             _tasks.Add(new NodeShards(perNode, cluster, gossip, views, replicas.Host, Changes, log));
         }
 
-        cluster.SetReluctance(Reluctance.IsUnfit, state.Rollback.Reason is not null);
+        cluster.SetAvoidsLeadership(AvoidanceReason.IsUnfit, state.Rollback.Reason is not null);
         state.Problems.Register(process =>
         [
             .. new[] { _rollback.Warning }.OfType<string>()

@@ -158,7 +158,7 @@ internal sealed class RollbackWatch(
         }
 
         _hasReported = true;
-        cluster.SetReluctance(Reluctance.IsUnfit, true);
+        cluster.SetAvoidsLeadership(AvoidanceReason.IsUnfit, true);
         gossip.Announce();
         log.DirectoryIsUnfit(self, reason);
         foreach (var hosted in host.Replicas)

@@ -37,7 +37,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
 
     /// <summary>Whether another voter of a shard is alive, and not reluctant to lead.</summary>
     public bool HasWillingVoter(ShardRoute route) =>
-        route.Voters.Any(voter => voter != cluster.Self && transport.IsAlive(voter) && !cluster.IsReluctant(voter));
+        route.Voters.Any(voter => voter != cluster.Self && transport.IsAlive(voter) && !cluster.AvoidsLeadership(voter));
 
     /// <summary>
     /// Hands over every shard that another living voter can lead. Returns when the new leaders are known, or after

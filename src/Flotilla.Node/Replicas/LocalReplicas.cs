@@ -74,7 +74,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             MeasureUnwritten = () => Host!.Replicas.Sum(static hosted => hosted.Cache.UnwrittenBytes),
             MeasureRecords = () => state.Records.Disk.Bytes,
             MeasureMerging = () => state.Records.Disk.MergingBytes,
-            Tell = isLow => cluster.SetReluctance(Reluctance.HasNoRoom, isLow),
+            Tell = isLow => cluster.SetAvoidsLeadership(AvoidanceReason.HasNoRoom, isLow),
         };
         _wal = new WalWriter(state.Wal, fail, () => _disk.HasRoomFor(options.Wal.SegmentBytes), new LogUpkeep(
             options.Wal.SegmentBytes, options.Replica.SnapshotLogBytes / 8, () => state.Snapshots.DiskBytes, () => _disk.FreeBytes))
@@ -156,7 +156,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     }
 
     /// <inheritdoc/>
-    public bool IsReluctant => _cluster.IsReluctantHere;
+    public bool AvoidsLeadership => _cluster.AvoidsLeadershipHere;
 
     /// <inheritdoc/>
     public bool IsFull => _disk.IsFull;

@@ -91,7 +91,7 @@ public sealed class Gossiper
     /// Publishes the record of this node. Call it at the start and after each change. Does nothing if nothing has changed.
     /// </summary>
     public GossipOutput Announce(
-        NodeAddresses addresses, bool isReluctant, NodeLoad load = NodeLoad.Untold, NodeTraits traits = default,
+        NodeAddresses addresses, bool avoidsLeadership, NodeLoad load = NodeLoad.Untold, NodeTraits traits = default,
         bool isShuttingDown = false)
     {
         var output = new Step(this);
@@ -104,7 +104,7 @@ public sealed class Gossiper
                 _options.Boot,
                 NodeRecord.FirstRevision(_options.Boot),
                 addresses,
-                isReluctant,
+                avoidsLeadership,
                 load)
             {
                 Traits = traits,

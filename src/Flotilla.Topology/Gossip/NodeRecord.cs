@@ -55,7 +55,7 @@ public readonly record struct NodeTraits(string? Zone, bool IsCrowded = false, l
 /// other record of itself, because the boot numbers of a wiped disk start from 1 again.
 /// </param>
 /// <param name="Addresses">The addresses at which it listens.</param>
-/// <param name="IsReluctant">The node should not lead if others can, because its disk is nearly full or it is about to stop.</param>
+/// <param name="AvoidsLeadership">The node should not lead if others can, because its disk is nearly full or it is about to stop.</param>
 /// <param name="Load">Its load.</param>
 public sealed record NodeRecord(
     string Node,
@@ -63,7 +63,7 @@ public sealed record NodeRecord(
     ulong Boot,
     ulong Revision,
     NodeAddresses Addresses,
-    bool IsReluctant = false,
+    bool AvoidsLeadership = false,
     NodeLoad Load = NodeLoad.Untold)
 {
     /// <summary>Its place and its disk.</summary>
@@ -82,7 +82,7 @@ public sealed class NodeItem : GossipItem
     internal const byte Kind = (byte)'N';
 
     private const int MaxBytes = 4096;
-    private const byte ReluctantFlag = 1;
+    private const byte AvoidsLeadershipFlag = 1;
     private const int LoadShift = 1;
     private const int LoadMask = 3;
     private const byte ShuttingDownFlag = 8;
@@ -106,7 +106,7 @@ public sealed class NodeItem : GossipItem
         to.Varint(record.Boot);
         to.Varint(record.Revision);
         DescriptorCodec.WriteAddresses(to, record.Addresses);
-        var flags = (record.IsReluctant ? ReluctantFlag : 0) | (record.IsShuttingDown ? ShuttingDownFlag : 0);
+        var flags = (record.AvoidsLeadership ? AvoidsLeadershipFlag : 0) | (record.IsShuttingDown ? ShuttingDownFlag : 0);
         flags |= record.Traits.IsFull ? FullFlag : 0;
         to.Byte((byte)(flags | ((int)record.Load << LoadShift)));
         var hasSentinelAddresses = (record.Addresses.RespSentinel ?? record.Addresses.RespReplica) is not null;
@@ -181,7 +181,7 @@ public sealed class NodeItem : GossipItem
         from.Require(record.Incarnation != 0, "it has no incarnation");
         return record with
         {
-            IsReluctant = (flags & ReluctantFlag) != 0,
+            AvoidsLeadership = (flags & AvoidsLeadershipFlag) != 0,
             Load = (NodeLoad)((flags >> LoadShift) & LoadMask),
             Traits = from.Remaining > 0 ? ReadTraits(ref from) with { IsFull = (flags & FullFlag) != 0 } : default,
             IsShuttingDown = (flags & ShuttingDownFlag) != 0,

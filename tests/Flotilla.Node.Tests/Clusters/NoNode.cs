@@ -31,7 +31,7 @@ internal sealed class NoNode : ILoopHost
 
     public string? NoRegisterWritesBecause => null;
 
-    public bool IsReluctant => IsDiskLow;
+    public bool AvoidsLeadership => IsDiskLow;
 
     public bool IsFull => false;
 

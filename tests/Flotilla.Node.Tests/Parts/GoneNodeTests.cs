@@ -26,7 +26,7 @@ public sealed class GoneNodeTests
         };
         var views = new ClusterViews(cluster, network, survey)
         { AgeMs = static () => 0, Problems = static () => [], Placement = static () => null };
-        cluster.LearnReluctance(new NodeId("n3"), isReluctant: true);
+        cluster.LearnAvoidsLeadership(new NodeId("n3"), avoidsLeadership: true);
         Assert.Equal("n1 n2", string.Join(' ', views.Now.Nodes.Select(static node => node.Node)));
     }
 }

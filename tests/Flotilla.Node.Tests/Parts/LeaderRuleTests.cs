@@ -112,7 +112,7 @@ public sealed class LeaderRuleTests
     {
         _world[2].Machine = what == "on the same machine" ? 1 : 2;
         _world[2].OtherLoad = what == "busy" ? 0.5 : 0;
-        (_world[2].IsAlive, _world[2].IsReluctant, _world[2].Lags) = (what != "dead", what == "reluctant", what == "lagging");
+        (_world[2].IsAlive, _world[2].AvoidsLeadership, _world[2].Lags) = (what != "dead", what == "reluctant", what == "lagging");
         _world.Run(Hour, 1.3);
         Assert.Equal(("1 1 3", 1), (_world.Leaders, _world.Moves.Count));
     }
@@ -120,10 +120,10 @@ public sealed class LeaderRuleTests
     [Theory]
     [InlineData(true, false)]
     [InlineData(false, true)]
-    public void No_leader_is_gathered_at_a_reluctant_or_lagging_node(bool isReluctant, bool lags)
+    public void No_leader_is_gathered_at_a_reluctant_or_lagging_node(bool avoidsLeadership, bool lags)
     {
         _world.Run(Minute, 0);
-        (_world[1].IsReluctant, _world[1].Lags) = (isReluctant, lags);
+        (_world[1].AvoidsLeadership, _world[1].Lags) = (avoidsLeadership, lags);
         _world.Elect(shard: 3, node: 2);
         _world.Run(Hour, 0);
         Assert.Empty(_world.Moves);

@@ -93,7 +93,8 @@ internal sealed class LeaderWorld
     private LeadershipInfo InfoOf(Member self) => new(
         [.. _shards.Zip(_heard, (present, heard) => present.Leader == self.Id || heard.Leader == self.Id ? present : heard)],
         Nodes.Where(node => node != self).ToDictionary(
-            static node => node.Id, node => new PeerInfo(node.Published, node.IsAlive, node.IsReluctant, node.Machine != self.Machine)),
+            static node => node.Id, node =>
+                new PeerInfo(node.Published, node.IsAlive, node.AvoidsLeadership, node.Machine != self.Machine)),
         (_, voter) => !Nodes.Single(node => node.Id == voter).Lags);
 
     internal sealed class Member
@@ -116,7 +117,7 @@ internal sealed class LeaderWorld
 
         public bool IsAlive { get; set; } = true;
 
-        public bool IsReluctant { get; set; }
+        public bool AvoidsLeadership { get; set; }
 
         public bool Lags { get; set; }
 

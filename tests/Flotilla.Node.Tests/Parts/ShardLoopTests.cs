@@ -44,9 +44,9 @@ public sealed class ShardLoopTests
         using var loop = new LoneLoop(A, B, C) { IsDiskLow = true };
         loop.Start();
         var late = loop.Make(new GroupId(2));
-        var isReluctant = new TaskCompletionSource<bool>();
-        loop.Loop.Inbox.Post(LoopInput.ForAct(late, (replica, _) => isReluctant.SetResult(replica.Raft.Reluctant)));
+        var avoidsLeadership = new TaskCompletionSource<bool>();
+        loop.Loop.Inbox.Post(LoopInput.ForAct(late, (replica, _) => avoidsLeadership.SetResult(replica.Raft.AvoidsLeadership)));
         loop.Loop.Add(late);
-        Assert.True(await isReluctant.Task.Within(AtOnce));
+        Assert.True(await avoidsLeadership.Task.Within(AtOnce));
     }
 }

@@ -234,7 +234,7 @@ internal sealed class ScenarioWorld : StoryWorld
                 At(words[1]).Raft!.HasNoRoom = false;
                 break;
             case "reluctant":
-                At(words[1]).Raft!.Reluctant = true;
+                At(words[1]).Raft!.AvoidsLeadership = true;
                 break;
             case "unreadable":
                 At(words[1]).DiskUnreadable = true;

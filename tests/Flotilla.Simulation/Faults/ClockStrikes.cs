@@ -105,11 +105,11 @@ internal sealed class ClockStrikes(World world, Workload.Workload workload, Chan
     private void TransferLate(HostedReplica leader, List<SimulatedNode> others)
     {
         var (successor, boot) = (chance.Pick(others), leader.Node.Boot);
-        successor.SetReluctant(true);
+        successor.SetAvoidsLeadership(true);
         leader.Node.Post(leader, (replica, clock) => replica.TransferLeadership(successor.Id, clock));
         After(350_000, 400_000, () =>
         {
-            successor.SetReluctant(false);
+            successor.SetAvoidsLeadership(false);
             if (world.LastTimeoutNow is (var from, var to, TimeoutNow message) && from == leader && leader.Node.Boot == boot)
             {
                 world.Count("late TimeoutNow");

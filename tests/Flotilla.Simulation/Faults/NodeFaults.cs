@@ -22,7 +22,7 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
         new("clock drift", BendClock, 1),
         new("wall clock jump", SetWallClock, 1),
         new("transfer of leadership", Transfer, 2),
-        new("reluctance", Reluctance, 1),
+        new("reluctance", AvoidLeadership, 1),
         new("full disk", FillDisks, 2),
         new("false hint", FalseHint, 1),
         new("wipe", Wipe, world.Options.Wipes ? 2 : 0) { IsConditional = true },
@@ -137,8 +137,8 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
         node.Timing.StalledUntilUs = world.Scheduler.NowUs + chance.Between(3_000_000, 7_000_000);
         foreach (var other in world.Nodes.Where(n => n != node))
         {
-            other.SetReluctant(true);
-            world.Scheduler.After(chance.Between(3_000_000, 7_000_000), () => other.SetReluctant(false));
+            other.SetAvoidsLeadership(true);
+            world.Scheduler.After(chance.Between(3_000_000, 7_000_000), () => other.SetAvoidsLeadership(false));
         }
     }
 
@@ -177,13 +177,13 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
     }
 
     // A node behaves like this when its disk is almost full.
-    private void Reluctance()
+    private void AvoidLeadership()
     {
         if (Nemesis.Leading(world, chance) is { } node)
         {
             world.Count("reluctance");
-            node.SetReluctant(true);
-            world.Scheduler.After(chance.Between(200_000, 5_000_000), () => node.SetReluctant(false));
+            node.SetAvoidsLeadership(true);
+            world.Scheduler.After(chance.Between(200_000, 5_000_000), () => node.SetAvoidsLeadership(false));
         }
     }
 

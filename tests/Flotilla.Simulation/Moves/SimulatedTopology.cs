@@ -36,7 +36,7 @@ public sealed class SimulatedTopology
         After(
             _chance.Between(1, 5_000),
             () => Carry(
-                _gossiper.Announce(new NodeAddresses($"{node.Id}:1", $"{node.Id}:2", null, null), isReluctant: false), toAll: true));
+                _gossiper.Announce(new NodeAddresses($"{node.Id}:1", $"{node.Id}:2", null, null), avoidsLeadership: false), toAll: true));
         After(_chance.Between(1, ExchangeUs), Exchange);
     }
 

@@ -265,11 +265,11 @@ public sealed partial class SimulatedNode
     }
 
     /// <summary>Sets whether the node avoids to lead, until the next call or its end.</summary>
-    public void SetReluctant(bool reluctant)
+    public void SetAvoidsLeadership(bool avoidsLeadership)
     {
         foreach (var hosted in Replicas)
         {
-            Post(hosted, (replica, _) => replica.Raft.Reluctant = reluctant);
+            Post(hosted, (replica, _) => replica.Raft.AvoidsLeadership = avoidsLeadership);
         }
     }
 
@@ -280,7 +280,7 @@ public sealed partial class SimulatedNode
     {
         foreach (var hosted in Replicas)
         {
-            Post(hosted, (replica, _) => replica.Raft.Reluctant = replica.HasNoRoom = full);
+            Post(hosted, (replica, _) => replica.Raft.AvoidsLeadership = replica.HasNoRoom = full);
         }
     }
 

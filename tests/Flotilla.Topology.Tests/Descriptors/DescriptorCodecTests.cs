@@ -232,9 +232,10 @@ public sealed class DescriptorCodecTests(ITestOutputHelper output)
         var record = new NodeRecord(
             "n1", 7, 3, NodeRecord.FirstRevision(3) + 5,
             new NodeAddresses("127.0.0.1:8001", "127.0.0.1:50051", null, "127.0.0.1:7101"),
-            IsReluctant: true);
+            AvoidsLeadership: true);
         var loaded = Enum.GetValues<NodeLoad>().Select(load => record with { Load = load });
-        foreach (var one in loaded.Concat([record with { Addresses = default }, record with { IsReluctant = false, Load = NodeLoad.Busy }]))
+        foreach (var one in loaded.Concat(
+            [record with { Addresses = default }, record with { AvoidsLeadership = false, Load = NodeLoad.Busy }]))
         {
             var bytes = NodeItem.Of(one).Bytes.ToArray();
             Assert.Equal(one, NodeItem.TryOpen(bytes, out _)!.Record);

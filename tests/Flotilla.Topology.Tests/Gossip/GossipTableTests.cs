@@ -10,7 +10,7 @@ public sealed class GossipTableTests
     public void A_difference_that_one_salt_hides_the_next_exchange_shows()
     {
         var one = GossipTable.Empty.Merge([NodeItem.Of(Typical.Node(1))], out _);
-        var other = GossipTable.Empty.Merge([NodeItem.Of(Typical.Node(1) with { IsReluctant = true })], out _);
+        var other = GossipTable.Empty.Merge([NodeItem.Of(Typical.Node(1) with { AvoidsLeadership = true })], out _);
         var hidden = 0;
         const int Salts = 1_000_000;
         for (var salt = 0UL; salt < Salts; salt++)
@@ -31,7 +31,7 @@ public sealed class GossipTableTests
             GossipItem[] items = [.. Enumerable.Range(0, random.Below(300)).Select(n => NodeItem.Of(Typical.Node(n)))];
             var (one, other) = (GossipTable.Empty.Merge(items, out _), GossipTable.Empty.Merge([.. items.Reverse()], out _));
             Assert.Empty(TableDigest.Of(one, random.Next()).BucketsThatDifferFrom(other));
-            var changed = NodeItem.Of(Typical.Node(random.Below(400)) with { IsReluctant = true });
+            var changed = NodeItem.Of(Typical.Node(random.Below(400)) with { AvoidsLeadership = true });
             other = other.Merge([changed], out _);
             var digest = TableDigest.Of(one, random.Next());
             var found = new List<GossipItem>();
@@ -59,7 +59,7 @@ public sealed class GossipTableTests
                 1,
                 [
                     NodeItem.Of(Typical.Node(0)),
-                    NodeItem.Of(Typical.Node(5) with { IsReluctant = true, Revision = ulong.MaxValue >> 2 })]));
+                    NodeItem.Of(Typical.Node(5) with { AvoidsLeadership = true, Revision = ulong.MaxValue >> 2 })]));
         Assert.Equal(new GossipProblem.Full(), Assert.Single(output.Problems));
         Assert.Equal("n5", Assert.IsType<NodeItem>(Assert.Single(output.Changed)).Record.Node);
         Assert.Null(gossiper.Table.FindNode("n0"));

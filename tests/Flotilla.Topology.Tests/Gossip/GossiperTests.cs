@@ -186,7 +186,7 @@ public sealed class GossiperTests
                 new GossipMessage.News(
                     7, [NodeItem.Of(Typical.Node(3) with { Boot = 40, Revision = NodeRecord.FirstRevision(40) })])));
         fleet.Gossipers[2] = wiped;
-        fleet.Carry(2, wiped.Announce(Typical.AddressesOf(99), isReluctant: false));
+        fleet.Carry(2, wiped.Announce(Typical.AddressesOf(99), avoidsLeadership: false));
         fleet.RoundsToConverge(20);
         Assert.All(
             fleet.Gossipers,
@@ -199,11 +199,11 @@ public sealed class GossiperTests
     public void A_node_says_only_what_changed()
     {
         var fleet = new Fleet(2, [], seed: 8);
-        Assert.Empty(fleet.Gossipers[0].Announce(Typical.AddressesOf(1), isReluctant: false).Sends);
-        Assert.Single(fleet.Gossipers[0].Announce(Typical.AddressesOf(1), isReluctant: true).Sends);
-        Assert.Empty(fleet.Gossipers[0].Announce(Typical.AddressesOf(1), isReluctant: true).Sends);
+        Assert.Empty(fleet.Gossipers[0].Announce(Typical.AddressesOf(1), avoidsLeadership: false).Sends);
+        Assert.Single(fleet.Gossipers[0].Announce(Typical.AddressesOf(1), avoidsLeadership: true).Sends);
+        Assert.Empty(fleet.Gossipers[0].Announce(Typical.AddressesOf(1), avoidsLeadership: true).Sends);
         var again = new Gossiper(Fleet.OptionsOf(1) with { Boot = 2 }, fleet.Gossipers[0].Table);
-        Assert.Single(again.Announce(Typical.AddressesOf(1), isReluctant: true).Sends);
+        Assert.Single(again.Announce(Typical.AddressesOf(1), avoidsLeadership: true).Sends);
         Assert.Equal(NodeRecord.FirstRevision(2), again.Table.FindNode("n1")!.Record.Revision);
     }
 

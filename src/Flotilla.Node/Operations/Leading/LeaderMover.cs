@@ -88,7 +88,7 @@ internal sealed class LeaderMover : PeriodicTask
     private PeerInfo Describe(NodeId peer) => new(
         _cluster.LoadOf(peer),
         _cluster.IsAlive(peer),
-        _cluster.IsReluctant(peer),
+        _cluster.AvoidsLeadership(peer),
         IsElsewhere(_options.Rpc, _cluster.Nodes.GetValueOrDefault(peer).Rpc));
 
     // Balance can wait for the end of a transfer.

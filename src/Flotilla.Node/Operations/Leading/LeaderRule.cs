@@ -22,9 +22,9 @@ internal readonly record struct ShardInfo(ShardId Shard, NodeId First, IReadOnly
 /// <summary>Another voter, as <see cref="LeaderRule"/> needs it.</summary>
 /// <param name="Load">The load that it has last published.</param>
 /// <param name="IsAlive">It answers.</param>
-/// <param name="IsReluctant">It would rather not lead.</param>
+/// <param name="AvoidsLeadership">It would rather not lead.</param>
 /// <param name="IsElsewhere">It runs on another machine.</param>
-internal readonly record struct PeerInfo(NodeLoad Load, bool IsAlive, bool IsReluctant, bool IsElsewhere);
+internal readonly record struct PeerInfo(NodeLoad Load, bool IsAlive, bool AvoidsLeadership, bool IsElsewhere);
 
 /// <summary>The cluster as one node knows it.</summary>
 /// <param name="Shards">All shards.</param>
@@ -95,7 +95,7 @@ internal sealed class LeaderRule(NodeId self, bool alwaysSpreads)
             now);
     }
 
-    private static bool Takes(PeerInfo peer) => peer is { IsAlive: true, IsReluctant: false };
+    private static bool Takes(PeerInfo peer) => peer is { IsAlive: true, AvoidsLeadership: false };
 
     private static bool Relieves(ShardInfo shard, PeerInfo to) =>
         !shard.IsLeaderless && to is { IsElsewhere: true, Load: not NodeLoad.Busy };

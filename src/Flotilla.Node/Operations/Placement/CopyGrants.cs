@@ -24,7 +24,7 @@ internal sealed class CopyGrants(ClusterState cluster)
     {
         var self = cluster.Self;
         var table = cluster.Table;
-        if (request.Incarnation != cluster.DirectoryOf(self) || table.Of(shard) is not { } route || cluster.IsReluctantHere)
+        if (request.Incarnation != cluster.DirectoryOf(self) || table.Of(shard) is not { } route || cluster.AvoidsLeadershipHere)
         {
             return ChangeCode.Busy;
         }

@@ -106,7 +106,7 @@ internal sealed class DiskReport(
         if (NodeClock.Now.MsSince(_agreedAt) >= SlowAfterMs)
         {
             (_isSlow, _agreedAt) = (!_isSlow, NodeClock.Now);
-            cluster.SetReluctance(Reluctance.IsSlow, _isSlow);
+            cluster.SetAvoidsLeadership(AvoidanceReason.IsSlow, _isSlow);
             if (_isSlow)
             {
                 log.DiskIsSlow((int)_syncMs);

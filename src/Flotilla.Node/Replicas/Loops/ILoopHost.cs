@@ -18,7 +18,7 @@ internal interface ILoopHost
     string? NoRegisterWritesBecause { get; }
 
     /// <summary>The replicas of this node would rather not lead.</summary>
-    bool IsReluctant { get; }
+    bool AvoidsLeadership { get; }
 
     /// <summary>The replicas of this node can't store new entries.</summary>
     bool IsFull { get; }

@@ -6,21 +6,21 @@ using Flotilla.Shards.Hosting.Memory;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>What all replicas of a loop must know of their node and its peers. The loop flushes them when it changes.</summary>
-/// <param name="IsReluctant">See <see cref="ILoopHost.IsReluctant"/>.</param>
+/// <param name="AvoidsLeadership">See <see cref="ILoopHost.AvoidsLeadership"/>.</param>
 /// <param name="IsFull">See <see cref="ILoopHost.IsFull"/>.</param>
 /// <param name="Memory">See <see cref="ILoopHost.Memory"/>.</param>
 /// <param name="Lateness">How late the nodes react.</param>
 /// <param name="Clocks">See <see cref="ILoopHost.Clocks"/>.</param>
-internal readonly record struct NodeCondition(bool IsReluctant, bool IsFull, MemoryLevels Memory, Lateness Lateness, PeerClocks Clocks)
+internal readonly record struct NodeCondition(bool AvoidsLeadership, bool IsFull, MemoryLevels Memory, Lateness Lateness, PeerClocks Clocks)
 {
     /// <summary>The present condition.</summary>
     public static NodeCondition Of(LoopServices services) =>
-        new(services.Host.IsReluctant, services.Host.IsFull, services.Host.Memory, services.Lateness.All, services.Host.Clocks);
+        new(services.Host.AvoidsLeadership, services.Host.IsFull, services.Host.Memory, services.Lateness.All, services.Host.Clocks);
 
     /// <summary>Gives the condition to a replica.</summary>
     public void ApplyTo(Replica replica)
     {
-        replica.Raft.Reluctant = IsReluctant;
+        replica.Raft.AvoidsLeadership = AvoidsLeadership;
         replica.HasNoRoom = IsFull;
         replica.Room.Memory = Memory;
         replica.Raft.Lateness = Lateness;

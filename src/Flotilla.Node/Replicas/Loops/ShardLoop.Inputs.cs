@@ -42,7 +42,7 @@ internal sealed partial class ShardLoop
             if (TryTake(target))
             {
                 // The first input may be a message, which needs the limits of disk and memory.
-                SetReluctance();
+                SetAvoidsLeadership();
             }
 
             // A new replica may have work at once, as at the loop's start.

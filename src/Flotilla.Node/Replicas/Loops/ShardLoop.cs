@@ -199,14 +199,14 @@ internal sealed partial class ShardLoop : ILoopWork
     {
         NodeMetrics.LoopBatch.Record(inputs.Length);
         _callsBefore = _callsBegun;
-        SetReluctance();
+        SetAvoidsLeadership();
         DispatchAll(inputs, clock);
         TouchDue(clock);
         FlushTouched(clock);
         _dueAt = Instant.Min(Instant.Min(_quiet.NextDeadline, _deadlines.Next), clock.Now.PlusMs(LongestRestMs));
     }
 
-    private void SetReluctance()
+    private void SetAvoidsLeadership()
     {
         var reported = (NodeCondition.Of(_services), _replicas.Count);
         if (reported == _reported)

@@ -56,7 +56,7 @@ internal sealed class ProgressWatch(ClusterState cluster, DiskWatch disk, Handov
         }
 
         _problem = problem;
-        cluster.SetReluctance(Reluctance.IsStalled, problem is not null);
+        cluster.SetAvoidsLeadership(AvoidanceReason.IsStalled, problem is not null);
         if (problem is not null)
         {
             handover.BeginWhereOthersAreWilling();

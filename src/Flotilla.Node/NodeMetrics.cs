@@ -15,12 +15,12 @@ internal static class NodeMetrics
         "flotilla_loop_batch_inputs", "{input}", "Inputs that a shard loop took at once.",
         advice: new InstrumentAdvice<int> { HistogramBucketBoundaries = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096] });
 
-    private static volatile int _latenessMs;
+    private static volatile int _loopLagMs;
 
     /// <summary>How late this process reacts.</summary>
-    public static readonly ObservableGauge<double> LatenessSeconds = Meter.CreateObservableGauge(
+    public static readonly ObservableGauge<double> LoopLagSeconds = Meter.CreateObservableGauge(
         "flotilla_lateness_seconds",
-        static () => _latenessMs / 1000.0,
+        static () => _loopLagMs / 1000.0,
         "s",
         "How late this node reacts because the machine is overloaded; 0 while it reacts in time. Election timeouts grow with it.");
 
@@ -198,8 +198,8 @@ internal static class NodeMetrics
         Volatile.Write(ref _longestSync, Math.Max(_longestSync, took.TotalSeconds));
     }
 
-    /// <summary>Sets <see cref="LatenessSeconds"/>.</summary>
-    public static void IsLate(int ms) => _latenessMs = ms;
+    /// <summary>Sets <see cref="LoopLagSeconds"/>.</summary>
+    public static void IsLate(int ms) => _loopLagMs = ms;
 
     /// <summary>Records how much space the disk has. Only <see cref="Replicas.Disk.DiskWatch"/> calls it.</summary>
     public static void SawDisk(long freeBytes, long reserveBytes, bool isLow) => _disk = new DiskRoom(freeBytes, reserveBytes, isLow);

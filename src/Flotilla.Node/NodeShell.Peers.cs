@@ -58,9 +58,9 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnHeartbeat(Hello from, uint loop) => _replicas.Hear(from, loop);
 
-    int IPeerEvents.LatenessMs => _replicas.LatenessMs;
+    int IPeerEvents.LoopLagMs => _replicas.LoopLagMs;
 
-    void IPeerEvents.OnLateness(Hello from, int ms) => _replicas.HearLateness(from, ms);
+    void IPeerEvents.OnLoopLag(Hello from, int ms) => _replicas.HearLoopLag(from, ms);
 
     void IPeerEvents.OnClock() => _replicas.Clock.Refresh();
 

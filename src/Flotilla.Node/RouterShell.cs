@@ -209,9 +209,9 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         // A router is in no group, so no node sends it heartbeats.
     }
 
-    int IPeerEvents.LatenessMs => 0;
+    int IPeerEvents.LoopLagMs => 0;
 
-    void IPeerEvents.OnLateness(Hello from, int ms)
+    void IPeerEvents.OnLoopLag(Hello from, int ms)
     {
         // A router takes part in no election.
     }

@@ -25,7 +25,7 @@ public sealed partial class Raft
     /// A vote takes some four steps of processes that are all late: the candidate's log, the voter, its log, and the candidate. And on an
     /// overloaded machine a leader now and then pauses for five times the lateness, and should stay the leader.
     /// </summary>
-    private const int TimeoutPerLateness = 8;
+    private const int TimeoutPerLoopLag = 8;
 
     private readonly Dictionary<NodeId, Vote> _preVotes = [];
     private readonly Dictionary<NodeId, Vote> _votes = []; // Of the present term.
@@ -38,10 +38,10 @@ public sealed partial class Raft
     private readonly record struct Vote(bool Granted, Incarnation Incarnation, IReadOnlyList<KnownPeer> Known);
 
     /// <summary>How late the processes of this cluster react. The host sets it.</summary>
-    public Lateness Lateness { get; set; } = Lateness.None;
+    public LoopLag LoopLag { get; set; } = LoopLag.None;
 
     /// <summary>The present election timeout: the configured one, or longer while most voters are overloaded.</summary>
-    public int ElectionTimeoutMs => TimeoutFor(Lateness.OfMajority(Configuration.Voters));
+    public int ElectionTimeoutMs => TimeoutFor(LoopLag.OfMajority(Configuration.Voters));
 
     /// <summary>This replica has asked for votes in the present term, and knows no leader.</summary>
     private bool CountsVotes => Role == Role.Candidate || (Role == Role.PreCandidate && _hasCampaigned);
@@ -50,8 +50,8 @@ public sealed partial class Raft
     private bool LeaderIsAlive =>
         Role == Role.Leader || (!Leader.IsNone && _now.MsSince(_lastLeaderContact) < ElectionTimeoutMs);
 
-    private int TimeoutFor(int latenessMs) => Math.Clamp(
-        TimeoutPerLateness * latenessMs,
+    private int TimeoutFor(int loopLagMs) => Math.Clamp(
+        TimeoutPerLoopLag * loopLagMs,
         _options.ElectionTimeoutMs,
         Math.Max(_options.ElectionTimeoutMs, _options.LongestElectionTimeoutMs));
 

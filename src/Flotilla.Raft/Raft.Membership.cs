@@ -421,7 +421,7 @@ public sealed partial class Raft
         Span<Instant> heard = stackalloc Instant[voters.Count];
         for (var i = 0; i < heard.Length; i++)
         {
-            var lateMs = TimeoutFor(Lateness.Of(voters[i])) - ElectionTimeoutMs;
+            var lateMs = TimeoutFor(LoopLag.Of(voters[i])) - ElectionTimeoutMs;
             heard[i] = voters[i] == _self ? _now
                 : FollowerOf(voters[i])?.LastHeard.PlusMs(Math.Max(lateMs, 0)) ?? new Instant(long.MinValue / 2);
         }

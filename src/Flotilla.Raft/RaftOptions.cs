@@ -15,7 +15,7 @@ public sealed record RaftOptions
     public int ElectionTimeoutMs { get; init; } = 300;
 
     /// <summary>
-    /// While most voters are overloaded (<see cref="Lateness"/>), <see cref="ElectionTimeoutMs"/> counts as up to this. Not above it:
+    /// While most voters are overloaded (<see cref="LoopLag"/>), <see cref="ElectionTimeoutMs"/> counts as up to this. Not above it:
     /// the timeout never changes. Milliseconds, default <see cref="LongestByDefaultMs"/>.
     /// </summary>
     public int LongestElectionTimeoutMs { get; init; } = LongestByDefaultMs;

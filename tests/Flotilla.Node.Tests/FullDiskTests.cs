@@ -72,7 +72,7 @@ public sealed class FullDiskTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         var (leader, full, _) = cluster.Roles();
-        full.Host.Lateness = TimeSpan.FromMilliseconds(10);
+        full.Host.LoopLag = TimeSpan.FromMilliseconds(10);
         var filling = FillAsync(Full, full);
         await Task.WhenAll(Enumerable.Range(0, 16).Select(async client =>
         {

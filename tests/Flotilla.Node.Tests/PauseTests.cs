@@ -56,7 +56,7 @@ public sealed class PauseTests
         var leader = cluster[cluster.LeaderOf(Shard)];
         for (var node = 0; node < 3; node++)
         {
-            cluster[node].Host.Lateness = TimeSpan.FromMilliseconds(100);
+            cluster[node].Host.LoopLag = TimeSpan.FromMilliseconds(100);
         }
 
         await WriteAsync(cluster, times: 20);

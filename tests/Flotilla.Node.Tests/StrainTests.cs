@@ -21,13 +21,13 @@ public sealed class StrainTests
         await WriteAsync(cluster, (leader + 1) % 3, seconds: 12);
         Assert.Empty(WarningsOf(cluster[leader]));
 
-        cluster[leader].Host.Lateness = TimeSpan.FromMilliseconds(60);
+        cluster[leader].Host.LoopLag = TimeSpan.FromMilliseconds(60);
         await WriteAsync(cluster, (leader + 1) % 3, seconds: 12);
         var overload = Assert.Single(WarningsOf(cluster[leader]), static one => one.Text.Contains("overloaded", StringComparison.Ordinal));
         Assert.Contains("its CPU load is 100 %", overload.Text, StringComparison.Ordinal);
         Assert.EndsWith("flotilla hot-keys", overload.Command, StringComparison.Ordinal);
 
-        cluster[leader].Host.Lateness = TimeSpan.FromMicroseconds(50);
+        cluster[leader].Host.LoopLag = TimeSpan.FromMicroseconds(50);
         await WriteAsync(cluster, (leader + 1) % 3, seconds: 12);
         Assert.Empty(WarningsOf(cluster[leader]));
     }

@@ -37,7 +37,7 @@ internal sealed class FrameSplitter(ulong clusterId)
         _part.MemoryPercent = frame.MemoryPercent;
         _part.MemoryBudget = frame.MemoryBudget;
         _part.DiskRoom = frame.DiskRoom;
-        _part.LatenessMs = frame.LatenessMs;
+        _part.LoopLagMs = frame.LoopLagMs;
         _part.ReportFrom = frame.ReportFrom;
         _part.Report = frame.Report;
         foreach (var envelope in frame.Messages)

@@ -34,10 +34,10 @@ internal interface IPeerEvents
     void OnHeartbeat(Hello from, uint loop);
 
     /// <summary>How late this process reacts, in milliseconds. Other nodes are told when it changes.</summary>
-    int LatenessMs { get; }
+    int LoopLagMs { get; }
 
-    /// <summary>The other side's <see cref="LatenessMs"/> has changed.</summary>
-    void OnLateness(Hello from, int ms);
+    /// <summary>The other side's <see cref="LoopLagMs"/> has changed.</summary>
+    void OnLoopLag(Hello from, int ms);
 
     /// <summary>The other side of a stream has told its time (<see cref="PeerSession.Clock"/>).</summary>
     void OnClock();

@@ -63,10 +63,10 @@ internal sealed partial class PeerSession
             _memoryPercent = (int)Math.Min(frame.MemoryPercent, int.MaxValue);
         }
 
-        if (frame.LatenessMs > 0)
+        if (frame.LoopLagMs > 0)
         {
-            _lateness = frame.LatenessMs == 1 ? 0 : (int)Math.Min(frame.LatenessMs, LatenessMeter.LongestMs);
-            _events.OnLateness(Remote, _lateness);
+            _loopLag = frame.LoopLagMs == 1 ? 0 : (int)Math.Min(frame.LoopLagMs, LoopLagMeter.LongestMs);
+            _events.OnLoopLag(Remote, _loopLag);
         }
 
         Answer(frame.Ping, frame.Pong, frame.ClockMs);

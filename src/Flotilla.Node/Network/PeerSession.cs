@@ -43,7 +43,7 @@ internal sealed partial class PeerSession : IPublicationStream
     private int _reportedPercent;
     private int _reportedLateness;
 
-    private volatile int _lateness;
+    private volatile int _loopLag;
 
     /// <summary>Creates a session. It calls <paramref name="onForward"/> when a request begins to wait; that must not block.</summary>
     public PeerSession(RpcDuplex stream, Hello remote, ulong clusterId, int maxQueueBytes, IPeerEvents events, Action onForward)
@@ -93,7 +93,7 @@ internal sealed partial class PeerSession : IPublicationStream
     /// only make more work.
     /// </summary>
     public bool IsSilent(double ms) =>
-        NodeClock.Now.MsSince(LastHeard) > Math.Max(ms, Math.Min(4 * Math.Max(_lateness, _events.LatenessMs), MaxSilenceMs));
+        NodeClock.Now.MsSince(LastHeard) > Math.Max(ms, Math.Min(4 * Math.Max(_loopLag, _events.LoopLagMs), MaxSilenceMs));
 
     /// <summary>Nothing has arrived since a request waited for an answer in vain.</summary>
     public bool IsSuspect => Volatile.Read(ref _suspectedAtUs) > Volatile.Read(ref _lastHeardUs);
@@ -439,9 +439,9 @@ internal sealed partial class PeerSession : IPublicationStream
                 _signal.Set(); // This task sends the rest next.
             }
 
-            if (_events.LatenessMs is var late && late != _reportedLateness)
+            if (_events.LoopLagMs is var late && late != _reportedLateness)
             {
-                frame.LatenessMs = (uint)Math.Max(1, late);
+                frame.LoopLagMs = (uint)Math.Max(1, late);
                 _reportedLateness = late;
             }
 

@@ -44,7 +44,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private readonly OutgoingStreams _outgoing;
     private readonly IncomingStreams _incoming;
     private readonly HeardPulses _heard = new();
-    private readonly LatenessWatch _lateness;
+    private readonly LoopLagMonitor _loopLag;
     private readonly MoveCourier _courier;
     private readonly ProgressWatch _progress;
     private readonly MemberBudgets _budgets;
@@ -65,7 +65,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     {
         (_options, _state, _network, _cluster, _gossip, _fail, _log) = (options, state, network, cluster, gossip, fail, log);
         var budget = MemoryBudget.OfProcess;
-        _lateness = new LatenessWatch(options.NodeId, log);
+        _loopLag = new LoopLagMonitor(options.NodeId, log);
         Clock = new ClusterClock(options.NodeId, network);
         _disk = new DiskWatch(options.NodeId, state.FreeBytes, options.DiskReserveBytes, log)
         {
@@ -90,7 +90,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         };
         _outgoing = new OutgoingStreams(Records, Pace, log);
         _incoming = new IncomingStreams(Records, Pace, log);
-        var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _lateness, Pace, this);
+        var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _loopLag, Pace, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
         Eraser = new ReplicaEraser(Host, _wal, _snapshots, Records, log);
         Records.Writer.KeepLevel = Host.Record.TryKeepLevel;
@@ -165,7 +165,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public string? StalledBecause => _progress.Problem ?? _disk.Stall?.Cause;
 
     /// <summary>How late this process reacts, in milliseconds.</summary>
-    public int LatenessMs => _lateness.OwnMs;
+    public int LoopLagMs => _loopLag.OwnMs;
 
     MemoryLevels ILoopHost.Memory => Memory.Levels;
 
@@ -240,7 +240,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _heard.Hear(from.Node, new Pulse(from.Incarnation, from.BootNumber, loop), NodeClock.Now);
 
     /// <summary>Another node says how late it reacts.</summary>
-    public void HearLateness(Hello from, int ms) => _lateness.Record(from.Node, ms);
+    public void HearLoopLag(Hello from, int ms) => _loopLag.Record(from.Node, ms);
 
     /// <summary>A message about a move has arrived.</summary>
     public void Receive(in MoveEnvelope envelope) => _courier.Receive(envelope);

@@ -41,7 +41,7 @@ public static class PeerCodec
         proto.MemoryPercent = frame.MemoryPercent;
         proto.MemoryBudget = frame.MemoryBudget;
         proto.DiskRoom = frame.DiskRoom;
-        proto.LatenessMs = frame.LatenessMs;
+        proto.LoopLagMs = frame.LoopLagMs;
         proto.Ping = frame.Ping;
         proto.Pong = frame.Pong;
         proto.ClockMs = frame.ClockMs;
@@ -131,7 +131,7 @@ public static class PeerCodec
         into.MemoryPercent = proto.MemoryPercent;
         into.MemoryBudget = proto.MemoryBudget;
         into.DiskRoom = proto.DiskRoom;
-        into.LatenessMs = proto.LatenessMs;
+        into.LoopLagMs = proto.LoopLagMs;
         into.Ping = proto.Ping;
         into.Pong = proto.Pong;
         into.ClockMs = proto.ClockMs;

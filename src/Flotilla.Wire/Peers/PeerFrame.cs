@@ -84,7 +84,7 @@ public sealed class PeerFrame
     public ulong DiskRoom { get; set; }
 
     /// <summary>How late the sender's loops react, in milliseconds; 1 for not at all, and 0 if the frame doesn't say.</summary>
-    public uint LatenessMs { get; set; }
+    public uint LoopLagMs { get; set; }
 
     /// <summary>A number that the receiver returns as <see cref="Pong"/>; 0 for none.</summary>
     public ulong Ping { get; set; }
@@ -108,7 +108,7 @@ public sealed class PeerFrame
     /// <summary>The frame has nothing to send.</summary>
     public bool IsEmpty =>
         ReportFrom == 0 && Report is null
-        && MemoryPercent == 0 && LatenessMs == 0
+        && MemoryPercent == 0 && LoopLagMs == 0
         && Ping == 0 && Pong == 0
         && Heartbeats.Count == 0
         && Hello is null
@@ -136,7 +136,7 @@ public sealed class PeerFrame
         MemoryPercent = 0;
         MemoryBudget = 0;
         DiskRoom = 0;
-        LatenessMs = 0;
+        LoopLagMs = 0;
         ReportFrom = 0;
         Report = null;
     }

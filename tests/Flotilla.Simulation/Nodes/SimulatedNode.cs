@@ -132,7 +132,7 @@ public sealed partial class SimulatedNode
         _hadLog = true;
         _world.Say(this, $"starts, boot {Boot}, {Incarnation}");
         BeginQuiet();
-        BeginLateness();
+        BeginLoopLag();
         BeginMemory();
         BeginTopology();
         Introduce();
@@ -310,7 +310,7 @@ public sealed partial class SimulatedNode
     private void Run()
     {
         var clock = Clock.Read();
-        MeasureLateness(clock.Now);
+        MeasureLoopLag(clock.Now);
         ListenFirst();
         CheckMemory();
         foreach (var hosted in Replicas)

@@ -36,7 +36,7 @@ public sealed class SimulatedHost
     public TimeSpan DiskTime { get; set; } = TimeSpan.FromMilliseconds(1);
 
     /// <summary>The longest time that work waits for a thread.</summary>
-    public TimeSpan Lateness { get; set; } = TimeSpan.FromMicroseconds(50);
+    public TimeSpan LoopLag { get; set; } = TimeSpan.FromMicroseconds(50);
 
     /// <summary>The limit of each process's heap.</summary>
     public long HeapBytes { get; set; } = 4L << 30;

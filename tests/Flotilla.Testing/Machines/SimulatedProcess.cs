@@ -203,7 +203,7 @@ public sealed class SimulatedProcess : Machine
 
     /// <summary>Schedules an event of this process, which is a little late.</summary>
     internal void After(long delayUs, Action action) =>
-        World.After(delayUs + 1 + Random.NextInt64((long)Host.Lateness.TotalMicroseconds), () => Run(action));
+        World.After(delayUs + 1 + Random.NextInt64((long)Host.LoopLag.TotalMicroseconds), () => Run(action));
 
     /// <summary>The same for now.</summary>
     internal void Post(Action action) => After(0, action);

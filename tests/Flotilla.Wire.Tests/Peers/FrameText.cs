@@ -29,7 +29,7 @@ internal static class FrameText
         Append(text, frame.Registers);
         Append(text, frame.Publications);
         Append(text, frame.MemoryPercent);
-        Append(text, frame.LatenessMs);
+        Append(text, frame.LoopLagMs);
         Append(text, frame.MemoryBudget);
         Append(text, frame.DiskRoom);
         Append(text, frame.ReportFrom);

@@ -29,9 +29,9 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
 /// <param name="Incoming">Imports the streams of followers.</param>
 /// <param name="Records">Reads records, and writes checkpoints.</param>
 /// <param name="Heard">The heartbeats from other nodes.</param>
-/// <param name="Lateness">How late this process and the others react.</param>
+/// <param name="LoopLag">How late this process and the others react.</param>
 /// <param name="Pace">Is told how long clients wait.</param>
 /// <param name="Host">All else.</param>
 internal sealed record LoopServices(
     WalWriter Wal, SnapshotWorker Snapshots, OutgoingStreams Outgoing, IncomingStreams Incoming, LocalRecords Records, HeardPulses Heard,
-    LatenessWatch Lateness, BulkPace Pace, ILoopHost Host);
+    LoopLagMonitor LoopLag, BulkPace Pace, ILoopHost Host);

@@ -9,13 +9,13 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <param name="AvoidsLeadership">See <see cref="ILoopHost.AvoidsLeadership"/>.</param>
 /// <param name="IsFull">See <see cref="ILoopHost.IsFull"/>.</param>
 /// <param name="Memory">See <see cref="ILoopHost.Memory"/>.</param>
-/// <param name="Lateness">How late the nodes react.</param>
+/// <param name="LoopLag">How late the nodes react.</param>
 /// <param name="Clocks">See <see cref="ILoopHost.Clocks"/>.</param>
-internal readonly record struct NodeCondition(bool AvoidsLeadership, bool IsFull, MemoryLevels Memory, Lateness Lateness, PeerClocks Clocks)
+internal readonly record struct NodeCondition(bool AvoidsLeadership, bool IsFull, MemoryLevels Memory, LoopLag LoopLag, PeerClocks Clocks)
 {
     /// <summary>The present condition.</summary>
     public static NodeCondition Of(LoopServices services) =>
-        new(services.Host.AvoidsLeadership, services.Host.IsFull, services.Host.Memory, services.Lateness.All, services.Host.Clocks);
+        new(services.Host.AvoidsLeadership, services.Host.IsFull, services.Host.Memory, services.LoopLag.All, services.Host.Clocks);
 
     /// <summary>Gives the condition to a replica.</summary>
     public void ApplyTo(Replica replica)
@@ -23,7 +23,7 @@ internal readonly record struct NodeCondition(bool AvoidsLeadership, bool IsFull
         replica.Raft.AvoidsLeadership = AvoidsLeadership;
         replica.HasNoRoom = IsFull;
         replica.Room.Memory = Memory;
-        replica.Raft.Lateness = Lateness;
+        replica.Raft.LoopLag = LoopLag;
         replica.Clocks.Peers = Clocks;
     }
 }

@@ -187,7 +187,7 @@ internal sealed partial class ShardLoop : ILoopWork
     {
         // The loop has not looked at its sockets and timers since it meant to wake, or since something woke it earlier.
         var now = NodeClock.Now;
-        _services.Lateness.Note(Math.Max(now.MsSince(_wakesAt), _loop.SincePassBegan.TotalMilliseconds), now);
+        _services.LoopLag.Note(Math.Max(now.MsSince(_wakesAt), _loop.SincePassBegan.TotalMilliseconds), now);
 
         var ms = _inbox.IsEmpty ? _dueAt.MsSince(now) : 0;
         var waitMs = ms <= 0 ? 0 : (int)Math.Ceiling(ms + TimerSlackMs);

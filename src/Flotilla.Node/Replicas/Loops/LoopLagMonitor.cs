@@ -8,17 +8,17 @@ namespace Flotilla.Node.Replicas.Loops;
 /// </summary>
 /// <param name="self">This node.</param>
 /// <param name="log">Gets the long pauses.</param>
-internal sealed class LatenessWatch(NodeId self, ILogger log)
+internal sealed class LoopLagMonitor(NodeId self, ILogger log)
 {
     private readonly Lock _gate = new();
-    private readonly LatenessMeter _meter = new();
+    private readonly LoopLagMeter _meter = new();
     private readonly PauseLog _pauses = new(log);
     private readonly Dictionary<NodeId, int> _late = [];
-    private volatile Lateness _all = Lateness.None;
+    private volatile LoopLag _all = LoopLag.None;
     private volatile int _ownMs;
 
     /// <summary>All nodes, for the replicas here. Another object once something has changed.</summary>
-    public Lateness All => _all;
+    public LoopLag All => _all;
 
     /// <summary>This process, in milliseconds.</summary>
     public int OwnMs => _ownMs;
@@ -61,6 +61,6 @@ internal sealed class LatenessWatch(NodeId self, ILogger log)
             _late.Remove(node);
         }
 
-        _all = _late.Count == 0 ? Lateness.None : new Lateness(new Dictionary<NodeId, int>(_late));
+        _all = _late.Count == 0 ? LoopLag.None : new LoopLag(new Dictionary<NodeId, int>(_late));
     }
 }

@@ -8,9 +8,9 @@ namespace Flotilla.Simulation.Nodes;
 /// </content>
 public sealed partial class SimulatedNode
 {
-    private readonly Dictionary<NodeId, int> _lateness = [];
-    private LatenessMeter _meter = new();
-    private Lateness _allLate = Lateness.None;
+    private readonly Dictionary<NodeId, int> _loopLag = [];
+    private LoopLagMeter _meter = new();
+    private LoopLag _allLate = LoopLag.None;
     private long _meantToRunUs;
 
     /// <summary>
@@ -32,11 +32,11 @@ public sealed partial class SimulatedNode
         return MostLateUs > 0 ? _chance.Between(MostLateUs / 2, MostLateUs) : 0;
     }
 
-    private void BeginLateness()
+    private void BeginLoopLag()
     {
-        _meter = new LatenessMeter();
-        _lateness.Clear();
-        _allLate = Lateness.None;
+        _meter = new LoopLagMeter();
+        _loopLag.Clear();
+        _allLate = LoopLag.None;
         foreach (var other in _world.Nodes.Where(other => other.Up && other._meter.Ms > 0))
         {
             other.Tell(this);
@@ -49,7 +49,7 @@ public sealed partial class SimulatedNode
         _world.Network.Send(Number, other.Number, () => other.Hear(Id, ms));
     }
 
-    private void MeasureLateness(Instant now)
+    private void MeasureLoopLag(Instant now)
     {
         if (!_meter.Note((_world.Scheduler.NowUs - _meantToRunUs) / 1000.0, now))
         {
@@ -64,9 +64,9 @@ public sealed partial class SimulatedNode
         }
     }
 
-    private void Hear(NodeId node, int latenessMs)
+    private void Hear(NodeId node, int loopLagMs)
     {
-        _lateness[node] = latenessMs;
-        _allLate = new Lateness(new Dictionary<NodeId, int>(_lateness));
+        _loopLag[node] = loopLagMs;
+        _allLate = new LoopLag(new Dictionary<NodeId, int>(_loopLag));
     }
 }

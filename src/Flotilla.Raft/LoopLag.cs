@@ -13,10 +13,10 @@ namespace Flotilla.Raft;
 /// </list>
 /// </remarks>
 /// <param name="processes">The lateness of each process; others have none.</param>
-public sealed class Lateness(IReadOnlyDictionary<NodeId, int> processes)
+public sealed class LoopLag(IReadOnlyDictionary<NodeId, int> processes)
 {
     /// <summary>Nobody is late.</summary>
-    public static Lateness None { get; } = new(new Dictionary<NodeId, int>());
+    public static LoopLag None { get; } = new(new Dictionary<NodeId, int>());
 
     /// <summary>The lateness of one process.</summary>
     public int Of(NodeId process) => processes.GetValueOrDefault(process);
@@ -45,7 +45,7 @@ public sealed class Lateness(IReadOnlyDictionary<NodeId, int> processes)
 /// Measures how late one process reacts: its second longest delay in the last 15 to 30 s. A single pause, after which all is well, is no
 /// overload. The value has steps that double, so that it seldom changes. Not thread-safe.
 /// </summary>
-public sealed class LatenessMeter
+public sealed class LoopLagMeter
 {
     /// <summary>The highest value that another process may tell. Milliseconds.</summary>
     public const int LongestMs = 8192;

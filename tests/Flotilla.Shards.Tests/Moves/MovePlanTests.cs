@@ -32,7 +32,7 @@ public sealed class MovePlanTests
                 now = now.PlusMs(1);
                 foreach (var shard in shards)
                 {
-                    shard.Driver!.Meant = Has(shard, active) ? ring.SlotsOf(shard.Id) : SlotSet.Empty;
+                    shard.Driver!.DesiredSlots = Has(shard, active) ? ring.SlotsOf(shard.Id) : SlotSet.Empty;
                     foreach (var step in MovePlan.Next(
                         shard.Machine.Ownership, shard.Id, shard.Group, ring, id => shards[id.Value - 1].Group, Limits))
                     {

@@ -193,8 +193,8 @@ public sealed class SimulatedSteward
         (_ring, _replicas) = (view.Ring, _node.Replicas.Count);
         foreach (var hosted in _node.Replicas)
         {
-            var meant = ShardLife.MeantFor(hosted.Genesis.Shard, view);
-            _node.Post(hosted, (replica, _) => replica.Moves.MeantSlots = meant);
+            var desired = ShardLife.DesiredSlotsOf(hosted.Genesis.Shard, view);
+            _node.Post(hosted, (replica, _) => replica.Moves.DesiredSlots = desired);
         }
     }
 }

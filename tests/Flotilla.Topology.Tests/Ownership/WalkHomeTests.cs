@@ -190,15 +190,15 @@ public sealed class WalkHomeTests
             foreach (var shard in view.Ring.Shards.Where(s => s != _said[place].Key.Shard))
             {
                 var target = shard.Value - 1;
-                var meant = owned.Intersect(view.Ring.SlotsOf(shard));
-                if (meant.IsEmpty
+                var desired = owned.Intersect(view.Ring.SlotsOf(shard));
+                if (desired.IsEmpty
                     || view.Find(_said[target].Key)?.RingDigest != view.Ring.Digest
                     || OwnershipView.Of(_leaders[target].Table).Ring.Digest != view.Ring.Digest)
                 {
                     continue;
                 }
 
-                foreach (var slot in meant.Take(1500).Slots())
+                foreach (var slot in desired.Take(1500).Slots())
                 {
                     _slots[target][slot.Value] = _slots[place][slot.Value] + 1;
                     _slots[place][slot.Value] = 0;

@@ -221,8 +221,8 @@ internal sealed class ShardController(
         (_ring, _reported, _doubled) = (view.Ring, all, view.Doubled);
         foreach (var hosted in all)
         {
-            var meant = ShardLife.MeantFor(hosted.Genesis.Shard, view);
-            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Moves.MeantSlots = meant));
+            var desired = ShardLife.DesiredSlotsOf(hosted.Genesis.Shard, view);
+            hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, _) => replica.Moves.DesiredSlots = desired));
         }
     }
 }

@@ -63,10 +63,10 @@ public sealed class MoveDriver
     /// The slots that the ring assigns to this shard, in its latest view of the cluster. Offers of others are
     /// postponed. All slots at first.
     /// </summary>
-    public SlotSet Meant
+    public SlotSet DesiredSlots
     {
-        get => _target.Meant;
-        set => _target.Meant = value;
+        get => _target.DesiredSlots;
+        set => _target.DesiredSlots = value;
     }
 
     /// <summary>

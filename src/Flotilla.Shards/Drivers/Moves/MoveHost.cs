@@ -16,7 +16,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     private readonly List<ShardLogEntry> _requested = [];
     private MoveDriver? _driver;
     private Term _term;
-    private SlotSet _meant = SlotSet.All;
+    private SlotSet _desiredSlots = SlotSet.All;
     private LogIndex _seen;
     private long _spent;
     private bool _isWoken;
@@ -33,16 +33,16 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     /// <summary>When <see cref="Step"/> has work, if nothing is received or applied before.</summary>
     public Instant NextDeadline => _driver is null || !_isOpen ? Instant.Never : _requested.Count > 0 ? default : _driver.NextDeadline;
 
-    /// <summary>See <see cref="MoveDriver.Meant"/>.</summary>
-    public SlotSet Meant
+    /// <summary>See <see cref="MoveDriver.DesiredSlots"/>.</summary>
+    public SlotSet DesiredSlots
     {
-        get => _meant;
+        get => _desiredSlots;
         set
         {
-            _meant = value;
+            _desiredSlots = value;
             if (_driver is not null)
             {
-                _driver.Meant = value;
+                _driver.DesiredSlots = value;
             }
         }
     }
@@ -126,7 +126,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
 
         if (_driver is null || _term != term)
         {
-            _driver = new MoveDriver(options, shard, group, term.Value) { Meant = _meant };
+            _driver = new MoveDriver(options, shard, group, term.Value) { DesiredSlots = _desiredSlots };
             _term = term.Value;
             _isWoken = true;
         }

@@ -98,9 +98,9 @@ public static class MovePlan
     // pause, which should take effect soon.
     private static bool IsWanted(OutgoingMove move, Ring ring, MoveLimits limits)
     {
-        var meant = move.Slots.Slots.Slots().Count(slot => ring.Owner(slot) == move.TargetShard);
+        var desired = move.Slots.Slots.Slots().Count(slot => ring.Owner(slot) == move.TargetShard);
         var isLarge = move.Slots.Count > limits.SlotsPerMove;
-        return isLarge ? limits.Moves > 0 && 2 * meant > move.Slots.Count : meant == move.Slots.Count;
+        return isLarge ? limits.Moves > 0 && 2 * desired > move.Slots.Count : desired == move.Slots.Count;
     }
 }
 

@@ -37,10 +37,10 @@ public sealed class ReplicaMoves : ReplicaPart
     }
 
     /// <summary>The slots that the ring assigns to this shard; it postpones offers of others. All slots until this is set.</summary>
-    public SlotSet MeantSlots
+    public SlotSet DesiredSlots
     {
-        get => _host.Meant;
-        set => _host.Meant = value;
+        get => _host.DesiredSlots;
+        set => _host.DesiredSlots = value;
     }
 
     /// <summary>The shard is so large that a move should read it only once.</summary>
@@ -205,7 +205,7 @@ public sealed class ReplicaMoves : ReplicaPart
     private bool WantsEntry(MoveMessage message) =>
         message.Id.Begin > Ownership.FloorOf(message.Id.Source) && message switch
         {
-            MoveMessage.Offer offer => offer.Slots.Slots.IsSubsetOf(_host.Meant),
+            MoveMessage.Offer offer => offer.Slots.Slots.IsSubsetOf(_host.DesiredSlots),
             MoveMessage.GiveUp or MoveMessage.Over => true,
             _ => false,
         };

@@ -87,7 +87,7 @@ public static class ShardLife
     /// <summary>
     /// The slots that the ring assigns to a shard, which each of its replicas should know. None if two shards have this number.
     /// </summary>
-    public static SlotSet MeantFor(ShardId shard, OwnershipView view)
+    public static SlotSet DesiredSlotsOf(ShardId shard, OwnershipView view)
     {
         ArgumentNullException.ThrowIfNull(view);
         return view.Doubled.Contains(shard) ? SlotSet.Empty : view.Ring.SlotsOf(shard);

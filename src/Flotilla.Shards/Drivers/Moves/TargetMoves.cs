@@ -21,7 +21,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     private readonly SortedDictionary<MoveId, MoveSource> _sources = [];
 
     /// <summary>The slots that the ring assigns to this shard; it refuses others. All slots until this is set.</summary>
-    public SlotSet Meant { get; set; } = SlotSet.All;
+    public SlotSet DesiredSlots { get; set; } = SlotSet.All;
 
     /// <summary>See <see cref="MoveDriver.HasMemory"/>.</summary>
     public bool HasMemory { get; set; } = true;
@@ -90,7 +90,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
                 output.Messages.Add((source.Shard, id.Source, answer with { Clock = digests is null ? null : Clock }));
             }
 
-            if (state is TargetState.Over or TargetState.NotMeant or TargetState.Busy
+            if (state is TargetState.Over or TargetState.NotDesired or TargetState.Busy
                 || (state == TargetState.Unknown && source.Proposed is null))
             {
                 _sources.Remove(id);
@@ -127,9 +127,9 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         {
             case MoveMessage.Offer m when move is null && isFresh:
                 Postponed = ownership.ToPurge.Overlaps(m.Slots.Slots) ? m.Slots.Slots : Postponed;
-                source.Refusal = m.Slots.Slots.IsSubsetOf(Meant)
+                source.Refusal = m.Slots.Slots.IsSubsetOf(DesiredSlots)
                     ? HasMemory && MayReceive(m, ownership) ? null : TargetState.Busy
-                    : TargetState.NotMeant;
+                    : TargetState.NotDesired;
                 return source.Refusal is null
                     && Propose(ReceiveOf(m), (0, m.Attempt), source, now, output);
             case MoveMessage.Offer m when move is { IsUndecided: true } && m.Attempt > move.Attempt:

@@ -86,7 +86,7 @@ public enum TargetState : byte
     Over = 5,
 
     /// <summary>Not now: the target's ring does not assign it the slots.</summary>
-    NotMeant = 6,
+    NotDesired = 6,
 
     /// <summary>Not now: the target is leaving, has the slots in another move, or must still purge them.</summary>
     Busy = 7,

@@ -23,7 +23,7 @@ public static class Answers
     {
         ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch or ResultCode.BadRequest or ResultCode.KeyReused => Said.Result,
         ResultCode.Indeterminate => Said.Nothing,
-        ResultCode.NotLeader or ResultCode.NoQuorum or ResultCode.NoRoom or ResultCode.Locked => Said.NotNow,
+        ResultCode.NotLeader or ResultCode.NoQuorum or ResultCode.NoSpace or ResultCode.Locked => Said.NotNow,
         ResultCode.NotOwner when outcome.Result.Reason is not Reason.Moved => Said.NeverHadSlot,
         ResultCode.NotOwner or ResultCode.SlotMoving => Said.SlotGone,
         ResultCode.InOtherMode => Said.OtherMode,

@@ -27,7 +27,7 @@ public sealed class ReadCall : ClientCall
 
     private protected override Outcome? Ends(in Outcome outcome)
     {
-        _isBehind |= outcome.Code == ResultCode.NoRoom;
+        _isBehind |= outcome.Code == ResultCode.NoSpace;
         _takesAny = !_takesAny && _isBehind && RetryPolicy.Attempts >= Target.Route!.EpochVoters.Count;
         Wanted = Wanted with { Stale = _isStale || _takesAny };
         return null;

@@ -27,7 +27,7 @@ internal sealed class RetryPolicy
     private bool _isMoving;
     private IRoute? _route;
     private int _votersTried; // In a row, without a pause.
-    private int _withoutRoom; // So many in a row said that they have no room for the write.
+    private int _withoutSpace; // So many in a row said that they have no room for the write.
     private bool? _asOpen;
     private bool _wasOpen; // What the table said when it was found to be wrong.
     private int _turns;
@@ -48,7 +48,7 @@ internal sealed class RetryPolicy
     public ShardId Moved { get; private set; }
 
     /// <summary>Each voter of the register epoch has said that it has no room for the write.</summary>
-    public bool NobodyHasRoom => _withoutRoom > 0 && _withoutRoom >= VotersOf(_route!);
+    public bool NobodyHasSpace => _withoutSpace > 0 && _withoutSpace >= VotersOf(_route!);
 
     /// <summary>The next attempt at a call, which goes where the key's slot went, and the way that the shard answers.</summary>
     public ReplicaRequest Next(in ReplicaRequest request)
@@ -62,7 +62,7 @@ internal sealed class RetryPolicy
     /// <summary>Takes note of an attempt.</summary>
     public void Note(in Target target, in Outcome outcome)
     {
-        _withoutRoom = outcome.Code == ResultCode.NoRoom ? _withoutRoom + 1 : 0;
+        _withoutSpace = outcome.Code == ResultCode.NoSpace ? _withoutSpace + 1 : 0;
         _isMoving = outcome.Code is ResultCode.SlotMoving or ResultCode.NotOwner;
         if (_isMoving)
         {

@@ -66,7 +66,7 @@ public sealed class ShardBatch
 
         if (_unnamed > 0)
         {
-            _session = book.Of(Shard).WithRoomFor(_unnamed, now);
+            _session = book.Of(Shard).WithSpaceFor(_unnamed, now);
             if (_session is null)
             {
                 return;

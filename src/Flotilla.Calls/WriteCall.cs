@@ -175,7 +175,7 @@ public sealed class WriteCall : ClientCall
     }
 
     private protected override Outcome? Ends(in Outcome outcome) =>
-        _doubt is null && RetryPolicy.NobodyHasRoom ? Calls.Outcome.Of(ResultCode.Overloaded, outcome.Detail, outcome.Leader) : null;
+        _doubt is null && RetryPolicy.NobodyHasSpace ? Calls.Outcome.Of(ResultCode.Overloaded, outcome.Detail, outcome.Leader) : null;
 
     // With an attempt in doubt, a refusal would wrongly tell the client that nothing was written.
     private protected override Outcome GivenUp(in Outcome refusal) =>

@@ -224,7 +224,7 @@ public sealed record MemoryView(long Used, long Budget)
         get
         {
             var stored = OnDisk + Unwritten;
-            var capacity = stored + Room;
+            var capacity = stored + UsableSpace;
             return stored > 0 && (double)stored / capacity > (double)Used / Budget ? (stored, capacity) : (Used, Budget);
         }
     }
@@ -239,7 +239,7 @@ public sealed record MemoryView(long Used, long Budget)
     public long OnDisk { get; init; }
 
     /// <summary>By how much the records may grow: on the disk, and in memory too until an upgrade is finished.</summary>
-    public long Room { get; init; }
+    public long UsableSpace { get; init; }
 
     /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
     public (long Hits, long Misses) Lookups { get; init; }

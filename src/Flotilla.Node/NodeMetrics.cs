@@ -42,7 +42,7 @@ internal static class NodeMetrics
         "Longest time to write and sync one batch of the write-ahead log since the start.");
 
     // Null for a process without a log.
-    private static volatile DiskRoom? _disk;
+    private static volatile DiskSpace? _disk;
 
     /// <summary>Free space on the log's disk.</summary>
     public static readonly ObservableGauge<long> DiskFreeBytes = Meter.CreateObservableGauge(
@@ -189,7 +189,10 @@ internal static class NodeMetrics
         [default, new("kind", "write"), new("kind", "get"), new("kind", "scan")];
 
     private static readonly KeyValuePair<string, object?>[] OutcomeTags =
-        [.. Enum.GetValues<ResultCode>().Select(code => new KeyValuePair<string, object?>("outcome", code.ToString()))];
+        [.. Enum.GetValues<ResultCode>().Select(code => new KeyValuePair<string, object?>("outcome", LabelOf(code)))];
+
+    // Users' dashboards and alerts select these label values, so a value stays when its code is renamed.
+    private static string LabelOf(ResultCode code) => code == ResultCode.NoSpace ? "NoRoom" : code.ToString();
 
     /// <summary>Records how long a sync took. Only the thread that writes the log calls it.</summary>
     public static void Synced(TimeSpan took)
@@ -202,7 +205,7 @@ internal static class NodeMetrics
     public static void IsLate(int ms) => _loopLagMs = ms;
 
     /// <summary>Records how much space the disk has. Only <see cref="Replicas.Disk.DiskWatch"/> calls it.</summary>
-    public static void SawDisk(long freeBytes, long reserveBytes, bool isLow) => _disk = new DiskRoom(freeBytes, reserveBytes, isLow);
+    public static void SawDisk(long freeBytes, long reserveBytes, bool isLow) => _disk = new DiskSpace(freeBytes, reserveBytes, isLow);
 
     /// <summary>
     /// Shows each counter as 0 for all its labels, until it counts: <c>increase()</c> of Prometheus misses the first event of a
@@ -238,7 +241,7 @@ internal static class NodeMetrics
         return counter;
     }
 
-    private static IEnumerable<Measurement<long>> OfDisk(Func<DiskRoom, long> value) => _disk is { } disk ? [new(value(disk))] : [];
+    private static IEnumerable<Measurement<long>> OfDisk(Func<DiskSpace, long> value) => _disk is { } disk ? [new(value(disk))] : [];
 
-    private sealed record DiskRoom(long FreeBytes, long ReserveBytes, bool IsLow);
+    private sealed record DiskSpace(long FreeBytes, long ReserveBytes, bool IsLow);
 }

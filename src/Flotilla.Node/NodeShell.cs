@@ -112,7 +112,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         var survey = new FleetSurvey(_cluster, _transport, _ => options.ReplaceAfter, _cluster.MaintenanceLeftOf)
         {
             Replicas = options.Single is null ? state.Flags.Replicas : null,
-            RoomAt = _replicas.Memory.RoomAt,
+            FreeSpaceAt = _replicas.Memory.FreeSpaceAt,
             IsPaused = _cluster.IsPlacementPaused,
             MayHoldReplicas = _cluster.MayHoldReplicas,
         };

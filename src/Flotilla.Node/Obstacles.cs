@@ -71,7 +71,7 @@ public sealed class Obstacles(ILogger log)
     public void Note(string what, Exception failure)
     {
         ArgumentNullException.ThrowIfNull(failure);
-        Note(what, failure is IOException or UnauthorizedAccessException ? NoRoom.ReasonOf(failure) : failure.Message);
+        Note(what, failure is IOException or UnauthorizedAccessException ? NoSpace.ReasonOf(failure) : failure.Message);
     }
 
     /// <inheritdoc cref="Note(string, Exception)"/>

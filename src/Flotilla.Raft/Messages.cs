@@ -101,7 +101,7 @@ public sealed record AppendEntries(
 /// <param name="ConflictTerm">On failure: the term of the follower's entry at the previous index, or 0 if its log is shorter.</param>
 /// <param name="RejectedIndex">On failure: the rejected previous index. It tells a late rejection from a new one.</param>
 /// <param name="Round">The round of the request.</param>
-/// <param name="NoRoom">
+/// <param name="NoSpace">
 /// The follower's disk is full, and it stores no new entries. The leader sends none until a reply says otherwise.
 /// </param>
 public sealed record AppendEntriesReply(
@@ -112,7 +112,7 @@ public sealed record AppendEntriesReply(
     Term ConflictTerm,
     LogIndex RejectedIndex,
     ulong Round,
-    bool NoRoom = false) : Message(Term);
+    bool NoSpace = false) : Message(Term);
 
 /// <summary>
 /// A chunk of a snapshot for a follower that needs entries which the leader no longer has (Raft paper, section 7, figure 13).

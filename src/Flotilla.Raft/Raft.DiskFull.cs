@@ -25,7 +25,7 @@ public sealed partial class Raft
     /// This replica's disk is full. It stores almost no entries, accepts no proposals, and starts to receive no snapshot. The
     /// host sets this; it takes effect with the next message.
     /// </summary>
-    public bool HasNoRoom
+    public bool HasNoSpace
     {
         get;
         set
@@ -40,14 +40,14 @@ public sealed partial class Raft
     /// As far as this leader knows, a majority of the voters stores new entries. Otherwise a proposal could not commit, and is
     /// refused. True if this replica does not lead.
     /// </summary>
-    public bool HasRoomToCommit =>
+    public bool HasSpaceToCommit =>
         Role != Role.Leader
-        || (MajorityHasRoom(Configuration.Voters)
-            && (!Configuration.IsJoint || MajorityHasRoom(Configuration.OldVoters)));
+        || (MajorityHasSpace(Configuration.Voters)
+            && (!Configuration.IsJoint || MajorityHasSpace(Configuration.OldVoters)));
 
     /// <summary>The other members whose disks are full, as far as this leader knows.</summary>
-    public IReadOnlyList<NodeId> WithoutRoom =>
-        [.. _followers.Where(static follower => follower.HasNoRoom).Select(static follower => follower.Id)];
+    public IReadOnlyList<NodeId> WithoutSpace =>
+        [.. _followers.Where(static follower => follower.HasNoSpace).Select(static follower => follower.Id)];
 
     /// <summary>The last entry that a follower with a full disk is sent.</summary>
     private LogIndex LastForFullDisks => ConfigurationIndex > CommitIndex ? LogIndex.Max(_termStart, ConfigurationIndex) : _termStart;
@@ -61,22 +61,22 @@ public sealed partial class Raft
         }
 
         _queryFullFollowersAt = _now.PlusMs(ElectionTimeoutMs);
-        foreach (var follower in _followers.Where(static follower => follower.HasNoRoom))
+        foreach (var follower in _followers.Where(static follower => follower.HasNoSpace))
         {
             follower.Stop(makesProgress: true);
         }
     }
 
-    private bool MajorityHasRoom(IReadOnlyList<NodeId> voters)
+    private bool MajorityHasSpace(IReadOnlyList<NodeId> voters)
     {
-        var room = 0;
+        var space = 0;
         foreach (var voter in voters)
         {
-            var isFull = voter == _self ? HasNoRoom : FollowerOf(voter) is { HasNoRoom: true };
-            room += isFull ? 0 : 1;
+            var isFull = voter == _self ? HasNoSpace : FollowerOf(voter) is { HasNoSpace: true };
+            space += isFull ? 0 : 1;
         }
 
-        return room >= Quorum.Majority.Of(voters.Count);
+        return space >= Quorum.Majority.Of(voters.Count);
     }
 
     /// <summary>The entries of a message that are already in this log, and as many new ones as a full disk still accepts.</summary>

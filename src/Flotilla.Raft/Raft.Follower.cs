@@ -41,7 +41,7 @@ public sealed partial class Raft
             return;
         }
 
-        entries = HasNoRoom ? Affordable(entries) : entries;
+        entries = HasNoSpace ? Affordable(entries) : entries;
         StoreEntries(entries);
         var verified = previous + (ulong)entries.Count;
         PassOn(from, request, verified);
@@ -55,7 +55,7 @@ public sealed partial class Raft
         var match = entries.Count > 0 ? verified : LogIndex.Min(verified, _durableIndex);
         Send(
             from,
-            new AppendEntriesReply(Term, true, match, default, default, default, request.Round, HasNoRoom)
+            new AppendEntriesReply(Term, true, match, default, default, default, request.Round, HasNoSpace)
             {
                 Registers = Registers,
                 Lease = Grant(request.Lease),
@@ -129,7 +129,7 @@ public sealed partial class Raft
 
         Send(
             from,
-            new AppendEntriesReply(Term, false, default, conflictIndex, conflictTerm, request.PrevLogIndex, request.Round, HasNoRoom)
+            new AppendEntriesReply(Term, false, default, conflictIndex, conflictTerm, request.PrevLogIndex, request.Round, HasNoSpace)
             {
                 Registers = Registers,
                 Checksum = _checksum,

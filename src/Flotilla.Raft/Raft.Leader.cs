@@ -64,9 +64,9 @@ public sealed partial class Raft
             return ProposeOutcome.Transferring;
         }
 
-        if (!HasRoomToCommit)
+        if (!HasSpaceToCommit)
         {
-            return ProposeOutcome.NoRoom;
+            return ProposeOutcome.NoSpace;
         }
 
         var entry = new Entry(Log.LastIndex.Next, Term, kind, payload);
@@ -255,7 +255,7 @@ public sealed partial class Raft
             && follower.MaySend(_options, LastForFullDisks))
         {
             var entries = new List<Entry>();
-            if (Log.TryRead(follower.Next, follower.HasNoRoom ? LastForFullDisks : Log.LastIndex, _options.MaxAppendBytes, entries))
+            if (Log.TryRead(follower.Next, follower.HasNoSpace ? LastForFullDisks : Log.LastIndex, _options.MaxAppendBytes, entries))
             {
                 SendEntries(follower, entries);
             }
@@ -350,11 +350,11 @@ public sealed partial class Raft
             isNews = follower.Rejected(reply.RejectedIndex, NextToTry(reply), _now);
         }
 
-        if (reply.NoRoom)
+        if (reply.NoSpace)
         {
             follower.Stop(makesProgress: isNews || follower.Match > match);
         }
-        else if (follower.HasNoRoom)
+        else if (follower.HasNoSpace)
         {
             follower.Continue();
         }
@@ -442,5 +442,5 @@ public enum ProposeOutcome
     Overloaded = 3,
 
     /// <summary>So many voters have full disks that the entry could not commit.</summary>
-    NoRoom = 4,
+    NoSpace = 4,
 }

@@ -112,7 +112,7 @@ public sealed partial class Raft
 
     /// <summary>This replica has nothing to do, as far as it can tell alone.</summary>
     private bool IsAtRest =>
-        !Pulse.IsNone && _options.QuietAfterMs > 0 && !StaysAwake && !HasNoRoom && !_hasToWake
+        !Pulse.IsNone && _options.QuietAfterMs > 0 && !StaysAwake && !HasNoSpace && !_hasToWake
         && CommitIndex == Log.LastIndex && _applied >= CommitIndex && _durableIndex == Log.LastIndex
         && _underWay.Count == 0 && _unpersisted.Count == 0 && !_hardStateDirty && !_identityDirty && _resetTo is null
         && _waitingReads.Count == 0 && _roundReads.Count == 0 && !Files.IsStoring
@@ -122,7 +122,7 @@ public sealed partial class Raft
         IsAtRest && AcceptsProposals && !SearchesForLost && !ReplicasDiffer && _farewells.Count == 0 && _followers.TrueForAll(IsAtRestToo);
 
     private bool IsAtRestToo(Follower follower) =>
-        follower is { Flow: Flow.Replicate, HasNoRoom: false, Fetching: false } && follower.Match == Log.LastIndex
+        follower is { Flow: Flow.Replicate, HasNoSpace: false, Fetching: false } && follower.Match == Log.LastIndex
         && _now.MsSince(follower.LastHeard) < ElectionTimeoutMs;
 
     /// <summary>Sends <see cref="GoQuiet"/> instead of this tick's heartbeats. Returns false if normal heartbeats are due.</summary>
@@ -268,7 +268,7 @@ public sealed partial class Raft
     private void WakeFor(NodeId from, Message message)
     {
         if (IsQuiet && message is not (GoQuiet or GoQuietReply { Agrees: true })
-            && !(message is AppendEntriesReply { Success: true, NoRoom: false } reply
+            && !(message is AppendEntriesReply { Success: true, NoSpace: false } reply
                 && Role == Role.Leader
                 && reply.Term == Term
                 && reply.MatchIndex == Log.LastIndex))

@@ -132,7 +132,7 @@ public sealed partial class Raft
     internal bool AwaitsSnapshot(Follower follower, double silenceMs) =>
         follower.Transfer is null
         && follower.Next <= Log.Base.Index
-        && !follower.HasNoRoom
+        && !follower.HasNoSpace
         && !IsOnOtherSide(follower.Id)
         && _now.MsSince(follower.LastHeard) < silenceMs;
 

@@ -63,6 +63,6 @@ public sealed partial class Raft
     private bool IsCopyReady(Follower learner) =>
         IsEqualNow(learner)
         && !ReplicasDiffer
-        && !learner.HasNoRoom
+        && !learner.HasNoSpace
         && _now.MsSince(HeardFrom(Configuration.Promoting(learner.Id).Voters)) < ElectionTimeoutMs;
 }

@@ -43,7 +43,8 @@ public sealed partial class Raft
         }
 
         // A full disk may not catch up before a deletion has made room on it.
-        var isHeldByAll = Configuration.Voters.All(voter => DurableOn(voter) >= ConfigurationIndex || FollowerOf(voter)?.HasNoRoom == true);
+        var isHeldByAll =
+            Configuration.Voters.All(voter => DurableOn(voter) >= ConfigurationIndex || FollowerOf(voter)?.HasNoSpace == true);
         return isHeldByAll && !ReplicasDiffer ? RemovalVerdict.Delete : RemovalVerdict.Wait;
     }
 

@@ -58,7 +58,7 @@ public abstract record RegisterAnswer
     public sealed record NoQuorum : RegisterAnswer;
 
     /// <summary>Too few voters have room for a write, because the disks of these are full. Nothing was written.</summary>
-    public sealed record NoRoom(IReadOnlyList<Voter> Full) : RegisterAnswer;
+    public sealed record NoSpace(IReadOnlyList<Voter> Full) : RegisterAnswer;
 
     /// <summary>There are too many calls, or the overlay is full. The call certainly had no effect.</summary>
     public sealed record Overloaded : RegisterAnswer

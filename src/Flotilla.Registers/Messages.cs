@@ -31,13 +31,13 @@ public sealed record Query(
 /// <param name="Question">The request.</param>
 /// <param name="Stamp">The newest stamp on the sender's disk, in the overlay or in the state below it.</param>
 /// <param name="Item">The item, if it was requested and is newer than the receiver's; otherwise null.</param>
-/// <param name="NoRoom">The sender's disk is full, so it would not store a write.</param>
+/// <param name="NoSpace">The sender's disk is full, so it would not store a write.</param>
 public sealed record QueryReply(
     RegisterEpoch Epoch,
     QuestionId Question,
     Stamp Stamp,
     Item? Item,
-    bool NoRoom = false) : RegisterMessage(Epoch);
+    bool NoSpace = false) : RegisterMessage(Epoch);
 
 /// <summary>Asks for a range of the receiver's overlay. A scan sends it to every voter.</summary>
 /// <param name="Epoch">The epoch.</param>

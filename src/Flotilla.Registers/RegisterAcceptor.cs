@@ -53,7 +53,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     public Overlay Overlay { get; private set; } = recovered;
 
     /// <summary>The disk is full.</summary>
-    public bool HasNoRoom
+    public bool HasNoSpace
     {
         get;
         set
@@ -183,7 +183,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     /// </summary>
     public bool Takes(in Item item, bool forRead)
     {
-        if (!HasNoRoom || item.Stamp <= Overlay.StampOf(item.Key.Span))
+        if (!HasNoSpace || item.Stamp <= Overlay.StampOf(item.Key.Span))
         {
             return true;
         }
@@ -201,7 +201,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     /// Whether the overlay has room for a client's write at this replica. Repairs and writes of other coordinators are always
     /// accepted.
     /// </summary>
-    public bool HasRoomFor(ReadOnlyMemory<byte> key, int valueBytes)
+    public bool HasSpaceFor(ReadOnlyMemory<byte> key, int valueBytes)
     {
         var stamp = Overlay.StampOf(key.Span);
         return Overlay.Bytes + valueBytes + (stamp.IsNone ? key.Length : 0) <= context.Options.MaxOverlayBytes
@@ -218,7 +218,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
 
         var stamp = StampOf(query.Key);
         Item? item = query.WantsItem && stamp > query.Above ? ItemOf(query.Key) : null;
-        reply(new QueryReply(query.Epoch, query.Question, stamp, item, HasNoRoom), Overlay.UnsyncedIn(query.Key));
+        reply(new QueryReply(query.Epoch, query.Question, stamp, item, HasNoSpace), Overlay.UnsyncedIn(query.Key));
     }
 
     public void Receive(RangeQuery query, Action<RegisterMessage, ulong> reply)

@@ -71,10 +71,10 @@ public sealed class RegisterReplica
     /// <summary>
     /// This replica's disk is full (see <c>RegisterAcceptor.Takes</c>). The host sets this; it takes effect with the next input.
     /// </summary>
-    public bool HasNoRoom
+    public bool HasNoSpace
     {
-        get => _acceptor.HasNoRoom;
-        set => _acceptor.HasNoRoom = value;
+        get => _acceptor.HasNoSpace;
+        set => _acceptor.HasNoSpace = value;
     }
 
     /// <summary>
@@ -239,7 +239,7 @@ public sealed class RegisterReplica
             case RangeQuery query:
                 _acceptor.Receive(query, ReplyTo(from));
                 break;
-            case Spread or PageReply when HasNoRoom:
+            case Spread or PageReply when HasNoSpace:
                 break; // Async: comparing overlays finds the items once there is room.
             case Store store:
                 _coordinator!.Saw(store.Item.Stamp);
@@ -267,7 +267,7 @@ public sealed class RegisterReplica
     private void Write(RegisterInput.Write write)
     {
         var refusal = Refusal(write.Key);
-        if (refusal is null && (write.Retry is not null || _acceptor.HasRoomFor(write.Key, write.Value.Length)))
+        if (refusal is null && (write.Retry is not null || _acceptor.HasSpaceFor(write.Key, write.Value.Length)))
         {
             _coordinator!.Write(write);
         }

@@ -123,7 +123,7 @@ public sealed class LineQueue : TextWriter
             catch (Exception e)
             {
                 // The reader is gone, the disk is full, or the file has reached its limit. A node must not stop because of its log.
-                _failure = NoRoom.ReasonOf(e);
+                _failure = NoSpace.ReasonOf(e);
             }
         }
     }

@@ -87,14 +87,14 @@ public sealed class Replica
 
         var claim = new MemoryClaim(options.WorkingMemory);
         Modes = new SyncModes(_context);
-        Room = new RoomRules(_context, _registerHost);
-        Admission = new Admission.Admission(_context, _registerHost, Modes, Room, claim, IsEpochOpening);
+        Capacity = new CapacityRules(_context, _registerHost);
+        Admission = new Admission.Admission(_context, _registerHost, Modes, Capacity, claim, IsEpochOpening);
         Registers = new ReplicaRegisters(_context, _registerHost, Admission.Router, Raft.Registers);
         var moveHost = new MoveHost(options.Moves, genesis.Shard, genesis.Group);
-        Moves = new ReplicaMoves(_context, moveHost, Registers.Driver, Modes, Room, Admission.Path.Locks);
-        Quotas = new ReplicaQuotas(_context, Admission.Path, Room.Quotas, Moves);
+        Moves = new ReplicaMoves(_context, moveHost, Registers.Driver, Modes, Capacity, Admission.Path.Locks);
+        Quotas = new ReplicaQuotas(_context, Admission.Path, Capacity.Quotas, Moves);
         Backups = new ReplicaBackups(_context, Registers.Driver, Admission.Path.Locks);
-        Saves = new ReplicaSaves(_context, _registerHost, Room);
+        Saves = new ReplicaSaves(_context, _registerHost, Capacity);
         _committed = new CommittedEntries(self);
         _cache = new CacheKeeper(_context, claim, Admission.Path.Scripts, _committed);
         _applier = new LogApplier(_context, _committed, Admission.Path.Proposals, _cache, Saves, Registers);
@@ -118,7 +118,7 @@ public sealed class Replica
     public Admission.Admission Admission { get; }
 
     /// <summary>Which writes are refused for lack of memory or disk.</summary>
-    public RoomRules Room { get; }
+    public CapacityRules Capacity { get; }
 
     /// <summary>Moves of slots, and the other steps of the shard itself.</summary>
     public ReplicaMoves Moves { get; }
@@ -211,11 +211,11 @@ public sealed class Replica
         }
     }
 
-    /// <summary>Whether the disk is full (<see cref="Raft.Raft.HasNoRoom"/>, <see cref="RegisterReplica.HasNoRoom"/>).</summary>
-    public bool HasNoRoom
+    /// <summary>Whether the disk is full (<see cref="Raft.Raft.HasNoSpace"/>, <see cref="RegisterReplica.HasNoSpace"/>).</summary>
+    public bool HasNoSpace
     {
-        get => Raft.HasNoRoom;
-        set => Raft.HasNoRoom = _registerHost.Registers.HasNoRoom = value;
+        get => Raft.HasNoSpace;
+        set => Raft.HasNoSpace = _registerHost.Registers.HasNoSpace = value;
     }
 
     /// <summary>When <see cref="Tick"/> and <see cref="Flush"/> have work, if nothing else happens before.</summary>

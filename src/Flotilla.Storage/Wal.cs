@@ -40,9 +40,9 @@ public sealed partial class Wal : IDisposable
                 _index.Begun(_chain.End.Segment.Sequence);
                 Retire();
             }
-            else if (BeginSegment(0) is { } noRoom)
+            else if (BeginSegment(0) is { } noSpace)
             {
-                throw noRoom;
+                throw noSpace;
             }
         }
         catch (IOException)
@@ -141,9 +141,9 @@ public sealed partial class Wal : IDisposable
     /// </summary>
     public void Sync()
     {
-        if (TrySync() is { } noRoom)
+        if (TrySync() is { } noSpace)
         {
-            throw _failure = noRoom;
+            throw _failure = noSpace;
         }
     }
 
@@ -339,10 +339,10 @@ public sealed partial class Wal : IDisposable
 
         // This includes space for one more record, which may have to name the oldest needed segment below.
         const int oldestRecordBytes = 24;
-        if (!_chain.Fits(_batch.Length + oldestRecordBytes) && BeginSegment(_batch.Length + oldestRecordBytes) is { } noRoom)
+        if (!_chain.Fits(_batch.Length + oldestRecordBytes) && BeginSegment(_batch.Length + oldestRecordBytes) is { } noSpace)
         {
             _batch.End = appended;
-            return noRoom;
+            return noSpace;
         }
 
         var oldest = _index.OldestLive(_chain.Segments) ?? _chain.End.Segment.Sequence;
@@ -365,7 +365,7 @@ public sealed partial class Wal : IDisposable
     }
 
     // The first batch of the segment has only durable states, because a persist must become durable as a whole or not at all.
-    private IOException? BeginSegment(int roomBytes)
+    private IOException? BeginSegment(int spaceBytes)
     {
         var head = new BatchWriter();
         _index.AddSmallStates(head);
@@ -374,14 +374,14 @@ public sealed partial class Wal : IDisposable
         SegmentFile file;
         try
         {
-            file = _chain.TakeFile(head, roomBytes);
+            file = _chain.TakeFile(head, spaceBytes);
         }
-        catch (IOException e) when (NoRoom.IsCauseOf(e))
+        catch (IOException e) when (NoSpace.IsCauseOf(e))
         {
             return e; // Nothing of the log has been written yet, and a file after a failure is never used again.
         }
 
-        _chain.Begin(head, roomBytes, file);
+        _chain.Begin(head, spaceBytes, file);
         Begun(oldest);
         return null;
     }

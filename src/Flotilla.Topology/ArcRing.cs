@@ -30,8 +30,8 @@ internal static class ArcRing
         // Each virtual node advances by one slot per step, and the one that is nearest to its next slot comes first. So slots are
         // assigned in the order of their distances.
         var arms = ArmsOf(shards);
-        var room = new int[shards.Length];
-        Array.Fill(room, RoomOf(shards.Length));
+        var space = new int[shards.Length];
+        Array.Fill(space, FreeSpaceOf(shards.Length));
         var going = arms.Length;
         for (int step = 0, left = Slot.Count; left > 0; step++)
         {
@@ -39,7 +39,7 @@ internal static class ArcRing
             for (var i = 0; i < going; i++)
             {
                 var arm = arms[i];
-                if (room[arm.Shard] == 0)
+                if (space[arm.Shard] == 0)
                 {
                     continue;
                 }
@@ -48,7 +48,7 @@ internal static class ArcRing
                 if (owner == default)
                 {
                     owner = shards[arm.Shard];
-                    room[arm.Shard]--;
+                    space[arm.Shard]--;
                     left--;
                 }
 
@@ -70,7 +70,7 @@ internal static class ArcRing
     /// The maximum number of slots of a shard: 1.1 times its fair share. It is never below the fair share, so that all slots
     /// find an owner.
     /// </summary>
-    private static int RoomOf(int shards) => Math.Max((Slot.Count + shards - 1) / shards, Slot.Count * 11 / (shards * 10));
+    private static int FreeSpaceOf(int shards) => Math.Max((Slot.Count + shards - 1) / shards, Slot.Count * 11 / (shards * 10));
 
     private static Arm[] ArmsOf(ShardId[] shards)
     {

@@ -52,18 +52,18 @@ public sealed class WriteSessionTests
         {
             Assert.True(session.Fits(SessionBook.Window));
             Assert.False(session.Fits(SessionBook.Window + 1));
-            var begun = order.Select(_ => (session.Begin().Sequence, session.HasRoom)).ToArray();
+            var begun = order.Select(_ => (session.Begin().Sequence, session.HasCapacity)).ToArray();
             Assert.Equal(SessionBook.Window, begun.Distinct().Count());
-            Assert.Equal((SessionBook.Window / 2) - 1, begun.Count(static b => b.HasRoom));
+            Assert.Equal((SessionBook.Window / 2) - 1, begun.Count(static b => b.HasCapacity));
             Assert.False(session.Fits(1));
-            Assert.False(session.HasRoom);
+            Assert.False(session.HasCapacity);
             Random.Shared.Shuffle(begun);
             foreach (var (sequence, _) in begun)
             {
                 session.End(sequence);
             }
 
-            Assert.True(session.HasRoom);
+            Assert.True(session.HasCapacity);
         }
     }
 
@@ -73,7 +73,7 @@ public sealed class WriteSessionTests
         var session = New(1);
         session.IsForgotten = true;
         Assert.False(session.Fits(1));
-        Assert.False(session.HasRoom);
+        Assert.False(session.HasCapacity);
     }
 
     [Fact]

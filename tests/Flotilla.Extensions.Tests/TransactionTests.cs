@@ -172,11 +172,11 @@ public sealed partial class TransactionTests(SharedCluster shared)
     public async Task The_limits_are_those_of_an_atomic_batch()
     {
         var prefix = SharedCluster.NewPrefix();
-        var room = (1 << 20) - _ann.Length - (999 * (prefix.Length + 4));
+        var space = (1 << 20) - _ann.Length - (999 * (prefix.Length + 4));
         Assert.Equal((CallOutcome.Failed, "too_large"), await FailureAsync(RunAsync(1000, 1)));
-        Assert.Equal((CallOutcome.Failed, "too_large"), await FailureAsync(RunAsync(999, room + 1)));
+        Assert.Equal((CallOutcome.Failed, "too_large"), await FailureAsync(RunAsync(999, space + 1)));
         Assert.Null(await _database.GetAsync(_ann));
-        await RunAsync(999, room);
+        await RunAsync(999, space);
 
         Task RunAsync(int reads, int bytes) => _database.TransactAsync(async tx =>
         {

@@ -72,7 +72,7 @@ public sealed class StreamTests
             var isWhole = _away.Replicas.Single().Saves.WritesCheckpoint;
             if (isWhole && operation == DiskOperation.Write && name.StartsWith("records", StringComparison.Ordinal))
             {
-                throw new IOException("No space left on device", NoRoom.DiskFull);
+                throw new IOException("No space left on device", NoSpace.DiskFull);
             }
         };
         await Claim.WithinAsync(5, () => _away.Warns("writing a checkpoint"), "it says what fails");

@@ -101,7 +101,7 @@ public sealed class ExpiredReadTests
     {
         var fleet = Written(1);
         var leader = fleet.Leader;
-        leader.Replica!.HasNoRoom = true;
+        leader.Replica!.HasNoSpace = true;
         fleet.Run(3 * TtlMs);
         Assert.Equal(ResultCode.Overloaded, fleet.Result(fleet.Get(leader, "brief")).Code);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Get(leader, "lasting")).Code);

@@ -42,7 +42,7 @@ public sealed class MemoryTests
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("v")))).Code);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Increment(B("n"), 1))).Code);
         var end = leader.Replica!.Raft.Log.LastIndex;
-        leader.Replica.Room.Memory = MemoryLevels.None.After([(N1, 99), (N2, 10), (N3, 96)]);
+        leader.Replica.Capacity.Memory = MemoryLevels.None.After([(N1, 99), (N2, 10), (N3, 96)]);
         foreach (var growing in new[]
         {
             Command.Put(B("k"), B("w")),
@@ -58,7 +58,7 @@ public sealed class MemoryTests
         Assert.Equal(end, leader.Replica.Raft.Log.LastIndex);
         Assert.Equal("2", Text(fleet.Result(fleet.Execute(leader, Command.Increment(B("n"), 1))).Value));
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Delete(B("k")))).Code);
-        leader.Replica.Room.Memory = MemoryLevels.None;
+        leader.Replica.Capacity.Memory = MemoryLevels.None;
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Command.Put(B("k"), B("w")))).Code);
     }
 
@@ -66,7 +66,7 @@ public sealed class MemoryTests
     public void A_write_that_comes_in_the_same_step_as_the_vote_that_elects_its_replica_is_refused_too()
     {
         var fleet = new Fleet(3);
-        Array.ForEach(fleet.Nodes, static node => node.Replica!.Room.Memory = MemoryLevels.None.After([(N2, 97)]));
+        Array.ForEach(fleet.Nodes, static node => node.Replica!.Capacity.Memory = MemoryLevels.None.After([(N2, 97)]));
         var write = default(RequestId);
         fleet.Delivered = (_, to, message) =>
         {
@@ -87,7 +87,7 @@ public sealed class MemoryTests
     public void A_node_without_a_vote_keeps_nobody_from_writing()
     {
         var fleet = Fleet.Led(3);
-        fleet.Leader.Replica!.Room.Memory = MemoryLevels.None.After([(new NodeId("n4"), 100)]);
+        fleet.Leader.Replica!.Capacity.Memory = MemoryLevels.None.After([(new NodeId("n4"), 100)]);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k"), B("v")))).Code);
     }
 
@@ -117,7 +117,7 @@ public sealed class MemoryTests
             fleet.Leader.Replica.Registers.SwitchMode(ShardMode.Raft, force: false, fleet.Clock(fleet.Leader)).State == SwitchState.Done);
         Assert.Equal("v", Text(fleet.Result(fleet.Get(away, "k")).Value));
 
-        void Tell(MemoryLevels levels) => Array.ForEach(fleet.Nodes, node => node.Replica!.Room.Memory = levels);
+        void Tell(MemoryLevels levels) => Array.ForEach(fleet.Nodes, node => node.Replica!.Capacity.Memory = levels);
     }
 
     [Fact]
@@ -129,7 +129,7 @@ public sealed class MemoryTests
         var keyed = Command.Put(B("a"), B("1")) with { WriteIdentity = new WriteIdentity.ByKey(B("id")) };
         var first = fleet.Result(fleet.Execute(leader, keyed));
         Assert.Equal(ResultCode.Ok, first.Code);
-        leader.Replica!.Room.Memory = MemoryLevels.None.After([(N2, 100)]);
+        leader.Replica!.Capacity.Memory = MemoryLevels.None.After([(N2, 100)]);
         Assert.Equal(first, fleet.Result(fleet.Execute(leader, keyed)));
         Assert.Equal(
             ResultCode.Overloaded,
@@ -143,7 +143,7 @@ public sealed class MemoryTests
         var retry = Command.Put(B("b"), B("1")) with { WriteIdentity = new WriteIdentity.InSession(session, 2, 1, IsRetry: true) };
         var done = fleet.Result(fleet.Execute(leader, retry));
         Assert.Equal(ResultCode.Ok, done.Code);
-        leader.Replica.Room.Memory = MemoryLevels.None.After([(N2, 110)]);
+        leader.Replica.Capacity.Memory = MemoryLevels.None.After([(N2, 110)]);
         Assert.Equal(done, fleet.Result(fleet.Execute(leader, retry)));
         Assert.Equal(
             ResultCode.Overloaded,

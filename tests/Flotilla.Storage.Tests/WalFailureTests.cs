@@ -190,10 +190,10 @@ public sealed class WalFailureTests
             }
 
             disk.CapacityBytes = long.MaxValue;
-            using var roomy = Wal.Open(disk, Small);
-            roomy.Append(G, Workload.Persist(Workload.Entries(last + 1, 1, 5, 300)));
-            roomy.Sync();
-            Assert.Equal(last + 5, (ulong)WalModel.ReadAll(roomy, G).Count);
+            using var spacious = Wal.Open(disk, Small);
+            spacious.Append(G, Workload.Persist(Workload.Entries(last + 1, 1, 5, 300)));
+            spacious.Sync();
+            Assert.Equal(last + 5, (ulong)WalModel.ReadAll(spacious, G).Count);
         }
     }
 

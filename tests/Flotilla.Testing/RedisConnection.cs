@@ -90,7 +90,7 @@ public sealed class RedisConnection : IDisposable
             int count;
             try
             {
-                count = await _stream.ReadAsync(_replies.Room(16 << 10)).AsTask().Within(_timeout);
+                count = await _stream.ReadAsync(_replies.FreeSpace(16 << 10)).AsTask().Within(_timeout);
             }
             catch (IOException)
             {

@@ -376,11 +376,11 @@ public sealed class SimulatedDisk : IDisk
                     throw new IOException($"Disk quota exceeded : '{name}'", hresult: 122);
                 }
 
-                var room = disk.CapacityBytes - disk.UsedBytes;
-                if (grows > room)
+                var freeSpace = disk.CapacityBytes - disk.UsedBytes;
+                if (grows > freeSpace)
                 {
                     // A full disk stores what fits: the write is torn, not refused.
-                    var fits = (int)Math.Max(0, bytes.Length - (grows - Math.Max(0, room)));
+                    var fits = (int)Math.Max(0, bytes.Length - (grows - Math.Max(0, freeSpace)));
                     file.Write(offset, bytes[..fits]);
                     throw new IOException($"No space left on device : '{name}'", hresult: 28);
                 }

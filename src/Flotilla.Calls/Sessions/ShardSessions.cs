@@ -68,7 +68,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     /// <summary>Gives a write its place.</summary>
     public TicketAnswer Take(Instant now, out Ticket ticket)
     {
-        if (WithRoomFor(1, now) is { } session)
+        if (WithSpaceFor(1, now) is { } session)
         {
             ticket = new Ticket(session, session.Begin());
             return TicketAnswer.Taken;
@@ -85,7 +85,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     }
 
     /// <summary>An open session in which so many writes can begin now; null if there is none.</summary>
-    public WriteSession? WithRoomFor(int writes, Instant now)
+    public WriteSession? WithSpaceFor(int writes, Instant now)
     {
         if (_current is not null && _current.Fits(writes))
         {
@@ -159,7 +159,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         }
     }
 
-    private bool IsSpare(WriteSession session) => session != _current && session.HasRoom;
+    private bool IsSpare(WriteSession session) => session != _current && session.HasCapacity;
 
     private void Open(Instant now)
     {

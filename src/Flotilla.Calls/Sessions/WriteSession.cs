@@ -40,7 +40,7 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
     public bool MayClose => IsForgotten && _open <= Leaving;
 
     /// <summary>Half of its window or more is free.</summary>
-    public bool HasRoom => !IsForgotten && _next - _mark < (ulong)(window / 2);
+    public bool HasCapacity => !IsForgotten && _next - _mark < (ulong)(window / 2);
 
     /// <summary>
     /// Where a session's sequences begin: anywhere within a wide range, so that they take 5 bytes. Should a cluster be wiped and set up

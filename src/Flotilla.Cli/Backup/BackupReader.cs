@@ -213,7 +213,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, UInt128 digest)
     {
         Extremes = Extremes.With(key, value, expiresAtMs);
-        Cover.Add(Slot.Of(key), digest, RestoreRoom.Lasts(expiresAtMs, _nowMs) ? value.Length : 0);
+        Cover.Add(Slot.Of(key), digest, RestoreCapacity.Lasts(expiresAtMs, _nowMs) ? value.Length : 0);
         Volatile.Write(ref _records, _records + 1);
     }
 

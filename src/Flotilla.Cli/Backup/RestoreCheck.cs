@@ -40,7 +40,7 @@ internal sealed class RestoreCheck(RestoreTarget target, Selection selection, Ti
 
         foreach (var slot in SlotSet.All.Slots())
         {
-            target.Room.Add(slot, cover.BytesOf(slot));
+            target.Capacity.Add(slot, cover.BytesOf(slot));
         }
 
         return true;
@@ -77,15 +77,15 @@ internal sealed class RestoreCheck(RestoreTarget target, Selection selection, Ti
         }
         else
         {
-            NeedRoom(newKey, value.Length, expiresAtMs);
+            NeedSpace(newKey, value.Length, expiresAtMs);
         }
     }
 
-    private void NeedRoom(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
+    private void NeedSpace(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
     {
-        if (RestoreRoom.Lasts(expiresAtMs, _nowMs))
+        if (RestoreCapacity.Lasts(expiresAtMs, _nowMs))
         {
-            target.Room.Add(Slot.Of(key), bytes);
+            target.Capacity.Add(Slot.Of(key), bytes);
         }
     }
 
@@ -122,7 +122,7 @@ internal sealed class RestoreCheck(RestoreTarget target, Selection selection, Ti
             }
             else
             {
-                NeedRoom(collection.Key, collection.Bytes, collection.ExpiresAtMs);
+                NeedSpace(collection.Key, collection.Bytes, collection.ExpiresAtMs);
             }
         }
     }

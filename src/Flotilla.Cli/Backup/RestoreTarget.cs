@@ -22,7 +22,7 @@ internal sealed class RestoreTarget
     public int Level { get; private set; } = FormatLevel.Newest;
 
     /// <summary>The room on the nodes' disks.</summary>
-    public RestoreRoom Room { get; private init; } = new([]);
+    public RestoreCapacity Capacity { get; private init; } = new([]);
 
     /// <summary>Asks the living nodes of a cluster for their limits. Warns of each that does not tell them.</summary>
     public static async Task<RestoreTarget> QueryAsync(
@@ -31,7 +31,7 @@ internal sealed class RestoreTarget
         var target = new RestoreTarget
         {
             _writablePrefixes = [.. (config.WritablePrefixes ?? [""]).Select(Encoding.UTF8.GetBytes)],
-            Room = new(config.Shards),
+            Capacity = new(config.Shards),
         };
 
         // Only a leader tells the mode and the level of its shard.
@@ -49,7 +49,7 @@ internal sealed class RestoreTarget
             var answer = await client.RaftStatusOfAsync(node.Id, stop);
             if (answer.Document?.Memory?.Storage is { } disk)
             {
-                target.Room.AddDisk(node.Id, disk);
+                target.Capacity.AddDisk(node.Id, disk);
             }
 
             if (answer.Document is { MaxKeyBytes: { } keyBytes, MaxValueBytes: { } valueBytes })

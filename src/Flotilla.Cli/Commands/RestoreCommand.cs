@@ -115,7 +115,7 @@ internal sealed class RestoreCommand : CliCommand
             return ExitCode.Failed;
         }
 
-        await WarnOfQuotasAsync(invocation, client, selection.Destination, target.Room.Bytes);
+        await WarnOfQuotasAsync(invocation, client, selection.Destination, target.Capacity.Bytes);
         if ((selection is { IsAll: true, NewPrefix: null } || !await NewVersions.IsOwnAsync(client, backup, place.Store, shell.Stop))
             && await BeginNewVersionsAsync(invocation, client, selection, check.ModeEpoch) is { } unavailable)
         {
@@ -223,12 +223,12 @@ internal sealed class RestoreCommand : CliCommand
             await shell.Err.WriteLineAsync("flotilla restore: the backup's idempotency keys need the right to write all keys");
         }
 
-        foreach (var shortage in target.Room.Shortages)
+        foreach (var shortage in target.Capacity.Shortages)
         {
             invocation.Warn(shortage);
         }
 
-        if (target.Room.IsTooSmall)
+        if (target.Capacity.IsTooSmall)
         {
             await shell.Err.WriteLineAsync(
                 "flotilla restore: the records do not fit. Nothing was written. Give these nodes more disk space, or restore a part.");

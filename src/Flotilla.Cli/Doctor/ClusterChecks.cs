@@ -129,7 +129,7 @@ internal static class ClusterChecks
             ? Sync($"of {id} since its start", TimeSpan.FromSeconds(seconds / count))
             : Unchecked("sync", $"{id} has synced fewer than {EnoughSyncs} times, which gives no reliable mean.");
         yield return (facts["disk_free_bytes"], facts["disk_reserve_bytes"]) is ({ } free, { } reserve)
-            ? Room($"on {id}", (long)free, (long)reserve)
+            ? FreeSpace($"on {id}", (long)free, (long)reserve)
             : Unchecked("disk", $"{id} does not tell its free space.");
         yield return (facts["memory_used_bytes"] / facts["memory_budget_bytes"]) switch
         {

@@ -23,7 +23,7 @@ internal static class CommonChecks
         };
     }
 
-    public static Diagnosis Room(string where, long free, long reserve)
+    public static Diagnosis FreeSpace(string where, long free, long reserve)
     {
         var found = $"{Size(free)} are free {where}.";
         var remedy = $" Below {Size(reserve)} the node takes no writes: free space, or give it a larger disk.";

@@ -62,7 +62,7 @@ internal static class MachineChecks
         }
 
         yield return disk.FreeBytes is { } free
-            ? Room($"in {disk.Path}", free, settings.Options?.DiskReserveBytes ?? UsualReserve)
+            ? FreeSpace($"in {disk.Path}", free, settings.Options?.DiskReserveBytes ?? UsualReserve)
             : Unchecked("disk", "This needs a usable data directory.");
         yield return disk.Sync is { } mean ? Sync($"in {disk.Path}", mean) : Unchecked("sync", "This needs a usable data directory.");
     }

@@ -213,7 +213,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             while (!reader.TryRead(out reply))
             {
                 life.Restart(silence);
-                var read = await _stream!.ReadAsync(reader.Room(ChunkBytes), life.Token);
+                var read = await _stream!.ReadAsync(reader.FreeSpace(ChunkBytes), life.Token);
                 reader.Took(read > 0 ? read : throw new IOException("it closed the connection"));
             }
 

@@ -37,7 +37,7 @@ internal sealed class BulkPuts(
     private const int MaxBatchBytes = 256 << 10;
     private const int MaxHeldBytes = 8 << 20;
 
-    private readonly Channel<bool> _room =
+    private readonly Channel<bool> _space =
         Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
     private readonly List<Channel<(OutgoingRecord Record, int Hash)>> _queues = [];
     private readonly Lock _taking = new();
@@ -88,7 +88,7 @@ internal sealed class BulkPuts(
     {
         while (Interlocked.Read(ref _heldBytes) > MaxHeldBytes)
         {
-            _ = await _room.Reader.ReadAsync(halt.Token);
+            _ = await _space.Reader.ReadAsync(halt.Token);
         }
 
         Interlocked.Add(ref _heldBytes, record.HeldBytes);
@@ -122,7 +122,7 @@ internal sealed class BulkPuts(
             }
 
             Interlocked.Add(ref _heldBytes, -bytes);
-            _ = _room.Writer.TryWrite(true);
+            _ = _space.Writer.TryWrite(true);
         }
     }
 

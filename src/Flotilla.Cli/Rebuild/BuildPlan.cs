@@ -37,12 +37,12 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     public static byte[] PartialKeyOf(byte[] key, int maxKeyBytes)
     {
         var slot = KeySlot.Of(key);
-        var room = Math.Clamp(maxKeyBytes, ShortestPartialKey, LongestPartialKey);
+        var space = Math.Clamp(maxKeyBytes, ShortestPartialKey, LongestPartialKey);
         for (var number = Crc32C.Compute(0, key); ; number++)
         {
             var suffix = Encoding.ASCII.GetBytes($".partial-{number:x8}");
-            suffix = suffix[Math.Max(0, suffix.Length - room)..];
-            byte[] partial = [.. key.AsSpan(0, Math.Min(key.Length, room - suffix.Length)), .. suffix];
+            suffix = suffix[Math.Max(0, suffix.Length - space)..];
+            byte[] partial = [.. key.AsSpan(0, Math.Min(key.Length, space - suffix.Length)), .. suffix];
             if (KeySlot.Of(partial) == slot)
             {
                 return partial;

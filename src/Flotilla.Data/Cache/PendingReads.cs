@@ -16,12 +16,12 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     private StrongBox<ChangeLog?> _forReads = new(unwritten); // those that begin now
     private StrongBox<ChangeLog?> _forEarlierReads = new();
 
-    private bool HasRoom => _underWay.Count < RecordCache.MaxReads;
+    private bool HasCapacity => _underWay.Count < RecordCache.MaxReads;
 
     /// <summary>Requests one key, unless that read is under way. That case must be cheap: callers ask again after each answer.</summary>
     public void Request(ReadOnlySpan<byte> key)
     {
-        if (HasRoom && !_keys.GetAlternateLookup<ReadOnlySpan<byte>>().Contains(key))
+        if (HasCapacity && !_keys.GetAlternateLookup<ReadOnlySpan<byte>>().Contains(key))
         {
             var range = KeyRange.Of(key);
             _keys.Add(range.From);
@@ -33,7 +33,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     public void Request(KeyRange range, long maxBytes)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(maxBytes);
-        if (HasRoom && _rangeStarts.Add(range.From))
+        if (HasCapacity && _rangeStarts.Add(range.From))
         {
             Add(new RecordRead(cache, _forReads, range, maxBytes));
         }
@@ -42,7 +42,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     /// <summary>Requests a window. False if too many reads are under way.</summary>
     public bool TryRequest(RecordWindow window)
     {
-        if (!HasRoom)
+        if (!HasCapacity)
         {
             return false;
         }

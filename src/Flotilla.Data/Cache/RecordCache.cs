@@ -47,7 +47,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     private readonly Eviction _eviction;
     private ChangeLog _newest;
     private long _frozenBytes;
-    private double _roomAtEviction;
+    private double _spaceAtEviction;
 
     /// <summary>An empty cache in front of a disk with so many records, of so many bytes.</summary>
     public RecordCache(SlabPool slabs, long count = 0, long bytes = 0)
@@ -116,7 +116,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     internal PendingReads Reads { get; }
 
     // How many times all records would fit, by the estimate.
-    private double Room => MaxBytes / (WholeBytes + 1.0);
+    private double CapacityRatio => MaxBytes / (WholeBytes + 1.0);
 
     private (long Count, long Bytes) TreeTotals => (_tree.Count, _tree.Bytes);
 
@@ -202,7 +202,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// </summary>
     public void Bypass(ReadOnlySpan<byte> key)
     {
-        if (!IsWhole && Room < 1 && !KeepsAny && _known.Around(key) is { } known)
+        if (!IsWhole && CapacityRatio < 1 && !KeepsAny && _known.Around(key) is { } known)
         {
             _known.Remove(known with { From = key.ToArray() });
         }
@@ -212,7 +212,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void WarmUp()
     {
         // The estimate may be too low. So after an eviction it takes more room than then, or the cache would read and evict without end.
-        if (!IsWhole && Room > Math.Max(1, _roomAtEviction) * 17 / 16)
+        if (!IsWhole && CapacityRatio > Math.Max(1, _spaceAtEviction) * 17 / 16)
         {
             Reads.Request(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
         }
@@ -227,7 +227,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     {
         if (CachedBytes > MaxBytes || LongBytes > MaxLongBytes)
         {
-            _roomAtEviction = Room;
+            _spaceAtEviction = CapacityRatio;
         }
 
         PrepareForReads();

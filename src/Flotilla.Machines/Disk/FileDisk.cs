@@ -165,7 +165,7 @@ internal sealed class FileDiskFile : IDiskFile
             throw new IOException(
                 $"{_path} may not grow to {offset + bytes.Length} bytes: "
                 + "this process or its file system has a limit on the size of files (ulimit -f).",
-                NoRoom.FileTooLarge)
+                NoSpace.FileTooLarge)
             { Data = { ["cause"] = e.Message } };
         }
 

@@ -25,7 +25,7 @@ public interface IRecordDisk : IDiskView
     long MeasureFiles();
 
     /// <summary>
-    /// Makes some writes durable, all or none. After <see cref="NoRoom"/> it may be repeated. After any other failure of the disk, later
+    /// Makes some writes durable, all or none. After <see cref="NoSpace"/> it may be repeated. After any other failure of the disk, later
     /// commits fail too, since a repeated sync may report success although data is lost.
     /// </summary>
     void Commit(Action<IDiskBatch> write);

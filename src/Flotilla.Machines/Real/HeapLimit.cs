@@ -11,7 +11,7 @@ namespace Flotilla.Machines.Real;
 /// </summary>
 public static partial class HeapLimit
 {
-    /// <summary>The runtime's own limit is higher by this (<see cref="HeapHeadroom"/>).</summary>
+    /// <summary>The runtime's own limit is higher by this (<see cref="HeapHeadspace"/>).</summary>
     private const long Slack = 256L << 20;
 
     /// <summary>The plan of this process.</summary>
@@ -32,12 +32,12 @@ public static partial class HeapLimit
             LessMemoryThere(log, memory.Value >> 20, Plan.Total >> 20);
         }
 
-        // Full collections then stay in the background. HeapHeadroom chooses the moment for a compaction.
+        // Full collections then stay in the background. HeapHeadspace chooses the moment for a compaction.
         GCSettings.LatencyMode = GCLatencyMode.SustainedLowLatency;
         AppContext.SetData("GCHeapHardLimit", (ulong)(Plan.MaxHeap + Slack));
         GC.RefreshMemoryLimit();
-        HeapHeadroom.LimitBytes = Plan.MaxHeap;
-        HeapHeadroom.Keep();
+        HeapHeadspace.LimitBytes = Plan.MaxHeap;
+        HeapHeadspace.Keep();
         new ProgramFiles(Plan.DiskBytesPerProgramReading).Keep();
     }
 

@@ -45,7 +45,7 @@ internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint r
         var sent = socket.Send(bytes, SocketFlags.None, out failure);
         if (sent < bytes.Length)
         {
-            Poller?.WatchForRoom(socket);
+            Poller?.WatchForSpace(socket);
         }
 
         return sent;

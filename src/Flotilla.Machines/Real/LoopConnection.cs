@@ -142,11 +142,11 @@ internal sealed class LoopConnection : ConnectionContext
         await from.CompleteAsync();
     }
 
-    private static Memory<byte> Join(ReadOnlySequence<byte> parts, Memory<byte> room)
+    private static Memory<byte> Join(ReadOnlySequence<byte> parts, Memory<byte> space)
     {
-        var length = (int)Math.Min(parts.Length, room.Length);
-        parts.Slice(0, length).CopyTo(room.Span);
-        return room[..length];
+        var length = (int)Math.Min(parts.Length, space.Length);
+        parts.Slice(0, length).CopyTo(space.Span);
+        return space[..length];
     }
 
     private sealed record Pipes(PipeReader Input, PipeWriter Output) : IDuplexPipe;

@@ -96,7 +96,7 @@ internal sealed class PortablePoller : IPoller
     }
 
     /// <summary>Reports a socket once it has room for bytes to send.</summary>
-    public void WatchForRoom(Socket socket)
+    public void WatchForSpace(Socket socket)
     {
         lock (_gate)
         {

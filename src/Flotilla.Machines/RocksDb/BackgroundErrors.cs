@@ -96,7 +96,7 @@ internal sealed unsafe class BackgroundErrors(string folder, MergeGate gate)
 
         errors.OfCompaction = failure;
         Rocks.ResetStatus(status);
-        if (failure.HResult == NoRoom.DiskFull)
+        if (failure.HResult == NoSpace.DiskFull)
         {
             errors._gate.Close();
         }

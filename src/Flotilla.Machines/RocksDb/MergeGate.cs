@@ -42,7 +42,7 @@ internal sealed class MergeGate(FileDisk files)
         try
         {
             var sizes = inputs.Select(static path => (Path: path, new FileInfo(path).Length)).ToList();
-            WaitForRoom(sizes.Sum(static input => input.Length));
+            WaitForSpace(sizes.Sum(static input => input.Length));
             sizes.ForEach(input => _inputs[input.Path] = (input.Length, long.MaxValue));
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -68,7 +68,7 @@ internal sealed class MergeGate(FileDisk files)
         }
     }
 
-    private void WaitForRoom(long bytes)
+    private void WaitForSpace(long bytes)
     {
         lock (_gate)
         {

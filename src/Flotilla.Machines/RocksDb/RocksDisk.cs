@@ -134,9 +134,9 @@ public sealed partial class RocksDisk : IRecordDisk
                 Ingest(file.Path);
             }
         }
-        catch (IOException e) when (!NoRoom.IsCauseOf(e) || RocksErrors.IsOfManifest(e) || _background.IsStopped)
+        catch (IOException e) when (!NoSpace.IsCauseOf(e) || RocksErrors.IsOfManifest(e) || _background.IsStopped)
         {
-            throw _failure = NoRoom.IsCauseOf(e) ? new IOException(e.Message) : e;
+            throw _failure = NoSpace.IsCauseOf(e) ? new IOException(e.Message) : e;
         }
         finally
         {
@@ -203,7 +203,7 @@ public sealed partial class RocksDisk : IRecordDisk
         // The ingestion may rewrite the MANIFEST, which takes less than 1 KiB for each file of 16 MiB unless keys are very long.
         if (_files.FreeBytes < ManifestReserveBytes + (Bytes >> 14))
         {
-            throw new IOException($"The disk of {_folder} has no room for more records.", NoRoom.DiskFull);
+            throw new IOException($"The disk of {_folder} has no room for more records.", NoSpace.DiskFull);
         }
 
         nint error = 0;

@@ -59,7 +59,7 @@ internal static class RocksErrors
     {
         if (text.Contains(": No space left on device", StringComparison.Ordinal))
         {
-            return NoRoom.DiskFull;
+            return NoSpace.DiskFull;
         }
 
         if (text.Contains(": No such file or directory", StringComparison.Ordinal))

@@ -88,7 +88,7 @@ public sealed class LoopSocket : ConnectionStream
     }
 
     /// <summary>After <see cref="Send"/> has returned 0: waits until it is worth another try. The result is 0.</summary>
-    public ValueTask<int> WaitForRoomAsync() => new(_writable, 0);
+    public ValueTask<int> WaitForSpaceAsync() => new(_writable, 0);
 
     /// <summary>From now on reads return what has arrived, and then the end. Any thread.</summary>
     public void EndReading()
@@ -160,7 +160,7 @@ public sealed class LoopSocket : ConnectionStream
             rest = rest[sent..];
             if (sent == 0)
             {
-                _ = await WaitForRoomAsync();
+                _ = await WaitForSpaceAsync();
             }
         }
     }

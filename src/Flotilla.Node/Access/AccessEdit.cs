@@ -15,7 +15,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
     public const int MaxBytes = 2 << 20;
 
     private readonly SortedDictionary<int, AccessDocument> _changed = [];
-    private bool _needsRoom = true;
+    private bool _needsSpace = true;
 
     /// <summary>Whether tokens may end by themselves, and certificates be revoked.</summary>
     public bool HasPages => hasPages;
@@ -75,14 +75,14 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         var revoked = new Dictionary<string, long>(this[page].Revoked ?? FrozenDictionary<string, long>.Empty, StringComparer.Ordinal);
         revoked[identity] = isNow ? untilMs : Math.Max(untilMs, revoked.GetValueOrDefault(identity));
         this[page] = this[page] with { Revoked = revoked };
-        _needsRoom = false; // A stolen key must not stay valid for lack of room.
+        _needsSpace = false; // A stolen key must not stay valid for lack of room.
     }
 
     /// <summary>Changes what the first page says of the whole cluster: its backups, settings and quotas.</summary>
     public void NoteOfCluster(Func<AccessDocument, AccessDocument> change)
     {
         this[0] = change(this[0]);
-        _needsRoom = false;
+        _needsSpace = false;
     }
 
     /// <summary>Makes the change for the log. Null without any.</summary>
@@ -107,7 +107,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
                 ChangeCode.Refused, [],
                 "This is the last user with the right admin, and without one nobody could change users: give it to another one first.");
         }
-        else if (Array.Exists(pages, page => page.Content.Length > MostInPage) || (_needsRoom && !HasRoom(pages)))
+        else if (Array.Exists(pages, page => page.Content.Length > MostInPage) || (_needsSpace && !HasCapacity(pages)))
         {
             refusal = new ChangeAnswer(
                 ChangeCode.Refused, [],
@@ -129,12 +129,12 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
             || Enumerable.Range(0, AccessPages.Count).Any(number => !_changed.ContainsKey(number) && rules[number].HasAdmin);
 
     // What needs no more room than before always has it. So the second token of a user does.
-    private bool HasRoom((int Number, byte[] Content)[] pages)
+    private bool HasCapacity((int Number, byte[] Content)[] pages)
     {
         var (before, after) = (0, 0);
         foreach (var (number, content) in pages)
         {
-            var (had, needs) = (rules[number].Room, UserPage.RoomOf(this[number], content.Length));
+            var (had, needs) = (rules[number].FreeSpace, UserPage.FreeSpaceOf(this[number], content.Length));
             if (needs > had && needs > MostInPage)
             {
                 return false;
@@ -143,7 +143,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
             (before, after) = (before + had, after + needs);
         }
 
-        return after <= before || Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].Room) - before + after <= Most;
+        return after <= before || Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].FreeSpace) - before + after <= Most;
     }
 
     private AccessDocument this[int page]

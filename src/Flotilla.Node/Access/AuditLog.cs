@@ -227,7 +227,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         }
         catch (IOException e)
         {
-            var problem = NoRoom.ReasonOf(e);
+            var problem = NoSpace.ReasonOf(e);
             if (_problem != problem)
             {
                 _problem = problem;

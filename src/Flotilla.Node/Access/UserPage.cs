@@ -8,7 +8,7 @@ namespace Flotilla.Node.Access;
 internal sealed class UserPage
 {
     /// <summary>So many tokens of each user always find room, so that a program can be changed over before the first one ends.</summary>
-    private const int TokensWithRoom = 2;
+    private const int TokensWithSpace = 2;
 
     // No page of the web contains it. A plus sign in a hash must not need the room of six characters.
     private static readonly AccessJson Plain =
@@ -20,7 +20,7 @@ internal sealed class UserPage
         Users = document.Users.DistinctBy(static user => user.Name, StringComparer.Ordinal)
             .ToFrozenDictionary(static user => user.Name, static user => new AccessUser(user), StringComparer.Ordinal);
         HasAdmin = Users.Values.Any(static user => user.Has(RightKind.Admin));
-        Room = RoomOf(document, bytes);
+        FreeSpace = FreeSpaceOf(document, bytes);
     }
 
     /// <summary>A page without content.</summary>
@@ -39,11 +39,11 @@ internal sealed class UserPage
     public bool HasAdmin { get; }
 
     /// <summary>The bytes that the page needs, with room for the second token of each user.</summary>
-    public int Room { get; }
+    public int FreeSpace { get; }
 
-    /// <summary>The <see cref="Room"/> of a page whose content has this length.</summary>
-    public static int RoomOf(AccessDocument document, int bytes) =>
-        bytes + document.Users.Sum(static user => Math.Max(0, TokensWithRoom - user.Tokens.Count) * StoredToken.MaxChars);
+    /// <summary>The <see cref="FreeSpace"/> of a page whose content has this length.</summary>
+    public static int FreeSpaceOf(AccessDocument document, int bytes) =>
+        bytes + document.Users.Sum(static user => Math.Max(0, TokensWithSpace - user.Tokens.Count) * StoredToken.MaxChars);
 
     /// <summary>Reads a page. One that can't be read is empty.</summary>
     public static UserPage Of(ReadOnlyMemory<byte> content) => new(Read(content), content.Length);

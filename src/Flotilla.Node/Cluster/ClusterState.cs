@@ -29,7 +29,7 @@ internal enum AvoidanceReason
     Leaves = 1,
 
     /// <summary>Its disk is nearly full.</summary>
-    HasNoRoom = 2,
+    HasNoSpace = 2,
 
     /// <summary>Its data directory will be replaced.</summary>
     IsUnfit = 4,

@@ -24,7 +24,7 @@ internal sealed class FleetSurvey(
     public int? Replicas { get; set; }
 
     /// <summary>Returns the bytes of the largest replica that fits at a node. A router knows no limit.</summary>
-    public Func<NodeId, long> RoomAt { get; init; } = static _ => long.MaxValue;
+    public Func<NodeId, long> FreeSpaceAt { get; init; } = static _ => long.MaxValue;
 
     /// <summary>Whether an operator has paused healing and balancing.</summary>
     public required Func<bool> IsPaused { get; init; }
@@ -106,7 +106,7 @@ internal sealed class FleetSurvey(
             IsUnstable = Silences.FailuresOf(node).IsUnstable,
             IsFull = traits.IsFull,
             IsCrowded = traits.IsCrowded,
-            Room = RoomAt(node),
+            UsableSpace = FreeSpaceAt(node),
             SpareBytes = traits.Zone is null ? long.MaxValue : traits.SpareBytes,
         };
     }

@@ -31,7 +31,7 @@ internal sealed class CallMeter
     {
         NodeMetrics.Count(kind, code, requests);
         if (code is ResultCode.NoQuorum or ResultCode.Indeterminate or ResultCode.SessionExpired or ResultCode.Overloaded
-            or ResultCode.ReplicaUnavailable or ResultCode.NoRoom)
+            or ResultCode.ReplicaUnavailable or ResultCode.NoSpace)
         {
             Interlocked.Increment(ref _errors);
             if (code == ResultCode.Overloaded)

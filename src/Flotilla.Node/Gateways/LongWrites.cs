@@ -40,7 +40,7 @@ internal sealed class LongWrites(long maxBytes)
         lock (_gate)
         {
             // A waiting write implies that another one is under way. Its return starts the next.
-            if (_waiting.Count == 0 && HasRoom(bytes))
+            if (_waiting.Count == 0 && HasCapacity(bytes))
             {
                 _taken += bytes;
                 return new(true);
@@ -59,7 +59,7 @@ internal sealed class LongWrites(long maxBytes)
         lock (_gate)
         {
             _taken -= bytes;
-            while (_waiting.TryPeek(out var next) && (next.Turn.Task.IsCompleted || HasRoom(next.Bytes)))
+            while (_waiting.TryPeek(out var next) && (next.Turn.Task.IsCompleted || HasCapacity(next.Bytes)))
             {
                 _waiting.Dequeue();
                 _taken += next.Turn.TrySetResult(true) ? next.Bytes : 0; // False if its deadline has passed.
@@ -74,5 +74,5 @@ internal sealed class LongWrites(long maxBytes)
         return !turn.TrySetResult(false) && await turn.Task;
     }
 
-    private bool HasRoom(int bytes) => _taken == 0 || _taken + bytes <= maxBytes;
+    private bool HasCapacity(int bytes) => _taken == 0 || _taken + bytes <= maxBytes;
 }

@@ -36,7 +36,7 @@ internal sealed class FrameSplitter(ulong clusterId)
         _part.Heartbeats.AddRange(frame.Heartbeats);
         _part.MemoryPercent = frame.MemoryPercent;
         _part.MemoryBudget = frame.MemoryBudget;
-        _part.DiskRoom = frame.DiskRoom;
+        _part.DiskSpace = frame.DiskSpace;
         _part.LoopLagMs = frame.LoopLagMs;
         _part.ReportFrom = frame.ReportFrom;
         _part.Report = frame.Report;

@@ -145,8 +145,8 @@ internal sealed class OutboundQueue(int maxBytes)
     }
 
     /// <summary>Sets how full this node's memory is. Only the newest value is sent.</summary>
-    public void SetRoom(int percent, long budget, long diskRoom) =>
-        (_filling.MemoryPercent, _filling.MemoryBudget, _filling.DiskRoom) = ((uint)percent, (ulong)budget, (ulong)Math.Max(1, diskRoom));
+    public void SetSpace(int percent, long budget, long diskSpace) =>
+        (_filling.MemoryPercent, _filling.MemoryBudget, _filling.DiskSpace) = ((uint)percent, (ulong)budget, (ulong)Math.Max(1, diskSpace));
 
     /// <summary>Adds a ping with this number.</summary>
     public void AddPing(ulong number) => _filling.Ping = number;

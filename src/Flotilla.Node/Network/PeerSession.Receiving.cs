@@ -59,7 +59,7 @@ internal sealed partial class PeerSession
         if (frame.MemoryPercent > 0)
         {
             Volatile.Write(ref _memoryBudget, (long)Math.Min(frame.MemoryBudget, long.MaxValue));
-            Volatile.Write(ref _diskRoom, frame.DiskRoom is > 0 and < long.MaxValue ? (long)frame.DiskRoom : long.MaxValue);
+            Volatile.Write(ref _diskSpace, frame.DiskSpace is > 0 and < long.MaxValue ? (long)frame.DiskSpace : long.MaxValue);
             _memoryPercent = (int)Math.Min(frame.MemoryPercent, int.MaxValue);
         }
 

@@ -38,7 +38,7 @@ internal sealed partial class PeerSession : IPublicationStream
     private long _suspectedAtUs;
     private volatile int _memoryPercent;
     private long _memoryBudget;
-    private long _diskRoom = long.MaxValue;
+    private long _diskSpace = long.MaxValue;
     private long _reportedRoom;
     private int _reportedPercent;
     private int _reportedLateness;
@@ -77,7 +77,7 @@ internal sealed partial class PeerSession : IPublicationStream
     public long MemoryBudget => Volatile.Read(ref _memoryBudget);
 
     /// <summary>By how many bytes the records on the other side's disk may grow; unlimited if unknown.</summary>
-    public long DiskRoom => Volatile.Read(ref _diskRoom);
+    public long DiskSpace => Volatile.Read(ref _diskSpace);
 
     /// <summary>The other side's wall clock.</summary>
     public PeerClock Clock { get; } = new();
@@ -174,17 +174,17 @@ internal sealed partial class PeerSession : IPublicationStream
     public void SendHeartbeat(uint loop) => Say(loop, static (queue, loop) => queue.AddHeartbeat(loop));
 
     /// <summary>Tells the other side how full this node's memory and disk are, if that has changed.</summary>
-    public void TellRoom(int percent, long budget, long diskRoom)
+    public void TellSpace(int percent, long budget, long diskSpace)
     {
         lock (_gate)
         {
-            if (_closed || (_reportedPercent == percent && Math.Abs(diskRoom - _reportedRoom) <= diskRoom / 32))
+            if (_closed || (_reportedPercent == percent && Math.Abs(diskSpace - _reportedRoom) <= diskSpace / 32))
             {
                 return;
             }
 
-            (_reportedPercent, _reportedRoom) = (percent, diskRoom);
-            _queue.SetRoom(percent, budget, diskRoom);
+            (_reportedPercent, _reportedRoom) = (percent, diskSpace);
+            _queue.SetSpace(percent, budget, diskSpace);
         }
 
         _signal.Set();

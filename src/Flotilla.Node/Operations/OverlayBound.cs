@@ -50,9 +50,9 @@ internal sealed class OverlayBound(
                 + "their logs, and writes go on";
 
         // Deletes free a low disk only after the end of their epoch.
-        var needsRoom = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _freesAt && bytes > 0;
-        _freesAt = needsRoom ? NodeClock.Now.PlusMs(FreeEveryMs) : _freesAt;
-        var due = needsRoom || bytes > maxBytes / 4 * 3 ? overlays : bytes > maxBytes / 2 ? overlays[..1] : [];
+        var needsSpace = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _freesAt && bytes > 0;
+        _freesAt = needsSpace ? NodeClock.Now.PlusMs(FreeEveryMs) : _freesAt;
+        var due = needsSpace || bytes > maxBytes / 4 * 3 ? overlays : bytes > maxBytes / 2 ? overlays[..1] : [];
         await Task.WhenAll(due.Select(overlay => changes.RenewEpochAsync(overlay.Shard, overlay.Epoch)));
         return bytes > maxBytes / 8 ? PauseWhileTheyGrow : Pause;
     }

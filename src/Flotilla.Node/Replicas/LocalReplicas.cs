@@ -74,9 +74,9 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             MeasureUnwritten = () => Host!.Replicas.Sum(static hosted => hosted.Cache.UnwrittenBytes),
             MeasureRecords = () => state.Records.Disk.Bytes,
             MeasureMerging = () => state.Records.Disk.MergingBytes,
-            Tell = isLow => cluster.SetAvoidsLeadership(AvoidanceReason.HasNoRoom, isLow),
+            Tell = isLow => cluster.SetAvoidsLeadership(AvoidanceReason.HasNoSpace, isLow),
         };
-        _wal = new WalWriter(state.Wal, fail, () => _disk.HasRoomFor(options.Wal.SegmentBytes), new LogUpkeep(
+        _wal = new WalWriter(state.Wal, fail, () => _disk.HasSpaceFor(options.Wal.SegmentBytes), new LogUpkeep(
             options.Wal.SegmentBytes, options.Replica.SnapshotLogBytes / 8, () => state.Snapshots.DiskBytes, () => _disk.FreeBytes))
         {
             SpareTried = _disk.SpareTried,
@@ -97,7 +97,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _budgets = new MemberBudgets(state.MemberBudgets);
         Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log)
         {
-            Disk = () => (_disk.RecordBytes, _disk.Room),
+            Disk = () => (_disk.RecordBytes, _disk.UsableSpace),
             Members = _budgets,
         };
         _courier = new MoveCourier(cluster, network, Host.Of);

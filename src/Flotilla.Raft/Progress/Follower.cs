@@ -76,7 +76,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// <summary>
     /// The follower last reported a full disk. The leader sends only the entries that it can't do without, and starts no snapshot.
     /// </summary>
-    public bool HasNoRoom { get; private set; }
+    public bool HasNoSpace { get; private set; }
 
     /// <summary>How the follower's data compare with the leader's. After a conflict it gets heartbeats only.</summary>
     public Comparison Comparison { get; set; }
@@ -142,7 +142,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// </summary>
     public void Stop(bool makesProgress)
     {
-        HasNoRoom = true;
+        HasNoSpace = true;
         if (Flow == Flow.Replicate)
         {
             Flow = Flow.Probe;
@@ -156,13 +156,13 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// <summary>The follower's disk has room again.</summary>
     public void Continue()
     {
-        HasNoRoom = false;
+        HasNoSpace = false;
         ProbeSent = false;
     }
 
     public bool MaySend(RaftOptions options, LogIndex lastIfFull) => Flow switch
     {
-        _ when (HasNoRoom && Next > lastIfFull) || Comparison.Agreement == Agreement.Conflicts => false,
+        _ when (HasNoSpace && Next > lastIfFull) || Comparison.Agreement == Agreement.Conflicts => false,
         Flow.Probe => !ProbeSent,
         Flow.Replicate => _inflight.Count < options.MaxInflightAppends && _inflightBytes < options.MaxInflightBytes,
         _ => false,

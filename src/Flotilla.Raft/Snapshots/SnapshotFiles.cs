@@ -193,7 +193,7 @@ public sealed class SnapshotFiles
     internal void OnChunk(NodeId from, InstallSnapshot request)
     {
         var snapshot = request.Snapshot;
-        if (IsStoring || (_raft.HasNoRoom && _receiving != snapshot))
+        if (IsStoring || (_raft.HasNoSpace && _receiving != snapshot))
         {
             return; // The leader will retry.
         }

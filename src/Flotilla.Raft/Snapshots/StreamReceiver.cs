@@ -64,7 +64,7 @@ public sealed class StreamReceiver
     internal void OnChunk(NodeId from, InstallSnapshot chunk, Instant now)
     {
         var id = new StreamId(chunk.Term, chunk.Snapshot.Id);
-        if (chunk.Offset == 0 && id.IsAfter(_id) && !_isInstalling && !_raft.HasNoRoom)
+        if (chunk.Offset == 0 && id.IsAfter(_id) && !_isInstalling && !_raft.HasNoSpace)
         {
             End();
             _snapshot = chunk.Snapshot;

@@ -96,8 +96,8 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
 
     private Entries Fitting(IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Fields)> entries)
     {
-        var room = (IsCounted ? MostCountedBytes : MostBytes) / options.Keys.Count;
-        return [.. entries.TakeWhile((entry, index) => (room -= SizeOf(entry.Fields)) >= 0 || index == 0)];
+        var space = (IsCounted ? MostCountedBytes : MostBytes) / options.Keys.Count;
+        return [.. entries.TakeWhile((entry, index) => (space -= SizeOf(entry.Fields)) >= 0 || index == 0)];
     }
 
     private int SizeOf(ReadOnlyMemory<byte> fields) => !IsCounted ? fields.Length

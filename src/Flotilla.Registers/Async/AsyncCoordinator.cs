@@ -90,7 +90,7 @@ internal sealed class AsyncCoordinator : Coordinator
         }
         else if (ItemOf(write, name) is var item && !Acceptor.Takes(in item, forRead: false))
         {
-            Context.Answer(write.Call, write.Retry is null ? new RegisterAnswer.NoRoom([Self]) : new RegisterAnswer.Indeterminate(name));
+            Context.Answer(write.Call, write.Retry is null ? new RegisterAnswer.NoSpace([Self]) : new RegisterAnswer.Indeterminate(name));
         }
         else if (write.NamesOnly)
         {

@@ -94,7 +94,7 @@ internal sealed class QuorumCoordinator : Coordinator
 
     public override void Receive(Voter from, RegisterMessage message)
     {
-        if (message is QueryReply { NoRoom: var isFull })
+        if (message is QueryReply { NoSpace: var isFull })
         {
             _full = isFull ? _full | Bit(from) : _full & ~Bit(from);
         }
@@ -286,14 +286,14 @@ internal sealed class QuorumCoordinator : Coordinator
             return;
         }
 
-        if (operation.Write is not null && reply.NoRoom)
+        if (operation.Write is not null && reply.NoSpace)
         {
             operation.Full |= Bit(from);
             if (Terms.Voters - BitOperations.PopCount(operation.Full) < Majority)
             {
                 Finish(
                     operation,
-                    new RegisterAnswer.NoRoom(
+                    new RegisterAnswer.NoSpace(
                     [
                         .. Enumerable.Range(0, Terms.Voters)
                             .Select(static i => new Voter((ushort)i))

@@ -138,7 +138,7 @@ internal sealed class RangePage
             }
 
             var isDue = expiresAtMs != 0 && wallMs >= expiresAtMs;
-            if (page._items.Count == page._limit || (!isDue && !HasRoom(key.Length + value.Length)))
+            if (page._items.Count == page._limit || (!isDue && !HasCapacity(key.Length + value.Length)))
             {
                 return Stop();
             }
@@ -205,7 +205,7 @@ internal sealed class RangePage
             var isShown = !isDue && !held.Item.IsGone;
 
             // The page does not cover keys after its end, so nothing has to be stored for them.
-            if ((isShown && !HasRoom(key.Length + held.Item.Value.Length)) || (page._items.Count == page._limit && !isHeld))
+            if ((isShown && !HasCapacity(key.Length + held.Item.Value.Length)) || (page._items.Count == page._limit && !isHeld))
             {
                 return Stop();
             }
@@ -225,7 +225,7 @@ internal sealed class RangePage
 
         private bool IsOwned(ReadOnlySpan<byte> key) => terms.Slots[Slot.Of(key)].Value != 0;
 
-        private bool HasRoom(int bytes) =>
+        private bool HasCapacity(int bytes) =>
             page._items.Count < page._limit && (page._items.Count == 0 || page._bytes + bytes + RecordOverheadBytes <= page._maxBytes);
 
         private void Add(Item item)

@@ -254,7 +254,7 @@ internal static class ConsoleSections
         sample.Reads.Percentile(0.5), sample.Reads.Percentile(0.99), sample.Writes.Percentile(0.5), sample.Writes.Percentile(0.99),
         sample.LongestSync, sample.InFlight, sample.QueuedBytes, sample.Keys, sample.Bytes,
         sample.MemoryResident, sample.MemoryUsed, sample.MemoryBudget, sample.DiskUsed, sample.DiskFree,
-        sample.MemoryCache, sample.Unwritten, sample.RecordsOnDisk, sample.Room,
+        sample.MemoryCache, sample.Unwritten, sample.RecordsOnDisk, sample.UsableSpace,
         Rate(sample.CacheHits, sample), Rate(sample.CacheMisses, sample), sample.Accounts, sample.LoadPercent, sample.MachineLoadPercent);
 
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
@@ -287,7 +287,7 @@ internal static class ConsoleSections
             MemoryCache = samples.Sum(static sample => sample.MemoryCache),
             Unwritten = samples.Sum(static sample => sample.Unwritten),
             RecordsOnDisk = samples.Sum(static sample => sample.RecordsOnDisk),
-            Room = samples.Sum(static sample => sample.Room),
+            UsableSpace = samples.Sum(static sample => sample.UsableSpace),
             CacheHits = samples.Sum(static sample => sample.CacheHits),
             CacheMisses = samples.Sum(static sample => sample.CacheMisses),
             DiskFree = samples.Where(static sample => sample.DiskFree > 0).Select(static sample => sample.DiskFree).DefaultIfEmpty(0).Min(),

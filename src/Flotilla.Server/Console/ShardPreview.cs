@@ -69,12 +69,12 @@ internal static class ShardPreview
         foreach (var process in reports.Where(static process => !process.IsRouter && process.Report.Latest.MemoryBudget > 0))
         {
             var latest = process.Report.Latest;
-            var room = latest.Room > 0 ? latest.Room : (latest.MemoryBudget * 95 / 100) - latest.MemoryUsed;
+            var space = latest.UsableSpace > 0 ? latest.UsableSpace : (latest.MemoryBudget * 95 / 100) - latest.MemoryUsed;
             var comes = flows.Where(
                 flow =>
                     view.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known || known.Voters.Contains(process.Name))
                 .Sum(static flow => flow.In.Bytes);
-            if (comes > room)
+            if (comes > space)
             {
                 return process.Name.ToString();
             }

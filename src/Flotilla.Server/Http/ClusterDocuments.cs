@@ -73,7 +73,7 @@ internal static class ClusterDocuments
     private static MemoryDocument? Memory(ClusterView view) =>
         view.Memory is not { } memory ? null : new MemoryDocument(memory.Used, memory.Budget)
         {
-            Storage = new(memory.OnDisk, memory.Room, memory.Cache, memory.Unwritten, memory.Lookups.Hits, memory.Lookups.Misses),
+            Storage = new(memory.OnDisk, memory.UsableSpace, memory.Cache, memory.Unwritten, memory.Lookups.Hits, memory.Lookups.Misses),
         };
 
     // Earlier releases of `flotilla status` read these, and find the problems of the cluster by themselves.

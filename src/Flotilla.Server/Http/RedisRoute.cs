@@ -90,7 +90,7 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
         {
             var read = await exchange.Body.ReadAsync();
             (var length, isWhole) = ((int)read.Buffer.Length, read.IsCompleted);
-            read.Buffer.CopyTo(reader.Room(length + 1).Span);
+            read.Buffer.CopyTo(reader.FreeSpace(length + 1).Span);
             reader.Took(length);
             exchange.Body.AdvanceTo(read.Buffer.End);
             if ((bytes += length) > MaxBodyBytes || !exchange.Permit.TryHold(2 * bytes))

@@ -169,8 +169,8 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private async ValueTask<Answer> PopAsync()
     {
         var (options, valueBytes) = (client.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
-        var room = RequestMemory.Small + (LongReplies.TryReserve(client, valueBytes) ? valueBytes : 0);
-        var answer = await client.Served.Gateway.ExecuteAsync(PopWith(room), options);
+        var space = RequestMemory.Small + (LongReplies.TryReserve(client, valueBytes) ? valueBytes : 0);
+        var answer = await client.Served.Gateway.ExecuteAsync(PopWith(space), options);
         if (answer.Result.ReasonOfBatch is not Reason.NotRun)
         {
             return answer;
@@ -181,8 +181,8 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
             : DataRequests.NoMemory;
     }
 
-    private Command PopWith(int room) =>
-        RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.HeadOf(BatchForm.SubBatch, room)) with
+    private Command PopWith(int space) =>
+        RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.HeadOf(BatchForm.SubBatch, space)) with
         {
             Delta = _ticket,
         };

@@ -87,7 +87,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
             else
             {
                 _ = await stream.ReadAsync(Memory<byte>.Empty);
-                Took(await stream.ReadAsync(Commands.Room(ReadBytes)));
+                Took(await stream.ReadAsync(Commands.FreeSpace(ReadBytes)));
             }
         }
 
@@ -144,8 +144,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     public async Task ReceiveAheadAsync(Task[] others)
     {
         Release(); // The commands before the blocking one are answered.
-        var hasRoom = Commands.Waiting < FreeBytes / 2 || MayReceiveAhead(0);
-        await Waits.Any(hasRoom ? [_aside ??= ReadAsideAsync(), .. others] : others);
+        var hasCapacity = Commands.Waiting < FreeBytes / 2 || MayReceiveAhead(0);
+        await Waits.Any(hasCapacity ? [_aside ??= ReadAsideAsync(), .. others] : others);
         if (_aside is { IsCompleted: true })
         {
             TakeAside(await _aside);
@@ -335,7 +335,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private void TakeAside(byte[] bytes)
     {
         _aside = null;
-        bytes.CopyTo(Commands.Room(Math.Max(1, bytes.Length)));
+        bytes.CopyTo(Commands.FreeSpace(Math.Max(1, bytes.Length)));
         Took(bytes.Length);
     }
 

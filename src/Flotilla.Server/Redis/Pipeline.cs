@@ -73,7 +73,7 @@ internal sealed partial class Pipeline
     /// <summary>False if no more commands may wait together with these.</summary>
     public bool TryMakeRoom() => _commands.Count switch
     {
-        0 => _messages.HasRoom,
+        0 => _messages.HasCapacity,
         < MaxTogether => true,
         < RedisBatch.MaxCommands => _hasWrites && _stream.TryTakePlace(),
         _ => false,

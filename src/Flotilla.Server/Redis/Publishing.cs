@@ -30,7 +30,7 @@ internal sealed class Publishing(RedisClient client)
     public bool Any => _messages.Count > 0;
 
     /// <summary>More messages may be published together with these. Other publishers wait while they are given to subscribers.</summary>
-    public bool HasRoom => _messages.Count < MaxMessages && _bytes < MaxBytes && _work < QuickWork / 2;
+    public bool HasCapacity => _messages.Count < MaxMessages && _bytes < MaxBytes && _work < QuickWork / 2;
 
     /// <summary>Carries out one command by itself.</summary>
     public static ValueTask RunAsync(RedisClient client, RespCommand command)

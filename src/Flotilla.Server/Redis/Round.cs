@@ -56,15 +56,15 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
                 continue;
             }
 
-            var room = command.IsAnswered ? 0 : memory.BytesOf(in command);
-            var fits = memory.TryFit(bytes + room);
+            var space = command.IsAnswered ? 0 : memory.BytesOf(in command);
+            var fits = memory.TryFit(bytes + space);
             if (!fits && _count > 0)
             {
                 break;
             }
 
-            command.Request = command.IsAnswered ? -1 : Place(commands, fits ? room : RequestMemory.Small);
-            bytes += command.Request < 0 ? 0 : room;
+            command.Request = command.IsAnswered ? -1 : Place(commands, fits ? space : RequestMemory.Small);
+            bytes += command.Request < 0 ? 0 : space;
         }
 
         foreach (ref readonly var subBatch in CollectionsMarshal.AsSpan(_subBatches))
@@ -118,20 +118,20 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     {
         var slots = command.Data.KeysOf(command.Arguments()).Select(static key => Slot.Of(key.Span)).ToArray();
         var isRead = !command.Data.IsWrite;
-        var room = isRead && Spanning is not { HasReads: true } ? RedisBatch.MaxReplyBytes
+        var space = isRead && Spanning is not { HasReads: true } ? RedisBatch.MaxReplyBytes
             : command.Data.LastKey == 2 ? 3 * client.Server.Options.MaxValueBytes // RENAME and COPY pass their value through here.
             : 0;
         var isPlaced = command.Dispatch != DispatchKind.Plain
             && Array.TrueForAll(slots, slot => !_last.TryGetValue(slot, out var last) || (isRead && last == ReadTogether))
-            && (room == 0 || memory.TryFit(bytes + room) || (!isRead && _count == 0))
+            && (space == 0 || memory.TryFit(bytes + space) || (!isRead && _count == 0))
             && (Spanning ??= new(client, memory)).TryAdd(_count, in command);
         Array.ForEach(slots, slot => _last[slot] = isPlaced && isRead ? ReadTogether : -1);
-        (command.Request, bytes) = (-1, bytes + (isPlaced ? room : 0));
+        (command.Request, bytes) = (-1, bytes + (isPlaced ? space : 0));
         command.Dispatch = isPlaced || _count > 0 ? command.Dispatch : DispatchKind.Plain; // It waits for a turn, since there is no memory.
     }
 
     // Returns the number of the next command's request, or -1 if it must wait.
-    private int Place(Span<QueuedCommand> commands, int room)
+    private int Place(Span<QueuedCommand> commands, int space)
     {
         ref readonly var command = ref commands[_count];
         ref var last = ref CollectionsMarshal.GetValueRefOrAddDefault(_last, command.Slot, out var follows);
@@ -146,7 +146,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             _subBatches.Add(new SubBatch { First = _count });
         }
         else if (command.Dispatch != DispatchKind.SubBatch || commands[_subBatches[last].First].Dispatch != DispatchKind.SubBatch
-            || !HasRoom(_subBatches[last], in command))
+            || !HasCapacity(_subBatches[last], in command))
         {
             return last = -1;
         }
@@ -161,12 +161,12 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         subBatch.Arguments += command.Count;
         subBatch.Flags |= command.Data.Flags;
         subBatch.HasScripts |= command.Data.IsScript;
-        subBatch.Room =
-            command.Dispatch == DispatchKind.Long ? RedisBatch.MaxReplyBytes : Math.Min(subBatch.Room + room, RedisBatch.MaxReplyBytes);
+        subBatch.FreeSpace = command.Dispatch == DispatchKind.Long ? RedisBatch.MaxReplyBytes
+            : Math.Min(subBatch.FreeSpace + space, RedisBatch.MaxReplyBytes);
         return last;
     }
 
-    private bool HasRoom(in SubBatch subBatch, in QueuedCommand command) =>
+    private bool HasCapacity(in SubBatch subBatch, in QueuedCommand command) =>
         subBatch.Bytes + command.Bytes <= MaxSubBatchBytes
         && subBatch.Arguments + command.Count <= RedisBatch.MaxArguments
         && (subBatch.Several?.Count ?? 1) < _maxSubBatchCommands;
@@ -177,9 +177,9 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
     private Command RequestOf(in SubBatch subBatch, in QueuedCommand first)
     {
-        var room = Math.Max(subBatch.Room, RequestMemory.Small / _subBatches.Count);
+        var space = Math.Max(subBatch.FreeSpace, RequestMemory.Small / _subBatches.Count);
         var head =
-            client.HeadOf(BatchForm.SubBatch, room) with { Rights = subBatch.HasScripts ? ScriptRequests.RightsOf(client) : default };
+            client.HeadOf(BatchForm.SubBatch, space) with { Rights = subBatch.HasScripts ? ScriptRequests.RightsOf(client) : default };
         return (subBatch.Several is null ? PlainRequests.Of(client, in first) : null)
             ?? RedisBatch.Of(subBatch.Several ?? [first.Arguments()], [], head);
     }
@@ -256,7 +256,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         public bool HasScripts;
         public int Bytes;
         public int Arguments;
-        public int Room;
+        public int FreeSpace;
         public ReadOnlyMemory<byte> Replies; // those that are not taken yet
     }
 }

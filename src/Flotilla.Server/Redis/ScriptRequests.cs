@@ -72,7 +72,7 @@ internal static class ScriptRequests
         while (ScriptReply.TryTakeMessage(ref reply, out var channel, out var message))
         {
             (messages ??= new Publishing(client)).Add(channel, message);
-            if (!messages.HasRoom)
+            if (!messages.HasCapacity)
             {
                 _ = await messages.SendAsync();
                 messages = null;

@@ -378,8 +378,8 @@ internal sealed class Transaction
             : [[Exists, watched[0].Key[head.Prefix.Length..]]];
         var writes = Array.Exists(data, static one => one.Data!.IsWrite);
         var valueBytes = LongReplies.BytesOf(client, data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command)));
-        var room = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
-        var firstHead = writes && (slot is not null || CanRequestSpace(client, data)) ? head with { ReplyBytes = room } : head;
+        var space = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
+        var firstHead = writes && (slot is not null || CanRequestSpace(client, data)) ? head with { ReplyBytes = space } : head;
         var batch = RedisBatch.Of(commands, watched, firstHead);
         var answer = !writes || await LongReplies.TryReserveForWriteAsync(client, valueBytes)
             ? await client.Served.Gateway.ExecuteAsync(batch, DataRequests.OptionsFor(client, in batch))

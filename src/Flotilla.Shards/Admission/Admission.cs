@@ -41,7 +41,8 @@ public sealed class Admission : ReplicaPart
     private (TransactionTable? Table, long EndedParts, long EndedHolds, Slot? HalfWritten) _seenObstacles;
 
     internal Admission(
-        ReplicaContext context, RegisterHost registers, SyncModes modes, RoomRules room, MemoryClaim claim, Func<bool> isEpochOpening)
+        ReplicaContext context, RegisterHost registers, SyncModes modes, CapacityRules capacity, MemoryClaim claim,
+        Func<bool> isEpochOpening)
         : base(context)
     {
         _registers = registers;
@@ -49,8 +50,8 @@ public sealed class Admission : ReplicaPart
         _barrier = new ReadBarrier(context);
         _reads = new WaitingReads(context, _barrier);
         _waiters = new Waiters(Options, _barrier, (id, result) => Output.Replies.Add((id, result)));
-        Path = new WritePath(context, _held, modes, room, claim);
-        Router = new ModeRouter(context, _held, _barrier, Path, _reads, registers, modes, room, isEpochOpening);
+        Path = new WritePath(context, _held, modes, capacity, claim);
+        Router = new ModeRouter(context, _held, _barrier, Path, _reads, registers, modes, capacity, isEpochOpening);
     }
 
     /// <summary>Requests without an answer, up to <see cref="ReplicaOptions.MaxWaiting"/>. Blocked clients have their own limit.</summary>

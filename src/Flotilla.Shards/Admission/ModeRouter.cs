@@ -28,7 +28,7 @@ namespace Flotilla.Shards.Admission;
 /// </summary>
 internal sealed class ModeRouter(
     ReplicaContext context, HeldRequests held, ReadBarrier barrier, WritePath writes, WaitingReads reads, RegisterHost registers,
-    SyncModes modes, RoomRules room, Func<bool> isEpochOpening)
+    SyncModes modes, CapacityRules capacity, Func<bool> isEpochOpening)
     : ReplicaPart(context)
 {
     private readonly BarrierQueue<HeldCall> _unsupported = new(barrier);
@@ -63,7 +63,7 @@ internal sealed class ModeRouter(
 
     // A follower with a full disk may not receive the entries that held requests wait for.
     private CallPath PathOfHeld =>
-        PathOfWrites is var path && path == CallPath.Held && Raft.HasNoRoom && !Leads ? CallPath.Elsewhere : path;
+        PathOfWrites is var path && path == CallPath.Held && Raft.HasNoSpace && !Leads ? CallPath.Elsewhere : path;
 
     /// <summary>Sends a valid write on its way.</summary>
     public void RouteWrite(RequestId id, in ParsedCommand parsed, Instant deadline, ClockReading clock)
@@ -105,7 +105,7 @@ internal sealed class ModeRouter(
             case CallPath.Registers when call is { IsWrite: false, Scan: null } && !registers.Fetch(call.Command.Key.Span):
                 Hold(call, WaitReason.Disk);
                 break;
-            case CallPath.Registers when room.RefusalForMemory(call.Command) is { } full:
+            case CallPath.Registers when capacity.RefusalForMemory(call.Command) is { } full:
                 Output.Answer(call, full);
                 break;
             case CallPath.Registers:
@@ -276,7 +276,7 @@ internal sealed class ModeRouter(
                 Output.Answer(call, Machine.SlotRefusal(Slot.Of(call.Command.Key.Span), stale: false)
                     ?? CommandResult.Of(ResultCode.NotOwner));
                 break;
-            case RegisterAnswer.NoRoom { Full: var full }:
+            case RegisterAnswer.NoSpace { Full: var full }:
                 var nodes = string.Join(" and ", full.Select(voter => registers.Voters[voter.Number]));
                 Output.Answer(call, CommandResult.Of(new Reason.FullDisks(nodes)));
                 break;

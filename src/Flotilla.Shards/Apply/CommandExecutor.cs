@@ -121,7 +121,7 @@ internal sealed class CommandExecutor
         var hasHead = parsed is { Step: null, Redis.Head.Form: > BatchForm.Earlier };
         if (hasHead || parsed.Step is not null)
         {
-            terms = terms with { ReplyRoom = _machine.Sessions.RoomOf(session) };
+            terms = terms with { ReplySpace = _machine.Sessions.FreeSpaceOf(session) };
         }
 
         if (Dispatch(in parsed, in terms) is not { } result)

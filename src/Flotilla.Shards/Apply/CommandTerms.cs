@@ -13,7 +13,7 @@ internal readonly record struct CommandTerms(Version Version, long NowMs)
     public bool WantsResult { get; init; } = true;
 
     /// <summary>The bytes of Redis replies that the command's session can store.</summary>
-    public int ReplyRoom { get; init; } = RedisBatch.MaxReplyBytes;
+    public int ReplySpace { get; init; } = RedisBatch.MaxReplyBytes;
 
     /// <summary>Whether the whole database of a Redis transaction is in memory.</summary>
     public RangeFetch Database { get; init; }

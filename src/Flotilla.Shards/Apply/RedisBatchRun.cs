@@ -15,8 +15,8 @@ namespace Flotilla.Shards.Apply;
 /// <param name="batch">The commands.</param>
 /// <param name="records">What they work on.</param>
 /// <param name="destination">Where their changes go.</param>
-/// <param name="sessionRoom">The bytes of replies that the batch's session can store.</param>
-internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Workspace records, Destination destination, int sessionRoom)
+/// <param name="sessionSpace">The bytes of replies that the batch's session can store.</param>
+internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Workspace records, Destination destination, int sessionSpace)
 {
     private int _next;
 
@@ -56,7 +56,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private bool HasChanged => entry.Changes.Count > 0 || destination.Step is not null;
 
-    private int ReplyRoom => Math.Min(batch.Head.ReplyBytes, records.Limits.ReplyBytes) - records.Reply.KeptBytes;
+    private int ReplySpace => Math.Min(batch.Head.ReplyBytes, records.Limits.ReplyBytes) - records.Reply.KeptBytes;
 
     // The next command may list the database, or its changes are committed at once after it.
     private bool NeedsAll => _replay is not { HasEnded: false }
@@ -154,19 +154,19 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         if (!FailsWhole && records.WrittenBytes > records.Limits.BatchBytes)
         {
             // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
-            records.Reply.Begin(ReplyRoom);
+            records.Reply.Begin(ReplySpace);
             records.Reply.Error("ERR the transaction has written too much, so this command was not executed");
         }
         else if (_replay is not null)
         {
-            records.Reply.Begin(ReplyRoom);
+            records.Reply.Begin(ReplySpace);
             records.Reply.Whole(_replay.Trace.Reply.Span);
             _replay = null;
         }
         else
         {
             var (command, arguments) = batch.Commands[_next];
-            IsFetching = records.Run(command, arguments, ReplyRoom) == RunOutcome.NotFetched;
+            IsFetching = records.Run(command, arguments, ReplySpace) == RunOutcome.NotFetched;
             entry.WorkDone += records.LastWork;
             entry.Changes.ForgetUndo();
             _exceeded = records.Exceeded;
@@ -189,10 +189,10 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         }
 
         var reply = records.Reply;
-        if (FailsWhole && (reply.IsTooLong || (HasChanged && reply.KeptBytes + reply.Length > sessionRoom)))
+        if (FailsWhole && (reply.IsTooLong || (HasChanged && reply.KeptBytes + reply.Length > sessionSpace)))
         {
             var canNeverFit = reply.IsTooLong && batch.Head.ReplyBytes >= records.Limits.ReplyBytes && (!IsSubBatch || _next == 0);
-            return canNeverFit ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch) : EndBefore(NotRunCause.NoRoomForReply);
+            return canNeverFit ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch) : EndBefore(NotRunCause.NoSpaceForReply);
         }
 
         return null;

@@ -24,7 +24,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
             return refusal;
         }
 
-        var run = Paused ?? new RedisBatchRun(entry, batch, WorkspaceFor(in parsed, in terms), destination, terms.ReplyRoom);
+        var run = Paused ?? new RedisBatchRun(entry, batch, WorkspaceFor(in parsed, in terms), destination, terms.ReplySpace);
         do
         {
             if (run.RunNext() is { } result)

@@ -59,7 +59,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
         }
 
         _ofPausedStep = null;
-        if (result.ReasonOfBatch is Reason.NotRun notRun && !NeedsMoreRoom(parsed.Redis!, notRun))
+        if (result.ReasonOfBatch is Reason.NotRun notRun && !NeedsMoreSpace(parsed.Redis!, notRun))
         {
             return CommandResult.Of(new Reason.Conflict(Table.Floor)); // Its session has no room for the replies now.
         }
@@ -94,8 +94,8 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     }
 
     // The gateway has offered less than the most room for replies, so another attempt would not help.
-    private static bool NeedsMoreRoom(DecodedBatch share, Reason.NotRun notRun) =>
-        notRun.Cause == NotRunCause.NoRoomForReply && share.Head.ReplyBytes < RedisBatch.MaxReplyBytes;
+    private static bool NeedsMoreSpace(DecodedBatch share, Reason.NotRun notRun) =>
+        notRun.Cause == NotRunCause.NoSpaceForReply && share.Head.ReplyBytes < RedisBatch.MaxReplyBytes;
 
     private bool MayBegin(in ParsedCommand parsed, TransactionStep step) =>
         Table.Admits(step, entry.Budget.Limits)

@@ -49,8 +49,8 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
         block.Span[at] = (byte)BlockKind.Records;
         var writer = new BlockWriter(this, block, at + 1);
         view.Visit(_from, ref writer);
-        _isDone = writer.NoRoomFor is null;
-        _from = writer.NoRoomFor ?? [];
+        _isDone = writer.NoSpaceFor is null;
+        _from = writer.NoSpaceFor ?? [];
         return writer.At > at + 1 ? writer.At
             : _isDone ? 0
             : WriteLarge(block.Span, at);
@@ -88,7 +88,7 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
         public int At { get; private set; } = at;
 
         /// <summary>The key that did not fit; null if all did.</summary>
-        public byte[]? NoRoomFor { get; private set; }
+        public byte[]? NoSpaceFor { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
@@ -106,7 +106,7 @@ internal sealed class RecordBlocks(IRecordView view, long shiftMs)
             var to = block.Span;
             if (size > to.Length - At || blocks.ScannedBytes >= blocks.EnoughBytes)
             {
-                NoRoomFor = key.ToArray();
+                NoSpaceFor = key.ToArray();
                 return false;
             }
 

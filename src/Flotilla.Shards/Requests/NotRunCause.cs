@@ -9,7 +9,7 @@ public enum NotRunCause
     Unknown = 0,
 
     /// <summary>The sender has no memory for the reply, or its session stores too many long ones.</summary>
-    NoRoomForReply = 1,
+    NoSpaceForReply = 1,
 
     /// <summary>The leader did not know a script, or what the script has read has changed since.</summary>
     Script = 2,

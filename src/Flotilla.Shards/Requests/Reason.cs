@@ -63,7 +63,7 @@ public abstract record Reason
     public sealed record FullDisks(string Nodes) : Reason;
 
     /// <summary>The node that answers lacks room. Only it knows whether on its disk or in memory.</summary>
-    public sealed record NoRoomHere : Reason;
+    public sealed record NoSpaceHere : Reason;
 
     /// <summary>A member that must hold every write does not answer.</summary>
     public sealed record SilentMember(NodeId Node) : Reason;

@@ -92,7 +92,7 @@ public enum ResultCode : byte
     /// <see cref="Reason.FullDisks"/> names, or this node has no memory for it. Nothing was written. Another voter
     /// may have room. Once every voter has said this, the gateway returns <see cref="Overloaded"/> to the client.
     /// </summary>
-    NoRoom = 18,
+    NoSpace = 18,
 
     /// <summary>
     /// The shard's log can't contain the command until the upgrade of the cluster is finished (<c>flotilla upgrade

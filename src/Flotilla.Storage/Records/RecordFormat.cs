@@ -107,11 +107,11 @@ internal static class RecordFormat
 
     private static void Write(ArrayBufferWriter<byte> to, ReadOnlySpan<ulong> numbers)
     {
-        var room = to.GetSpan(numbers.Length * Encoded.MaxVarintBytes);
+        var space = to.GetSpan(numbers.Length * Encoded.MaxVarintBytes);
         var length = 0;
         foreach (var number in numbers)
         {
-            length = Encoded.WriteVarint(room, length, number);
+            length = Encoded.WriteVarint(space, length, number);
         }
 
         to.Advance(length);

@@ -74,7 +74,7 @@ public sealed class RecordStores
             Commit();
             Disk.Compact([], [], CancellationToken.None);
         }
-        catch (IOException e) when (NoRoom.IsCauseOf(e))
+        catch (IOException e) when (NoSpace.IsCauseOf(e))
         {
             // Whoever needs the room says so.
         }

@@ -67,17 +67,17 @@ internal sealed class SegmentChain : IDisposable
     }
 
     /// <summary>
-    /// Starts a new segment with space for a batch of <paramref name="roomBytes"/>. First its header and first batch are written
+    /// Starts a new segment with space for a batch of <paramref name="spaceBytes"/>. First its header and first batch are written
     /// together and synced, and then the seal of the old segment. A crash in between leaves a new segment without entries, or
     /// none.
     /// </summary>
     /// <param name="head">The records of the first batch: the small states of all groups.</param>
-    /// <param name="roomBytes">The size of the next batch in bytes.</param>
+    /// <param name="spaceBytes">The size of the next batch in bytes.</param>
     /// <param name="prepared">The file for the segment; null takes one from the pool.</param>
-    public void Begin(BatchWriter head, int roomBytes, SegmentFile? prepared = null)
+    public void Begin(BatchWriter head, int spaceBytes, SegmentFile? prepared = null)
     {
         var predecessor = _end;
-        var file = prepared ?? TakeFile(head, roomBytes);
+        var file = prepared ?? TakeFile(head, spaceBytes);
         var sequence = NextSequence;
         var header = new SegmentHeader(
             GenerationOf(sequence), sequence, (ulong)file.File.Length,
@@ -119,9 +119,9 @@ internal sealed class SegmentChain : IDisposable
     }
 
     /// <summary>A file from the pool for a segment with this first batch, and with space for one of this size in bytes.</summary>
-    public SegmentFile TakeFile(BatchWriter head, int roomBytes)
+    public SegmentFile TakeFile(BatchWriter head, int spaceBytes)
     {
-        var needed = SegmentHeader.Bytes + (long)head.Length + roomBytes + SealBytes;
+        var needed = SegmentHeader.Bytes + (long)head.Length + spaceBytes + SealBytes;
         return _pool.Take(needed <= _segmentBytes ? _segmentBytes : (needed + 4095) / 4096 * 4096);
     }
 

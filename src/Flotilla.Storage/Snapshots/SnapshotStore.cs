@@ -113,7 +113,7 @@ public sealed class SnapshotStore
         ArgumentOutOfRangeException.ThrowIfZero(index.Value, nameof(index));
         var draft = new SnapshotInfo(group, index, term, NextId(), 0);
         var name = draft.FileName + SnapshotCatalog.UnfinishedExtension;
-        return new SnapshotWriter(this, draft, name, OpenNew(name, roomBytes: 0));
+        return new SnapshotWriter(this, draft, name, OpenNew(name, spaceBytes: 0));
     }
 
     /// <summary>
@@ -349,18 +349,18 @@ public sealed class SnapshotStore
         }
     }
 
-    private IDiskFile OpenNew(string name, long roomBytes)
+    private IDiskFile OpenNew(string name, long spaceBytes)
     {
         _leftovers.Keep(name);
         var file = _disk.Open(name);
         try
         {
-            if (roomBytes > _disk.FreeBytes)
+            if (spaceBytes > _disk.FreeBytes)
             {
-                throw new IOException($"No room for {roomBytes} bytes at {_disk.PathOf(name)}: {_disk.FreeBytes} are free.");
+                throw new IOException($"No room for {spaceBytes} bytes at {_disk.PathOf(name)}: {_disk.FreeBytes} are free.");
             }
 
-            file.Preallocate(roomBytes);
+            file.Preallocate(spaceBytes);
             return file;
         }
         catch (IOException)

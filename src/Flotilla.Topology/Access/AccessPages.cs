@@ -155,8 +155,8 @@ public sealed class AccessPages
     /// <summary>The first pages that fit into one change.</summary>
     public static IReadOnlyList<AccessPage> Part(IEnumerable<AccessPage> pages)
     {
-        var room = MaxChangeBytes - 16;
-        return [.. pages.TakeWhile(page => (room -= page.Content.Length + 16) >= 0)];
+        var space = MaxChangeBytes - 16;
+        return [.. pages.TakeWhile(page => (space -= page.Content.Length + 16) >= 0)];
     }
 
     /// <summary>Whether a document names its pages. Otherwise it is the content of page 0, as earlier releases read it.</summary>

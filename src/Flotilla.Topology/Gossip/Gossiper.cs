@@ -238,7 +238,7 @@ public sealed class Gossiper
                 gossiper.Table.AddItemsOf(bucket, digest.Bits, items);
                 foreach (var item in items)
                 {
-                    if (!chunk.HasRoomFor(item))
+                    if (!chunk.HasSpaceFor(item))
                     {
                         SendDifference();
                     }
@@ -289,7 +289,7 @@ public sealed class Gossiper
                     break;
                 }
 
-                if (!chunk.HasRoomFor(item))
+                if (!chunk.HasSpaceFor(item))
                 {
                     SendNews();
                 }
@@ -337,7 +337,7 @@ public sealed class Gossiper
 
         public List<ushort> Buckets { get; } = [];
 
-        public bool HasRoomFor(GossipItem item) => Items.Count == 0 || _bytes + GossipCodec.LengthOf(item) <= maxBytes;
+        public bool HasSpaceFor(GossipItem item) => Items.Count == 0 || _bytes + GossipCodec.LengthOf(item) <= maxBytes;
 
         /// <summary>Adds an item and returns its size in bytes.</summary>
         public int Add(GossipItem item)

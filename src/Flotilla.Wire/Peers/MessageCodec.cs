@@ -49,7 +49,7 @@ internal static class MessageCodec
                     ConflictTerm = m.ConflictTerm.Value,
                     RejectedIndex = m.RejectedIndex.Value,
                     Round = m.Round,
-                    NoRoom = m.NoRoom,
+                    NoSpace = m.NoSpace,
                 };
                 break;
             case InstallSnapshot m:
@@ -120,7 +120,7 @@ internal static class MessageCodec
         {
             // A leader gets one for each round of reads, so it is made without the copy below.
             return new(group, new AppendEntriesReply(
-                term, r.Success, new(r.MatchIndex), new(r.ConflictIndex), new(r.ConflictTerm), new(r.RejectedIndex), r.Round, r.NoRoom)
+                term, r.Success, new(r.MatchIndex), new(r.ConflictIndex), new(r.ConflictTerm), new(r.RejectedIndex), r.Round, r.NoSpace)
             { Promise = promise, Registers = proto.Registers, Checksum = checksum, Comparison = comparison, Lease = new(proto.Lease) });
         }
 

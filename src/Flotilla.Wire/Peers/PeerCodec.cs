@@ -40,7 +40,7 @@ public static class PeerCodec
         proto.ClusterId = frame.ClusterId;
         proto.MemoryPercent = frame.MemoryPercent;
         proto.MemoryBudget = frame.MemoryBudget;
-        proto.DiskRoom = frame.DiskRoom;
+        proto.DiskSpace = frame.DiskSpace;
         proto.LoopLagMs = frame.LoopLagMs;
         proto.Ping = frame.Ping;
         proto.Pong = frame.Pong;
@@ -130,7 +130,7 @@ public static class PeerCodec
         into.ClusterId = proto.ClusterId;
         into.MemoryPercent = proto.MemoryPercent;
         into.MemoryBudget = proto.MemoryBudget;
-        into.DiskRoom = proto.DiskRoom;
+        into.DiskSpace = proto.DiskSpace;
         into.LoopLagMs = proto.LoopLagMs;
         into.Ping = proto.Ping;
         into.Pong = proto.Pong;

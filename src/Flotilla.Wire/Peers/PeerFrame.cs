@@ -81,7 +81,7 @@ public sealed class PeerFrame
     public ulong MemoryBudget { get; set; }
 
     /// <summary>Likewise, by how many bytes the records on its disk may grow.</summary>
-    public ulong DiskRoom { get; set; }
+    public ulong DiskSpace { get; set; }
 
     /// <summary>How late the sender's loops react, in milliseconds; 1 for not at all, and 0 if the frame doesn't say.</summary>
     public uint LoopLagMs { get; set; }
@@ -135,7 +135,7 @@ public sealed class PeerFrame
         Publications.Clear();
         MemoryPercent = 0;
         MemoryBudget = 0;
-        DiskRoom = 0;
+        DiskSpace = 0;
         LoopLagMs = 0;
         ReportFrom = 0;
         Report = null;

@@ -28,10 +28,10 @@ internal struct ByteQueue
     public readonly ReadOnlyMemory<byte> Memory => _array.AsMemory(_start, _end - _start);
 
     /// <summary>The room behind the bytes, valid until the next change. <see cref="Reserve"/> enlarges it.</summary>
-    public readonly Span<byte> Room => _array.AsSpan(_end);
+    public readonly Span<byte> FreeSpace => _array.AsSpan(_end);
 
     /// <summary>The same as memory.</summary>
-    public readonly Memory<byte> RoomMemory => _array.AsMemory(_end);
+    public readonly Memory<byte> FreeMemory => _array.AsMemory(_end);
 
     /// <summary>Makes room for at least so many bytes.</summary>
     public void Reserve(int bytes)
@@ -45,7 +45,7 @@ internal struct ByteQueue
     /// <summary>Adds the first bytes of the room.</summary>
     public void Add(int bytes)
     {
-        ArgumentOutOfRangeException.ThrowIfGreaterThan((uint)bytes, (uint)Room.Length, nameof(bytes));
+        ArgumentOutOfRangeException.ThrowIfGreaterThan((uint)bytes, (uint)FreeSpace.Length, nameof(bytes));
         _end += bytes;
     }
 

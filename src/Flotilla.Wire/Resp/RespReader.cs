@@ -1,7 +1,7 @@
 namespace Flotilla.Wire.Resp;
 
 /// <summary>
-/// Reads the commands of one Redis client from the bytes that arrive: receive into <see cref="Room"/>, say with <see cref="Took"/>
+/// Reads the commands of one Redis client from the bytes that arrive: receive into <see cref="FreeSpace"/>, say with <see cref="Took"/>
 /// how many there were, and call <see cref="TryRead"/> until it returns false. Then look at <see cref="Error"/>. Looks at each byte
 /// once, and allocates nothing for bytes that were only announced. Between commands it holds no buffer. Not thread-safe.
 /// </summary>
@@ -46,11 +46,11 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     public int Waiting => _received.Length;
 
     /// <summary>Where to put the next bytes: room for at least <paramref name="hint"/>, valid until the next call.</summary>
-    public Memory<byte> Room(int hint)
+    public Memory<byte> FreeSpace(int hint)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(hint);
         _received.Reserve(hint);
-        return _received.RoomMemory;
+        return _received.FreeMemory;
     }
 
     /// <summary>Says how many bytes were put into the room. After an error they are dropped.</summary>

@@ -26,7 +26,7 @@ public sealed class RespReplyReader : IDisposable
     public static IReadOnlyList<RespReply> ReadAll(ReadOnlySpan<byte> bytes)
     {
         using var reader = new RespReplyReader();
-        bytes.CopyTo(reader.Room(bytes.Length + 1).Span);
+        bytes.CopyTo(reader.FreeSpace(bytes.Length + 1).Span);
         reader.Took(bytes.Length);
         var replies = new List<RespReply>();
         while (reader.TryRead(out var reply))
@@ -38,11 +38,11 @@ public sealed class RespReplyReader : IDisposable
     }
 
     /// <summary>Where to put the next bytes: room for at least <paramref name="hint"/>, valid until the next call.</summary>
-    public Memory<byte> Room(int hint)
+    public Memory<byte> FreeSpace(int hint)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(hint);
         _received.Reserve(hint);
-        return _received.RoomMemory;
+        return _received.FreeMemory;
     }
 
     /// <summary>Says how many bytes were put into the room.</summary>

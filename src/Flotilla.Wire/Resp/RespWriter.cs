@@ -41,7 +41,7 @@ public sealed class RespWriter : IDisposable
     public void WriteSimpleString(ReadOnlySpan<byte> text)
     {
         _unsent.Reserve(text.Length + 3);
-        text.CopyTo(_unsent.Room[1..]);
+        text.CopyTo(_unsent.FreeSpace[1..]);
         EndLine('+', text.Length);
     }
 
@@ -50,7 +50,7 @@ public sealed class RespWriter : IDisposable
     {
         text = OnError?.Invoke(text) ?? text;
         _unsent.Reserve(Encoding.UTF8.GetMaxByteCount(text.Length) + 3);
-        EndLine('-', Encoding.UTF8.GetBytes(text, _unsent.Room[1..]));
+        EndLine('-', Encoding.UTF8.GetBytes(text, _unsent.FreeSpace[1..]));
     }
 
     /// <summary>Writes an integer.</summary>
@@ -71,7 +71,7 @@ public sealed class RespWriter : IDisposable
         var length = Encoding.UTF8.GetByteCount(value);
         _unsent.Reserve(checked(length + MaxHeadBytes + 2));
         WriteHead('$', length);
-        _unsent.Add(Encoding.UTF8.GetBytes(value, _unsent.Room));
+        _unsent.Add(Encoding.UTF8.GetBytes(value, _unsent.FreeSpace));
         WriteRaw("\r\n"u8);
     }
 
@@ -187,11 +187,11 @@ public sealed class RespWriter : IDisposable
     private void WriteHead(char kind, long number)
     {
         _unsent.Reserve(MaxHeadBytes);
-        var room = _unsent.Room;
-        room[0] = (byte)kind;
-        _ = Utf8Formatter.TryFormat(number, room[1..], out var digits);
-        room[digits + 1] = (byte)'\r';
-        room[digits + 2] = (byte)'\n';
+        var space = _unsent.FreeSpace;
+        space[0] = (byte)kind;
+        _ = Utf8Formatter.TryFormat(number, space[1..], out var digits);
+        space[digits + 1] = (byte)'\r';
+        space[digits + 2] = (byte)'\n';
         _unsent.Add(digits + 3);
     }
 
@@ -205,27 +205,27 @@ public sealed class RespWriter : IDisposable
         }
 
         _unsent.Reserve(text.Length + 3);
-        text.CopyTo(_unsent.Room[1..]);
+        text.CopyTo(_unsent.FreeSpace[1..]);
         EndLine(kind, text.Length);
     }
 
     /// <summary>Completes a line whose text is already in the room, behind one byte for its type.</summary>
     private void EndLine(char kind, int length)
     {
-        var room = _unsent.Room;
-        room[0] = (byte)kind;
-        var text = room.Slice(1, length);
+        var space = _unsent.FreeSpace;
+        space[0] = (byte)kind;
+        var text = space.Slice(1, length);
         text.Replace((byte)'\r', (byte)' ');
         text.Replace((byte)'\n', (byte)' ');
-        room[length + 1] = (byte)'\r';
-        room[length + 2] = (byte)'\n';
+        space[length + 1] = (byte)'\r';
+        space[length + 2] = (byte)'\n';
         _unsent.Add(length + 3);
     }
 
     private void WriteRaw(ReadOnlySpan<byte> bytes)
     {
         _unsent.Reserve(bytes.Length);
-        bytes.CopyTo(_unsent.Room);
+        bytes.CopyTo(_unsent.FreeSpace);
         _unsent.Add(bytes.Length);
     }
 }

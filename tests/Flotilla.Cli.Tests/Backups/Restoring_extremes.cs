@@ -105,7 +105,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
     [InlineData("n1 n2 n3", 0, 25_000, "n1 needs at least.*\n.*1 of 3 records")]
     [InlineData("n1", 0, 31_000, "right to write it\n.*1 of 3 records")]
     [InlineData("n1", 30_000, 1000, "right to write it\n.*1 of 3 records")]
-    public async Task A_backup_is_refused_for_its_size_only_if_no_majority_can_hold_it(string voters, int onDisk, int room, string said)
+    public async Task A_backup_is_refused_for_its_size_only_if_no_majority_can_hold_it(string voters, int onDisk, int space, string said)
     {
         await StartAsync();
         await DoAsync($"MSET mine/a {Text(10_000)} other {Text(10_000)}", $"RPUSH mine/list {Text(10_000)} {Text(10_000)}");
@@ -116,7 +116,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
         Assert.NotNull(status.Memory?.Storage);
 
         await using var server = await ScriptedServer.StartAsync();
-        server.Raft = status with { Memory = new(0, 0) { Storage = new(onDisk, room, 0, 0, 0, 0) } };
+        server.Raft = status with { Memory = new(0, 0) { Storage = new(onDisk, space, 0, 0, 0, 0) } };
         var shard = config.Shards[0] with { Voters = voters.Split(' ') };
         server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [shard])
         {
@@ -131,7 +131,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
     [InlineData(49, 10_000, 10_000, "--max-key of the nodes is 49")]
     [InlineData(50, 9999, 10_000, "--max-value of the nodes is 9999")]
     [InlineData(50, 10_000, 9999, "n1 needs at least 10,000 bytes")]
-    public async Task A_backup_of_strings_is_refused_for_each_limit_alone(int maxKeyBytes, int maxValueBytes, int room, string said)
+    public async Task A_backup_of_strings_is_refused_for_each_limit_alone(int maxKeyBytes, int maxValueBytes, int space, string said)
     {
         await StartAsync();
         await DoAsync($"SET {Text(50)} {Text(10_000)}", "SET passing 1 EX 600");
@@ -145,7 +145,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
         {
             MaxKeyBytes = maxKeyBytes,
             MaxValueBytes = maxValueBytes,
-            Memory = new(0, 0) { Storage = new(0, room, 0, 0, 0, 0) },
+            Memory = new(0, 0) { Storage = new(0, space, 0, 0, 0, 0) },
         };
         server.Config = new([new("n1", server.Address.ToString(), null, null, true)], [config.Shards[0] with { Voters = ["n1"] }]);
         var refused = await Terminal.RunAsync(["restore", _file], server.Env);

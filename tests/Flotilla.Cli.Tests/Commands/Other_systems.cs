@@ -44,5 +44,5 @@ public sealed class Other_systems
     [InlineData(0x80070027, true)]
     [InlineData(0x80070017, false)]
     public void A_full_disk_of_Windows_is_no_broken_disk(uint code, bool isFull) =>
-        Assert.Equal(isFull, NoRoom.IsLackOfSpace(new IOException("", unchecked((int)code))));
+        Assert.Equal(isFull, NoSpace.IsLackOfSpace(new IOException("", unchecked((int)code))));
 }

@@ -82,7 +82,7 @@ public sealed class DiskWatchTests
         await using var watch = Watch(() => free);
         Start(watch);
         Assert.Equal((true, false), (watch.IsLow, watch.IsFull));
-        Assert.Equal((true, false), (watch.HasRoomFor(10), watch.HasRoomFor(11)));
+        Assert.Equal((true, false), (watch.HasSpaceFor(10), watch.HasSpaceFor(11)));
         Assert.DoesNotContain("does not follow", watch.Refusal, StringComparison.Ordinal);
         free = 49;
         await Claim.WithinAsync(0.11, () => watch.IsFull, "the disk is full");

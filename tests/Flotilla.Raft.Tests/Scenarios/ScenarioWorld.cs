@@ -228,10 +228,10 @@ internal sealed class ScenarioWorld : StoryWorld
                 At(words[1]).Raft!.Chain = [.. words[2..].Select(word => new NodeId(word))];
                 break;
             case "full":
-                At(words[1]).Raft!.HasNoRoom = true;
+                At(words[1]).Raft!.HasNoSpace = true;
                 break;
             case "emptied":
-                At(words[1]).Raft!.HasNoRoom = false;
+                At(words[1]).Raft!.HasNoSpace = false;
                 break;
             case "reluctant":
                 At(words[1]).Raft!.AvoidsLeadership = true;

@@ -38,7 +38,7 @@ internal static class Text
         RegisterAnswer.Named a => $"Named {Of(a.Name.Version)}",
         RegisterAnswer.Found a => $"Found {Of(a.Item)}",
         RegisterAnswer.Page a => $"Page {Of(a.Items)}{(a.More ? " more" : "")}",
-        RegisterAnswer.NoRoom a => $"NoRoom at {string.Join(' ', a.Full)}",
+        RegisterAnswer.NoSpace a => $"NoSpace at {string.Join(' ', a.Full)}",
         RegisterAnswer.Indeterminate a => $"Indeterminate {Of(a.Name.Version)}",
         _ => answer.GetType().Name,
     };
@@ -46,7 +46,7 @@ internal static class Text
     public static string Of(RegisterMessage message) => $"{message.GetType().Name} {message.Epoch} " + (message switch
     {
         Query m => $"{m.Question} {Of(m.Key)}{(m.WantsItem ? $" above {Of(m.Above)}" : "")}",
-        QueryReply m => $"{m.Question} {Of(m.Stamp)}{(m.Item is { } item ? $" {Of(item)}" : "")}{(m.NoRoom ? " no room" : "")}",
+        QueryReply m => $"{m.Question} {Of(m.Stamp)}{(m.Item is { } item ? $" {Of(item)}" : "")}{(m.NoSpace ? " no room" : "")}",
         Store m => $"{m.Question} {Of(m.Item)}{(m.ForRead ? " for a read" : "")}",
         Stored m => $"{m.Question}",
         Spread m => $"{m.Question} {Of(m.Items)}",

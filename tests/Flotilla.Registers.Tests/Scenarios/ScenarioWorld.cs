@@ -109,7 +109,7 @@ internal sealed class ScenarioWorld : StoryWorld
                 Array.ForEach(_hosts, host => host.Replica!.Overfull = overfull);
                 break;
             case "full" or "room":
-                Of(words[0]).Replica!.HasNoRoom = verb == "full";
+                Of(words[0]).Replica!.HasNoSpace = verb == "full";
                 break;
             case "checkpoint":
                 Of(words[0]).Checkpoint();

@@ -193,6 +193,22 @@ public sealed class OperationTests
     }
 
     [SimulatedFact]
+    public async Task The_outcomes_of_calls_keep_their_released_labels()
+    {
+        string[] released =
+        [
+            "Ok", "NotFound", "VersionMismatch", "BadRequest", "NotLeader", "NotOwner", "Overloaded", "NoQuorum", "Indeterminate",
+            "SlotMoving", "TooLarge", "SessionExpired", "KeyReused", "KeyExpired", "ReplicaUnavailable", "CrossShard", "InOtherMode",
+            "UnsupportedInMode", "NoRoom", "NeedsUpgrade", "Forbidden", "Internal", "Locked",
+        ];
+        await using var door = await HttpFixture.StartAsync();
+
+        var text = (await door.GetAsync("/metrics")).Text;
+
+        Assert.All(released, outcome => Assert.Contains($"kind=\"write\",outcome=\"{outcome}\"", text, StringComparison.Ordinal));
+    }
+
+    [SimulatedFact]
     public async Task A_process_without_a_replica_reports_a_shard_whose_voters_are_all_down()
     {
         await using var door = await HttpFixture.StartAsync();

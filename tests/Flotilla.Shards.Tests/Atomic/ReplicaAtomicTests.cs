@@ -112,7 +112,7 @@ public sealed class ReplicaAtomicTests
         var fleet = Raised();
         var leader = fleet.Leader;
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Transfer.Under("id"))).Code);
-        leader.Replica!.Room.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
+        leader.Replica!.Capacity.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(leader, Transfer)).Code);
         var growing = Command.Atomic([Command.Delete(B("{a}1")), Command.Increment(B("{a}3"), 1)]);
         Assert.Equal(ResultCode.Overloaded, fleet.Result(fleet.Execute(leader, growing)).Code);

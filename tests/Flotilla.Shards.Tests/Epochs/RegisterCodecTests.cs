@@ -43,7 +43,7 @@ public sealed class RegisterCodecTests
             new MergeReply(Epoch, Question, [Lapsed, Gone], IsLast: true),
             new RangeQuery(Epoch, Question, "k"u8.ToArray(), "j"u8.ToArray(), Limit: 300),
             new RangeReply(Epoch, Question, [Value, Gone], IsLast: false),
-            new QueryReply(Epoch, Question, Plain, null, NoRoom: true),
+            new QueryReply(Epoch, Question, Plain, null, NoSpace: true),
             new Store(Epoch, Question, Value, ForRead: true),
             new MergeQuery(Epoch, Question, "k"u8.ToArray(), new StretchDigests("m"u8.ToArray(), sums)),
         ];

@@ -79,16 +79,16 @@ public sealed class MovePlanTests
         var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
         var ring = new Ring([new ShardId(2)]);
         int Moves(int fits) =>
-            MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, ring, _ => new GroupId(9), Limits with { Room = _ => fits })
+            MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, ring, _ => new GroupId(9), Limits with { FreeSpace = _ => fits })
                 .OfType<ShardLogEntry.Begin>().Sum(static begin => begin.Slots.Count);
         Assert.Equal((300, 299, 18, 0, 0), (Moves(1000), Moves(299), Moves(18), Moves(17), Moves(0)));
     }
 
     [Theory, InlineData(100_000, Slot.Count), InlineData(4000, 1000), InlineData(400, 300), InlineData(200, 200)]
-    public void A_move_takes_more_slots_only_within_its_share_of_the_room(int room, int slots)
+    public void A_move_takes_more_slots_only_within_its_share_of_the_room(int space, int slots)
     {
         var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
-        var limits = Limits with { Room = _ => room, ShareForMore = 0.25 };
+        var limits = Limits with { FreeSpace = _ => space, ShareForMore = 0.25 };
         var steps = MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, new Ring([new ShardId(2)]), _ => new GroupId(9), limits);
         Assert.Equal(slots, Assert.IsType<ShardLogEntry.Begin>(Assert.Single(steps)).Slots.Count);
     }
@@ -111,10 +111,10 @@ public sealed class MovePlanTests
     }
 
     [Theory, InlineData(999, false, 300), InlineData(1100, true, 101)]
-    public void A_large_slot_moves_only_where_it_fits_and_holds_up_no_others(int room, bool moves, int slots)
+    public void A_large_slot_moves_only_where_it_fits_and_holds_up_no_others(int space, bool moves, int slots)
     {
         var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
-        var limits = Limits with { Room = _ => room, BytesOf = static slot => slot.Value == 0 ? 1000 : 1 };
+        var limits = Limits with { FreeSpace = _ => space, BytesOf = static slot => slot.Value == 0 ? 1000 : 1 };
         var begin = Assert.IsType<ShardLogEntry.Begin>(Assert.Single(
             MovePlan.Next(shard.Machine.Ownership, shard.Id, shard.Group, new Ring([new ShardId(2)]), _ => new GroupId(9), limits)));
         Assert.Equal((moves, slots), (begin.Slots.Slots.Contains(new Slot(0)), begin.Slots.Count));

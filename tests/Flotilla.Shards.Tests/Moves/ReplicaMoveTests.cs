@@ -107,13 +107,13 @@ public sealed class ReplicaMoveTests
         Together(100);
         Begin(SlotSet.All);
         Until(() => _target.Leader.Replica!.Records.Count > 0);
-        _target.Leader.Replica!.Room.Memory = MemoryLevels.None.After([(_target.Nodes[0].Id, 97)]);
+        _target.Leader.Replica!.Capacity.Memory = MemoryLevels.None.After([(_target.Nodes[0].Id, 97)]);
         Until(() => _source.Leader.Replica!.Ownership.IsSettled);
         Begin(SlotSet.All);
         Together(3000);
         Assert.Equal((0, 0), (_target.Leader.Replica.Ownership.Slots.Count, _target.Leader.Replica.Records.Count));
         Assert.Equal(ResultCode.Ok, _source.Result(_source.Get(_source.Leader, "key-7")).Code);
-        _target.Leader.Replica.Room.Memory = MemoryLevels.None;
+        _target.Leader.Replica.Capacity.Memory = MemoryLevels.None;
         Until(() =>
         {
             if (_source.Leader.Replica!.Ownership.IsSettled && _source.Leader.Replica.Ownership.Slots.Count > 0)

@@ -51,7 +51,7 @@ public sealed class PlacementRuleTests
     public void A_node_gets_only_what_fits_and_relieves_a_crowded_one_only_with_room_to_spare()
     {
         var nodes = Nodes("a1 a2 a3 a4");
-        Assert.Null(Next(Shard(1, "a1 a2") with { Bytes = 100 }, [.. nodes.Select(static node => node with { Room = 99 })]));
+        Assert.Null(Next(Shard(1, "a1 a2") with { Bytes = 100 }, [.. nodes.Select(static node => node with { UsableSpace = 99 })]));
         var shard = Shard(1, "a1 a2 a3") with { Bytes = 100 };
         nodes[0] = nodes[0] with { IsCrowded = true };
         Assert.Equal("Crowded: a4 for a1", Next(shard, nodes));

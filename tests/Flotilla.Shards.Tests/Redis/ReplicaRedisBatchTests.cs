@@ -93,7 +93,7 @@ public sealed class ReplicaRedisBatchTests
         var leader = fleet.Leader;
         var known = Batch("INCR {a}1", "HSET {a}h f v g w").Under("id");
         Assert.Equal(":1 :2", Replies(fleet.Result(fleet.Execute(leader, known))));
-        leader.Replica!.Room.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
+        leader.Replica!.Capacity.Memory = MemoryLevels.None.After([(fleet.Nodes[0].Id, 99)]);
         Assert.Equal(ResultCode.Overloaded, fleet.Result(fleet.Execute(leader, Batch("DEL {a}1", "APPEND {a}1 x"))).Code);
         Assert.Equal(":1 :1 :1", Replies(fleet.Result(fleet.Execute(leader, Batch("HDEL {a}h f", "EXPIRE {a}h 10", "DEL {a}1")))));
         Assert.Equal(":1 :2", Replies(fleet.Result(fleet.Execute(leader, known))));

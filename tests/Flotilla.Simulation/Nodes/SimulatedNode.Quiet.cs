@@ -71,7 +71,7 @@ public sealed partial class SimulatedNode
 
     private void BeforeStep(HostedReplica hosted)
     {
-        hosted.Replica.Room.Memory = Memory;
+        hosted.Replica.Capacity.Memory = Memory;
         hosted.Replica.Raft.LoopLag = _allLate;
         hosted.Replica.Clocks.Peers = _measuredClocks.At(this, _world);
         if (_quiet?.LastHeard(hosted) is { } at)

@@ -280,7 +280,7 @@ public sealed partial class SimulatedNode
     {
         foreach (var hosted in Replicas)
         {
-            Post(hosted, (replica, _) => replica.Raft.AvoidsLeadership = replica.HasNoRoom = full);
+            Post(hosted, (replica, _) => replica.Raft.AvoidsLeadership = replica.HasNoSpace = full);
         }
     }
 

@@ -146,7 +146,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
                 checkpoints.WriteNext();
                 return true;
             }
-            catch (IOException e) when (NoRoom.IsCauseOf(e))
+            catch (IOException e) when (NoSpace.IsCauseOf(e))
             {
                 return false;
             }
@@ -170,7 +170,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         disk.Compact([], [], CancellationToken.None);
         Assert.InRange(disk.Bytes, 16_000_000, 17_000_000);
 
-        await CommitOnceThereIsRoomAsync(disk, static batch => batch.DeleteRange([0], [20]));
+        await CommitOnceThereIsSpaceAsync(disk, static batch => batch.DeleteRange([0], [20]));
         disk.Compact([], [], CancellationToken.None);
         Assert.InRange(disk.Bytes, 8_000_000, 9_000_000);
     }
@@ -186,7 +186,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         for (var file = 0; file < 10; file++)
         {
             var keys = Enumerable.Range(0, 20).Select(key => new[] { (byte)key, (byte)file }).ToList();
-            await CommitOnceThereIsRoomAsync(disk, batch => keys.ForEach(key => batch.Put(key, value)));
+            await CommitOnceThereIsSpaceAsync(disk, batch => keys.ForEach(key => batch.Put(key, value)));
         }
 
         await Eventually.IsTrueAsync(() => disk.MergeFailure is not null, "a merge has filled the disk");
@@ -194,7 +194,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         for (var file = 0; file < 50; file++)
         {
             backlogs.Add(disk.Backlog);
-            await CommitOnceThereIsRoomAsync(disk, static batch => batch.Put([1, 1], [1]));
+            await CommitOnceThereIsSpaceAsync(disk, static batch => batch.Put([1, 1], [1]));
         }
 
         Assert.Equal([MergeBacklog.Usual, MergeBacklog.High, MergeBacklog.Full], backlogs.Distinct());
@@ -287,7 +287,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         }
     }
 
-    private static async Task CommitOnceThereIsRoomAsync(RocksDisk disk, Action<IDiskBatch> write)
+    private static async Task CommitOnceThereIsSpaceAsync(RocksDisk disk, Action<IDiskBatch> write)
     {
         await Eventually.IsTrueAsync(Commits, "the failed merge has deleted its files");
 
@@ -298,7 +298,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
                 disk.Commit(write);
                 return true;
             }
-            catch (IOException e) when (NoRoom.IsCauseOf(e))
+            catch (IOException e) when (NoSpace.IsCauseOf(e))
             {
                 return false;
             }

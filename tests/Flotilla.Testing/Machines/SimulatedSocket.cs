@@ -19,7 +19,7 @@ internal sealed class SimulatedSocket : TcpSocket
     private int _unread;
     private bool _isTransmitting;
     private bool _hasSent;
-    private bool _awaitsRoom;
+    private bool _awaitsSpace;
     private bool _hasEnded;
     private bool _hasEndedWriting;
     private bool _isReset;
@@ -79,7 +79,7 @@ internal sealed class SimulatedSocket : TcpSocket
     public override int Send(ReadOnlySpan<byte> bytes, out SocketError failure)
     {
         var count = Math.Min(bytes.Length, WindowBytes - _unread);
-        _awaitsRoom = count < bytes.Length;
+        _awaitsSpace = count < bytes.Length;
         failure = _isReset || _hasEndedWriting ? SocketError.ConnectionReset : count == 0 ? SocketError.WouldBlock : SocketError.Success;
         if (failure != SocketError.Success)
         {
@@ -207,9 +207,9 @@ internal sealed class SimulatedSocket : TcpSocket
         }
 
         Peer._unread -= count;
-        if (count > 0 && Peer._awaitsRoom)
+        if (count > 0 && Peer._awaitsSpace)
         {
-            Peer._awaitsRoom = false;
+            Peer._awaitsSpace = false;
             Peer.Notify(SocketEvents.Writable);
         }
     }

@@ -31,7 +31,7 @@ internal static class FrameText
         Append(text, frame.MemoryPercent);
         Append(text, frame.LoopLagMs);
         Append(text, frame.MemoryBudget);
-        Append(text, frame.DiskRoom);
+        Append(text, frame.DiskSpace);
         Append(text, frame.ReportFrom);
         Append(text, frame.Report);
         return text.ToString();

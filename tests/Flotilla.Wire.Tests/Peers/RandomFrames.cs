@@ -113,7 +113,7 @@ internal sealed class RandomFrames(int seed)
         MemoryCache = _random.NextInt64(1L << 50),
         Unwritten = _random.NextInt64(1L << 50),
         RecordsOnDisk = _random.NextInt64(1L << 50),
-        Room = _random.NextInt64(1L << 50),
+        UsableSpace = _random.NextInt64(1L << 50),
         CacheHits = _random.NextInt64(1L << 50),
         CacheMisses = _random.NextInt64(1L << 50),
     };

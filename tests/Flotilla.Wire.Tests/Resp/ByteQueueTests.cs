@@ -12,10 +12,10 @@ public sealed class ByteQueueTests
         var queue = default(ByteQueue);
         for (var i = 0; i < 100_000; i++)
         {
-            var room = queue.Room.Length;
+            var space = queue.FreeSpace.Length;
             queue.Reserve(sizeof(int));
-            Assert.True(queue.Room.Length == room || queue.Room.Length >= queue.Length);
-            BinaryPrimitives.WriteInt32LittleEndian(queue.Room, i);
+            Assert.True(queue.FreeSpace.Length == space || queue.FreeSpace.Length >= queue.Length);
+            BinaryPrimitives.WriteInt32LittleEndian(queue.FreeSpace, i);
             queue.Add(sizeof(int));
             if (i >= waiting)
             {
@@ -24,7 +24,7 @@ public sealed class ByteQueueTests
             }
         }
 
-        Assert.InRange(queue.Room.Length, 0, 4 * waiting * sizeof(int));
+        Assert.InRange(queue.FreeSpace.Length, 0, 4 * waiting * sizeof(int));
         queue.Clear();
     }
 
@@ -33,14 +33,14 @@ public sealed class ByteQueueTests
     {
         var queue = default(ByteQueue);
         queue.Reserve(1 << 20);
-        queue.Room[5] = 7;
+        queue.FreeSpace[5] = 7;
         queue.Add(6);
         queue.Remove(5);
         queue.Trim();
         Assert.Equal([7], queue.Bytes.ToArray());
-        Assert.InRange(queue.Room.Length, 0, 1024);
+        Assert.InRange(queue.FreeSpace.Length, 0, 1024);
         queue.Remove(1);
         queue.Trim();
-        Assert.Equal(0, queue.Room.Length);
+        Assert.Equal(0, queue.FreeSpace.Length);
     }
 }

@@ -99,7 +99,7 @@ public sealed class RespReaderPropertyTests
 
     private static int Put(RespReader reader, ReadOnlySpan<byte> bytes)
     {
-        bytes.CopyTo(reader.Room(bytes.Length).Span);
+        bytes.CopyTo(reader.FreeSpace(bytes.Length).Span);
         reader.Took(bytes.Length);
         return bytes.Length;
     }

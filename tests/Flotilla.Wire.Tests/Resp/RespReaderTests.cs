@@ -17,7 +17,7 @@ public sealed class RespReaderTests
             using var reader = new RespReader(new RespLimits());
             for (var i = 0; i < bytes.Length; i++)
             {
-                reader.Room(1).Span[0] = bytes[i];
+                reader.FreeSpace(1).Span[0] = bytes[i];
                 reader.Took(1);
                 Assert.Equal(i + 1 == bytes.Length, reader.TryRead(out var command));
                 if (i + 1 == cut)
@@ -153,14 +153,14 @@ public sealed class RespReaderTests
         RespCommand command = default;
         for (var i = 0; i < bytes.Length; i++)
         {
-            reader.Room(1).Span[0] = bytes[i];
+            reader.FreeSpace(1).Span[0] = bytes[i];
             reader.Took(1);
             Assert.True(reader.TryRead(out command) == (i == bytes.Length - 1));
         }
 
         Assert.Equal(value.Length, command[2].Length);
         Assert.False(reader.TryRead(out _));
-        Assert.InRange(reader.Room(1).Length, 1, 1024); // The large buffer is gone.
+        Assert.InRange(reader.FreeSpace(1).Length, 1, 1024); // The large buffer is gone.
     }
 
     [Fact]
@@ -212,7 +212,7 @@ public sealed class RespReaderTests
 
     private static void Put(RespReader reader, string bytes)
     {
-        var room = reader.Room(Math.Max(1, bytes.Length));
-        reader.Took(Encoding.Latin1.GetBytes(bytes, room.Span));
+        var space = reader.FreeSpace(Math.Max(1, bytes.Length));
+        reader.Took(Encoding.Latin1.GetBytes(bytes, space.Span));
     }
 }

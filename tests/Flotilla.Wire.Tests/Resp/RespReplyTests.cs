@@ -174,7 +174,7 @@ public sealed class RespReplyTests
 
     private static void Put(RespReplyReader reader, ReadOnlySpan<byte> bytes)
     {
-        bytes.CopyTo(reader.Room(bytes.Length).Span);
+        bytes.CopyTo(reader.FreeSpace(bytes.Length).Span);
         reader.Took(bytes.Length);
     }
 }

@@ -71,9 +71,9 @@ public abstract class PollerTests(string? poller) : IDisposable
         var (server, client) = Connect();
         client.Shutdown(SocketShutdown.Send);
         await EventAsync(SocketEvents.Ended);
-        var room = EventAsync(SocketEvents.Writable);
+        var space = EventAsync(SocketEvents.Writable);
         Receive(client, Fill(server));
-        await room;
+        await space;
     }
 
     [Fact]

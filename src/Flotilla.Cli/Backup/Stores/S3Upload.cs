@@ -37,15 +37,15 @@ internal sealed class S3Upload(
     /// <inheritdoc/>
     public async ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
     {
-        while (PartBytes - (int)_filling.Length is var room && bytes.Length > room)
+        while (PartBytes - (int)_filling.Length is var space && bytes.Length > space)
         {
             if (_number == MaxParts)
             {
                 throw new StoreException($"{key} needs over {MaxParts:N0} parts of {PartBytes >> 20} MiB: give a larger --s3-part-size");
             }
 
-            await _filling.WriteAsync(bytes[..room], stop);
-            bytes = bytes[room..];
+            await _filling.WriteAsync(bytes[..space], stop);
+            bytes = bytes[space..];
             await BeginPartAsync(stop);
         }
 

@@ -191,16 +191,16 @@ internal sealed partial class PendingWrites(
         }
 
         var isTag = backplane.IsTag(key);
-        var hasRoom = isTag || backplane.Copies.NowMs >= Volatile.Read(ref _fullUntilMs);
+        var hasCapacity = isTag || backplane.Copies.NowMs >= Volatile.Read(ref _fullUntilMs);
         var leftMs = write.EndsAtMs - backplane.Copies.NowMs ?? double.MaxValue;
         try
         {
-            var isStored = hasRoom && leftMs >= 1 && write.Value is { } value
+            var isStored = hasCapacity && leftMs >= 1 && write.Value is { } value
                 && await TryStoreAsync(key, value, FlotillaCache.Life(leftMs), cancel);
             if (!isStored && !isTag)
             {
                 backplane.Copies.Doubt(key); // This process does not hear its own announcement.
-                await backplane.DeleteAsync(key, announces: write.Origin == WriteOrigin.Change && hasRoom, cancel);
+                await backplane.DeleteAsync(key, announces: write.Origin == WriteOrigin.Change && hasCapacity, cancel);
             }
         }
         catch (FlotillaException refusal) when (refusal.Code is "too_large" or "overloaded" && !isTag)

@@ -362,11 +362,11 @@ internal sealed class ChangeServer(
                 adoption?.Detail ?? $"node {id} can't be reached, and its RPC address is not known: give it");
         }
 
-        if (MemoryWatch.BytesOf(local.View) is var bytes && replicas.Memory.RoomAt(id) is var room && bytes > room)
+        if (MemoryWatch.BytesOf(local.View) is var bytes && replicas.Memory.FreeSpaceAt(id) is var space && bytes > space)
         {
             return (
                 new ChangeReply(ChangeCode.Refused, known),
-                $"it takes {bytes >> 20} MiB, and {id} has room for {room >> 20} MiB: "
+                $"it takes {bytes >> 20} MiB, and {id} has room for {space >> 20} MiB: "
                     + "give that node a larger disk, or more memory (--memory) if an upgrade is not finished");
         }
 

@@ -35,7 +35,7 @@ internal static class ModeChange
                 ShardMode.Chain => $"its mode is {name}: {string.Join(" → ", replica.Modes.Chain)}",
                 _ => $"its mode is {name}; in sync: {string.Join(", ", replica.Modes.InSync)}",
             } + (missing.Count > 0 ? $"; {who} could not be read when async was left, and what was written there alone is lost" : "")),
-            SwitchState.HeldUp when missing.Any(replica.Room.Memory.Overfull.Contains) => (
+            SwitchState.HeldUp when missing.Any(replica.Capacity.Memory.Overfull.Contains) => (
                 new ChangeReply(ChangeCode.UnderWay),
                 $"waiting for {who}, which has no memory for what was written elsewhere while it was cut off; "
                 + "until then it stays in async. Delete records, or start that node with more memory (--memory)"),

@@ -146,7 +146,7 @@ public sealed class Invitee
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            return new RpcStatus(RpcCode.Unavailable, $"it stops, since it can't write its data directory: {NoRoom.ReasonOf(e)}");
+            return new RpcStatus(RpcCode.Unavailable, $"it stops, since it can't write its data directory: {NoSpace.ReasonOf(e)}");
         }
 
         return entered == message.Cluster.ClusterId

@@ -216,7 +216,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             MemoryCache = view.Memory?.Cache ?? 0,
             Unwritten = view.Memory?.Unwritten ?? 0,
             RecordsOnDisk = view.Memory?.OnDisk ?? 0,
-            Room = view.Memory is { } memory ? Math.Max(1, memory.Room) : 0,
+            UsableSpace = view.Memory is { } memory ? Math.Max(1, memory.UsableSpace) : 0,
             CacheHits = Math.Max(0, _lookups.Hits - before.Hits),
             CacheMisses = Math.Max(0, _lookups.Misses - before.Misses),
         };

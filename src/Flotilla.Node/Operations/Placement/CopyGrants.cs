@@ -45,9 +45,9 @@ internal sealed class CopyGrants(ClusterState cluster)
             var isTaken = others.Exists(other => !other.Voters.Contains(self));
 
             // The leader does not know yet what the latest copies have taken of the spare room. The next may be as large.
-            var mayLackRoom = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
+            var mayLackSpace = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
                 && 2 * others.Sum(static other => other.Hosted?.View.Bytes ?? 0) > traits.SpareBytes;
-            if (isTaken || mayLackRoom || (ulong)count > request.Index.Value)
+            if (isTaken || mayLackSpace || (ulong)count > request.Index.Value)
             {
                 return ChangeCode.Busy;
             }

@@ -40,7 +40,7 @@ internal sealed class DiskReport(
 
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
-    private Instant _hadRoomAt = NodeClock.Now;
+    private Instant _hadSpaceAt = NodeClock.Now;
     private Instant _agreedAt = NodeClock.Now; // when the speed last agreed with _isSlow
     private double _syncMs;
     private volatile bool _isSlow;
@@ -63,7 +63,8 @@ internal sealed class DiskReport(
         reported = reported with { SyncMs = (int)Steady(reported.SyncMs, _syncMs < QuickMs ? 0 : (long)_syncMs) };
         reported = WithCacheLimit(reported);
         reported = reported with { IsFull = replicas.Disk.IsLow };
-        cluster.LearnTraits(cluster.Self, reported.Zone is null ? reported : WithRoom(reported) with { IsStalled = cluster.IsStalledHere });
+        cluster.LearnTraits(
+            cluster.Self, reported.Zone is null ? reported : WithSpace(reported) with { IsStalled = cluster.IsStalledHere });
         FollowSpeed();
         return new(Period);
     }
@@ -74,7 +75,7 @@ internal sealed class DiskReport(
     {
         // Both traits follow from one reading, or a limit that foreign files have caused could be published without its cause.
         var space = replicas.Disk.RecordSpace;
-        var limit = Steady(reported.CacheBytes, CacheRoom.Follow(replicas, space));
+        var limit = Steady(reported.CacheBytes, CacheCapacity.Follow(replicas, space));
         if (limit > 0)
         {
             directory.Wake(); // On a small disk the size of the directory changes quickly.
@@ -84,7 +85,7 @@ internal sealed class DiskReport(
         return reported with { CacheBytes = limit, IsDiskShared = limit > 0 && space < spaceAlone / 2 };
     }
 
-    private NodeTraits WithRoom(NodeTraits reported)
+    private NodeTraits WithSpace(NodeTraits reported)
     {
         var (capacity, records) = (replicas.Disk.Capacity, replicas.Disk.RecordBytes);
 
@@ -92,10 +93,10 @@ internal sealed class DiskReport(
         var below = (capacity / 100 * SparePercent) - records;
         var spare = Math.Max(below / 3, below - (2 * IRecordDisk.MergeBytes));
         var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
-        _hadRoomAt = staying < capacity / 100 * CrowdedPercent ? NodeClock.Now : _hadRoomAt;
+        _hadSpaceAt = staying < capacity / 100 * CrowdedPercent ? NodeClock.Now : _hadSpaceAt;
         return reported with
         {
-            IsCrowded = NodeClock.Now.MsSince(_hadRoomAt) >= CrowdedAfterMs,
+            IsCrowded = NodeClock.Now.MsSince(_hadSpaceAt) >= CrowdedAfterMs,
             SpareBytes = Steady(reported.SpareBytes, Math.Max(0, spare)),
         };
     }

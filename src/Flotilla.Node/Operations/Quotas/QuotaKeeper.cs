@@ -31,7 +31,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
     {
         var table = cluster.Quotas();
         var routes = cluster.Table.Shards.Where(route => route.Hosted is { View: var view } && IsConcerned(view, table)).ToList();
-        if (table.HasCaches && disk.Room < disk.RecordSpace / 2)
+        if (table.HasCaches && disk.UsableSpace < disk.RecordSpace / 2)
         {
             disk.Wake(); // Caches can fill that within a second.
         }
@@ -66,7 +66,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
     private Task<Visit?> VisitAsync(ShardRoute route, QuotaTable table)
     {
         var voters = route.Voters.Where(cluster.IsAlive).Select(voter => cluster.TraitsOf(voter) ?? default).ToList();
-        var diskLimit = CacheRoom.LimitOf(voters, majority: (route.Voters.Count / 2) + 1);
+        var diskLimit = CacheCapacity.LimitOf(voters, majority: (route.Voters.Count / 2) + 1);
         return route.Hosted is { } local
             ? ChangeServer.ActAsync<Visit?>(local, (replica, _) => Check(replica), otherwise: null, Timeout)
             : Task.FromResult<Visit?>(null);

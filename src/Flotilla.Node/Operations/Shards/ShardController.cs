@@ -167,7 +167,7 @@ internal sealed class ShardController(
         var sources = view.Shards.Count(static shard => shard.Slots.Count > 0);
         var limits = Limits with
         {
-            Room = RoomAt,
+            FreeSpace = FreeSpaceAt,
             ShareForMore = scansOnce ? 1.0 / (Limits.Moves * Math.Max(1, sources)) : 0,
             BytesOf = slot => Math.Max(1, replica.Moves.BytesOf(slot) + overlayPerSlot),
         };
@@ -190,8 +190,8 @@ internal sealed class ShardController(
     }
 
     /// <summary>How many bytes fit on each voter of another shard.</summary>
-    private long RoomAt(ShardId shard) => cluster.Table.Of(shard) is { } route
-        ? route.Voters.Where(cluster.IsAlive).Select(replicas.Memory.RoomAt).DefaultIfEmpty(long.MaxValue).Min()
+    private long FreeSpaceAt(ShardId shard) => cluster.Table.Of(shard) is { } route
+        ? route.Voters.Where(cluster.IsAlive).Select(replicas.Memory.FreeSpaceAt).DefaultIfEmpty(long.MaxValue).Min()
         : long.MaxValue;
 
     /// <summary>

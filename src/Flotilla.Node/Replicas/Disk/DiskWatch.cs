@@ -30,12 +30,12 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     : PeriodicTask("the check of the free disk space")
 {
     private const int PeriodMs = 1000;
-    private const int PeriodWithLittleRoomMs = 100;
+    private const int PeriodWithLittleSpaceMs = 100;
 
     private Action? _handOver;
     private Action? _prepareSpare;
     private Func<bool>? _logIsHalfWritten;
-    private volatile IOException? _noRoom;
+    private volatile IOException? _noSpace;
     private Instant _triedAt;
     private volatile Trouble? _trouble;
     private volatile bool _isFull;
@@ -71,10 +71,10 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     public long RecordSpaceAlone(long directoryBytes) => _totalBytes - Math.Max(0, directoryBytes - RecordBytes) - reserve;
 
     /// <summary>How many bytes may be written before the disk is low.</summary>
-    public long Room => Math.Max(0, FreeBytes - LowBytes);
+    public long UsableSpace => Math.Max(0, FreeBytes - LowBytes);
 
     /// <summary>The disk is nearly low: its room is below both a tenth of the records' space and the size of a merge.</summary>
-    public bool IsShort => Room < Math.Min(RecordSpace / 10, IRecordDisk.MergeBytes);
+    public bool IsShort => UsableSpace < Math.Min(RecordSpace / 10, IRecordDisk.MergeBytes);
 
     /// <summary>How large the records may be before the disk is low; 0 if the log can't grow.</summary>
     public long Capacity => _refused ? 0 : Math.Max(0, Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - LowBytes);
@@ -93,7 +93,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
 
     /// <summary>Whether the disk would not be full with this many bytes less. Reads the free space. Any thread.</summary>
     /// <exception cref="IOException">The free space can't be read.</exception>
-    public bool HasRoomFor(long bytes) => freeBytes() - bytes >= Floor;
+    public bool HasSpaceFor(long bytes) => freeBytes() - bytes >= Floor;
 
     /// <summary>The free bytes at the last check.</summary>
     public long FreeBytes { get; private set; } = long.MaxValue;
@@ -116,7 +116,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
                 return new Stall("its data directory was deleted or replaced");
             }
 
-            return _noRoom is { } failure && !NoRoom.IsLackOfSpace(failure) ? Stall.Fails("extending the log", failure) : null;
+            return _noSpace is { } failure && !NoSpace.IsLackOfSpace(failure) ? Stall.Fails("extending the log", failure) : null;
         }
     }
 
@@ -127,7 +127,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.MergeBytes) - _mergingBytes);
 
     // The last check did not know yet whether the log can grow.
-    private bool IsNews => _noRoom is not null != _refused;
+    private bool IsNews => _noSpace is not null != _refused;
 
     /// <summary>Starts to check the disk.</summary>
     /// <param name="handOver">Hands over leadership, and shortens the log. Called at each check while the disk is low.</param>
@@ -147,7 +147,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     /// <summary>Reports that the log's next segment is ready (null), or that there was no room for it. Any thread.</summary>
     public void SpareTried(IOException? refusal)
     {
-        _noRoom = refusal;
+        _noSpace = refusal;
         if (IsNews)
         {
             Wake();
@@ -158,7 +158,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         Check();
-        return new(TimeSpan.FromMilliseconds(IsNews ? 0 : _refused || Room < reserve ? PeriodWithLittleRoomMs : PeriodMs));
+        return new(TimeSpan.FromMilliseconds(IsNews ? 0 : _refused || UsableSpace < reserve ? PeriodWithLittleSpaceMs : PeriodMs));
     }
 
     private void Check()
@@ -181,7 +181,7 @@ internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve,
         // The limits for leaving a state are higher, so that the state does not flap.
         var wasLow = IsLow;
         var wasFull = _isFull;
-        var refusal = _noRoom is { } failure ? NoRoom.ReasonOf(failure) : null;
+        var refusal = _noSpace is { } failure ? NoSpace.ReasonOf(failure) : null;
         var isLow = refusal is not null || free < (wasLow ? LowBytes + (reserve / 4) : LowBytes);
         var isFull = (refusal is not null && _logIsHalfWritten?.Invoke() == true) || free < (wasFull ? Floor + (Floor / 4) : Floor);
         if (refusal is not null && !_refused)

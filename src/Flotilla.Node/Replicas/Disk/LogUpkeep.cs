@@ -67,11 +67,11 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
 
     /// <summary>Returns the next group and how it frees the segment; null if there is nothing to do now.</summary>
     /// <param name="pins">The groups in the oldest segment.</param>
-    /// <param name="room">Bytes until the log reaches its target length; negative if it is longer.</param>
+    /// <param name="space">Bytes until the log reaches its target length; negative if it is longer.</param>
     /// <param name="written">Bytes written to the log so far.</param>
     /// <param name="isWriting">Some group's snapshot or checkpoint is being written.</param>
     /// <param name="now">The time.</param>
-    public (SegmentPin Pin, Relief How)? Next(IReadOnlyList<SegmentPin> pins, long room, long written, bool isWriting, Instant now)
+    public (SegmentPin Pin, Relief How)? Next(IReadOnlyList<SegmentPin> pins, long space, long written, bool isWriting, Instant now)
     {
         _nextAt = written + MinSpacingBytes;
         if (pins.Count > 0 && pins[0].Segment != _oldest)
@@ -98,7 +98,7 @@ internal sealed class LogUpkeep(long segmentBytes, long bytesPerGroup, Func<long
 
             _turns[pin.Group] = turn with { At = now };
             _releasing = how == Relief.Release ? pin.Group : _releasing;
-            _nextAt = written + Math.Max(MinSpacingBytes, room / pins.Count);
+            _nextAt = written + Math.Max(MinSpacingBytes, space / pins.Count);
             return (pin, how);
         }
 

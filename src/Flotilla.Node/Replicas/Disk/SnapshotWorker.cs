@@ -113,7 +113,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         catch (IOException e)
         {
             // A disk may be too small for a second copy of a shard, and still serve it.
-            if (!NoRoom.IsLackOfSpace(e))
+            if (!NoSpace.IsLackOfSpace(e))
             {
                 hosted.Progress.SnapshotWrite.Fail(e);
             }
@@ -192,7 +192,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         try
         {
             // The file needs room, and so does its import.
-            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => Records.RequireRoom(2 * bytes));
+            var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => Records.RequireSpace(2 * bytes));
             _ = receiver.Write(store.Offset, store.Data.Span, store.Crc); // NextOffset contains the result.
             var next = receiver.NextOffset;
             hosted.Tell((replica, _) => replica.Raft.Files.ChunkStored(id, next));
@@ -246,14 +246,14 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private async Task<SnapshotInfo> WriteImageAsync(HostedReplica hosted, StateImage image)
     {
         // The file's approximate size. A snapshot should free space for the log, so it must not fill the disk.
-        Records.RequireRoom(ImageWriter.SizeOf(image.Records));
+        Records.RequireSpace(ImageWriter.SizeOf(image.Records));
         using var writer = _store.Create(hosted.Genesis.Group, image.LastApplied, image.LastTerm);
         var blocks = new ImageWriter(image);
         var buffer = new ArrayBufferWriter<byte>(ImageWriter.MaxBlockBytes);
         while (blocks.TryWrite(buffer))
         {
             _images.Stopping.ThrowIfCancellationRequested();
-            Records.RequireRoom(buffer.WrittenCount);
+            Records.RequireSpace(buffer.WrittenCount);
             writer.Append(buffer.WrittenSpan);
             hosted.Progress.SnapshotWrite.Continue();
             await PaceAsync(_images, buffer.WrittenCount);
@@ -267,11 +267,11 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private async Task<ulong> WriteCheckpointAsync(HostedReplica hosted, RegisterCheckpoint checkpoint, ulong through)
     {
         var start = Machine.Current.GetTimestamp();
-        Records.RequireRoom(checkpoint.Items.Bytes + (checkpoint.Items.Count * ImageWriter.BytesBesideRecord));
+        Records.RequireSpace(checkpoint.Items.Bytes + (checkpoint.Items.Count * ImageWriter.BytesBesideRecord));
         var info = await RegisterDisk.WriteAsync(_checkpoints, hosted.Genesis.Group, through, checkpoint, async (written, block) =>
         {
             _images.Stopping.ThrowIfCancellationRequested();
-            Records.RequireRoom(block);
+            Records.RequireSpace(block);
             await PaceAsync(_images, block);
             _images.BeginStep(written); // The sync of the whole file may follow.
         });
@@ -298,7 +298,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
                 Install(hosted, await ImportAsync(hosted, info));
                 _installed.Add(info.Id);
             }
-            catch (IOException e) when (NoRoom.IsCauseOf(e) || _store.Find(info.Group, info.Id) is null)
+            catch (IOException e) when (NoSpace.IsCauseOf(e) || _store.Find(info.Group, info.Id) is null)
             {
                 // The file must go, or the next start would have to import it.
                 NotStored(hosted, e);
@@ -324,7 +324,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             hosted.Progress.SnapshotImport.Continue();
             _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));
             _imports.Stopping.ThrowIfCancellationRequested();
-            Records.RequireRoom(info.Bytes - import.Bytes);
+            Records.RequireSpace(info.Bytes - import.Bytes);
         }
 
         return import.Finish();

@@ -18,7 +18,7 @@ namespace Flotilla.Node.Replicas.Disk;
 /// </summary>
 internal sealed partial class WalWriter
 {
-    private const int PauseWithoutRoomMs = 100;
+    private const int PauseWithoutSpaceMs = 100;
     private const int HangsAfterMs = 250;
     private const int StallsAfterMs = 5000;
 
@@ -42,8 +42,8 @@ internal sealed partial class WalWriter
     private Writer _writer;
     private bool _mustSync;
     private bool _shortens;
-    private bool _awaitsRoom;
-    private volatile IOException? _noRoom; // why the present batch waits
+    private bool _awaitsSpace;
+    private volatile IOException? _noSpace; // why the present batch waits
     private volatile bool _stopping;
     private volatile bool _failed;
     private int _preparing;
@@ -97,7 +97,7 @@ internal sealed partial class WalWriter
                 var now = NodeClock.Now;
                 if (_writesSinceUs > 0 && now.MsSince(new(_writesSinceUs)) > StallsAfterMs)
                 {
-                    return _noRoom is { } failure ? Stall.Fails("writing the log", failure) : Stall.Hangs("writing the log");
+                    return _noSpace is { } failure ? Stall.Fails("writing the log", failure) : Stall.Hangs("writing the log");
                 }
 
                 var readHangs = _reads.First is { } oldest && now.MsSince(oldest.Value) > ProgressWatch.HangsAfterMs;
@@ -208,15 +208,15 @@ internal sealed partial class WalWriter
     /// <summary>Syncs what was appended. If the disk has no room for the next segment, the batch waits: nothing of it is written.</summary>
     private void Finish()
     {
-        _awaitsRoom = false;
+        _awaitsSpace = false;
         Guarded(static writer => writer.Commit());
-        if (_awaitsRoom)
+        if (_awaitsSpace)
         {
             _ = FinishLaterAsync();
             return;
         }
 
-        _noRoom = null;
+        _noSpace = null;
         _taken.Clear();
         lock (_gate)
         {
@@ -226,7 +226,7 @@ internal sealed partial class WalWriter
 
     private async Task FinishLaterAsync()
     {
-        await Machine.Current.Delay(PauseWithoutRoomMs);
+        await Machine.Current.Delay(PauseWithoutSpaceMs);
         await _thread;
         Finish();
     }
@@ -286,16 +286,16 @@ internal sealed partial class WalWriter
         if (_mustSync)
         {
             var start = Machine.Current.GetTimestamp();
-            if (_wal.TrySync() is { } noRoom)
+            if (_wal.TrySync() is { } noSpace)
             {
-                SpareTried(noRoom);
+                SpareTried(noSpace);
                 if (_stopping)
                 {
-                    throw noRoom;
+                    throw noSpace;
                 }
 
-                _noRoom = noRoom;
-                _awaitsRoom = true;
+                _noSpace = noSpace;
+                _awaitsSpace = true;
                 return;
             }
 
@@ -395,7 +395,7 @@ internal sealed partial class WalWriter
                 SpareTried(null);
             }
         }
-        catch (IOException e) when (NoRoom.IsCauseOf(e))
+        catch (IOException e) when (NoSpace.IsCauseOf(e))
         {
             SpareTried(e);
         }

@@ -41,11 +41,11 @@ internal sealed class CallTable
         {
             if (_used == _calls.Length)
             {
-                var room = Math.Max(Smallest, _used * 2);
-                Array.Resize(ref _calls, room);
-                Array.Resize(ref _positions, room);
-                Array.Resize(ref _generations, room);
-                Array.Resize(ref _free, room);
+                var space = Math.Max(Smallest, _used * 2);
+                Array.Resize(ref _calls, space);
+                Array.Resize(ref _positions, space);
+                Array.Resize(ref _generations, space);
+                Array.Resize(ref _free, space);
             }
 
             index = _used++;

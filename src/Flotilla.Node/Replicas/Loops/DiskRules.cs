@@ -11,8 +11,8 @@ internal static class DiskRules
     /// Why a shard takes no more records here; null while it does. A leader with room would fill the low disks of its followers, and a full
     /// majority stores no deletes either.
     /// </summary>
-    public static string? LackOfRoom(HostedReplica target, LoopServices services) =>
-        services.Host.NoWritesBecause ?? (target.Replica.Room.LowMajority is [_, ..] low
+    public static string? LackOfSpace(HostedReplica target, LoopServices services) =>
+        services.Host.NoWritesBecause ?? (target.Replica.Capacity.LowMajority is [_, ..] low
             ? $"the disks of {string.Join(" and ", low)} are nearly full, so that no majority of shard {target.Genesis.Shard} has room for "
                 + "more records. Nothing was written. Free space there, or delete records; it goes on by itself"
             : null);
@@ -23,7 +23,7 @@ internal static class DiskRules
     /// </summary>
     public static bool HandsOver(HostedReplica target, LoopServices services) =>
         services.Host.NoWritesBecause is not null
-        && target.Replica is { Room.HasRoomElsewhere: true, Raft.HasRoomToCommit: true }
+        && target.Replica is { Capacity.HasSpaceElsewhere: true, Raft.HasSpaceToCommit: true }
         && services.Host.HasWillingVoter(target.Genesis.Shard);
 
     /// <summary>Names the stall as the cause if a request has waited in vain, or has found too many others waiting.</summary>
@@ -31,7 +31,7 @@ internal static class DiskRules
     {
         ResultCode.Indeterminate => answer with { Detail = $"the write may still take effect, but {stall}" },
         ResultCode.NoQuorum => answer with { Detail = stall },
-        ResultCode.Overloaded when answer.Result.Reason is Reason.Busy or Reason.NoRoomHere =>
+        ResultCode.Overloaded when answer.Result.Reason is Reason.Busy or Reason.NoSpaceHere =>
             answer with { Result = CommandResult.Of(ResultCode.NoQuorum), Detail = stall },
         _ => answer,
     };
@@ -47,20 +47,20 @@ internal static class DiskRules
             return Outcome.Of(leads ? ResultCode.NoQuorum : ResultCode.NotLeader, stall);
         }
 
-        if (target.Replica.Room.DiskRefusal is { } refusal && (services.Host.IsFull || target.Replica.Room.MayGrow(write)))
+        if (target.Replica.Capacity.DiskRefusal is { } refusal && (services.Host.IsFull || target.Replica.Capacity.MayGrow(write)))
         {
             // Nothing was written. The gateway also repeats an increment whose counter must come from the disk first.
-            var lacksRoom = services.Host.IsFull || target.Replica.Room.MayGrowWhateverIsOnDisk(write);
-            var atLeader = stall is null && lacksRoom && !HandsOver(target, services) ? ResultCode.Overloaded : ResultCode.NoQuorum;
+            var lacksSpace = services.Host.IsFull || target.Replica.Capacity.MayGrowWhateverIsOnDisk(write);
+            var atLeader = stall is null && lacksSpace && !HandsOver(target, services) ? ResultCode.Overloaded : ResultCode.NoQuorum;
             return Outcome.Of(leads ? atLeader : ResultCode.NotLeader, refusal);
         }
 
-        if (!target.Replica.Raft.HasRoomToCommit)
+        if (!target.Replica.Raft.HasSpaceToCommit)
         {
             // Refuse at once, as when this node's own disk is full, because waiting does not help.
             return Outcome.Of(
                 ResultCode.Overloaded,
-                $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutRoom)} are full, so that no majority of shard "
+                $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutSpace)} are full, so that no majority of shard "
                     + $"{target.Genesis.Shard} can keep a write. Nothing was written. Free space there; they go on by themselves");
         }
 
@@ -72,5 +72,5 @@ internal static class DiskRules
     /// </summary>
     public static bool LeavesReadToLeader(HostedReplica target, LoopServices services, Instant now) =>
         target.Replica.Raft.Role != Role.Leader
-        && (target.Replica.HasNoRoom || services.Wal.Hangs(now) || services.Host.StalledBecause is not null);
+        && (target.Replica.HasNoSpace || services.Wal.Hangs(now) || services.Host.StalledBecause is not null);
 }

@@ -17,7 +17,7 @@ internal static class Explanations
             + "Nothing was written. Name fewer, or start the nodes with more memory (--memory)",
         Reason.Busy busy => busy.Text,
         Reason.OverQuota quota => quota.Text,
-        Reason.NoRoomHere => hosted.Replica.Room.DiskRefusal,
+        Reason.NoSpaceHere => hosted.Replica.Capacity.DiskRefusal,
         Reason.FullMemory full => $"the memory of {full.Nodes} is full, and shard {hosted.Genesis.Shard} has a replica there. "
             + "Nothing was written. Delete records, or start the node with more memory (--memory); writes go on by themselves",
         Reason.FullDisks full => $"full disks keep shard {hosted.Genesis.Shard} from taking a write: those of {full.Nodes}. "

@@ -293,7 +293,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             Rollback = raft.Rollback,
             IsCatchingUp = !raft.InitialCatchUp.IsDone,
             CatchUpTarget = raft.InitialCatchUp.Target,
-            IsDiskFull = raft.HasNoRoom,
+            IsDiskFull = raft.HasNoSpace,
             IsChecked = raft.IsChecked,
             AwaitedWitnesses = raft.AwaitedWitnesses,
             Divergence = raft.Divergence,

@@ -38,7 +38,7 @@ internal interface ILoopHost
     /// <summary>How many replicas share this node's memory; 1 at least.</summary>
     int ReplicaCount { get; }
 
-    /// <inheritdoc cref="Shards.Admission.RoomRules.IsDiskVeryLow"/>
+    /// <inheritdoc cref="Shards.Admission.CapacityRules.IsDiskVeryLow"/>
     bool IsDiskVeryLow { get; }
 
     /// <summary>See <see cref="Shards.Admission.Admission.MaxIdempotencyBytes"/>.</summary>

@@ -21,8 +21,8 @@ internal readonly record struct NodeCondition(bool AvoidsLeadership, bool IsFull
     public void ApplyTo(Replica replica)
     {
         replica.Raft.AvoidsLeadership = AvoidsLeadership;
-        replica.HasNoRoom = IsFull;
-        replica.Room.Memory = Memory;
+        replica.HasNoSpace = IsFull;
+        replica.Capacity.Memory = Memory;
         replica.Raft.LoopLag = LoopLag;
         replica.Clocks.Peers = Clocks;
     }

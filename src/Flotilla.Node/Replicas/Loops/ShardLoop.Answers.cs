@@ -22,7 +22,7 @@ internal sealed partial class ShardLoop
         foreach (var (id, result) in output.Replies)
         {
             var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explanations.Of(hosted, reason) : null };
-            if (result.Reason is Reason.NoRoomHere && DiskRules.HandsOver(hosted, _services))
+            if (result.Reason is Reason.NoSpaceHere && DiskRules.HandsOver(hosted, _services))
             {
                 answer = answer with { Result = CommandResult.Of(ResultCode.NoQuorum) };
             }

@@ -151,8 +151,8 @@ internal sealed partial class ShardLoop
     {
         target.Replica.Admission.LimitBatches(_services.Host.MaxBatchBytes, _services.Host.ReplicaCount);
         target.Replica.Admission.MaxIdempotencyBytes = _services.Host.MaxIdempotencyBytes;
-        target.Replica.Room.DiskRefusal = DiskRules.LackOfRoom(target, _services);
-        target.Replica.Room.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
+        target.Replica.Capacity.DiskRefusal = DiskRules.LackOfSpace(target, _services);
+        target.Replica.Capacity.IsDiskVeryLow = _services.Host.IsDiskVeryLow;
         call.BeganAt = clock.Now;
         for (var position = 0; position < call.Count; position++)
         {

@@ -69,12 +69,12 @@ internal sealed partial class ShardLoop
             ? _services.Host.NoRegisterWritesBecause
                 ?? (call.Request.Command.Kind == CommandKind.Put && !_services.Host.IsFull ? _services.Host.NoWritesBecause : null)
             : call is { Kind: not CallKind.Command, Request.Stale: false }
-                && target.Replica is { HasNoRoom: true, Ownership.Mode: ShardMode.Async }
+                && target.Replica is { HasNoSpace: true, Ownership.Mode: ShardMode.Async }
                     ? "its disk is full"
                     : null;
         if (refusal is not null)
         {
-            call.Fail(ResultCode.NoRoom, refusal);
+            call.Fail(ResultCode.NoSpace, refusal);
         }
 
         return refusal is not null;

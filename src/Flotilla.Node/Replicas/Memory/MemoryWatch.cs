@@ -18,7 +18,7 @@ internal sealed class MemoryWatch : PeriodicTask
     private const double TolerableExcessMs = 10_000;
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(250);
-    private static readonly TimeSpan PauseWithLittleRoom = TimeSpan.FromMilliseconds(25);
+    private static readonly TimeSpan PauseWithLittleSpace = TimeSpan.FromMilliseconds(25);
 
     private readonly NodeId _node;
     private readonly long _budget;
@@ -72,17 +72,17 @@ internal sealed class MemoryWatch : PeriodicTask
     public required MemberBudgets Members { get; init; }
 
     /// <summary>Returns the size of the records on disk, and by how much it may grow.</summary>
-    public required Func<(long Bytes, long Room)> Disk { get; init; }
+    public required Func<(long Bytes, long UsableSpace)> Disk { get; init; }
 
     /// <summary>How many bytes of records may come to a node; unlimited if the node has not reported. Any thread.</summary>
-    public long RoomAt(NodeId node)
+    public long FreeSpaceAt(NodeId node)
     {
-        var (percent, budget, diskRoom) = node == _node ? (_percent, _budget, Disk().Room)
-            : _transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } peer ? (peer.MemoryPercent, peer.MemoryBudget, peer.DiskRoom)
+        var (percent, budget, diskSpace) = node == _node ? (_percent, _budget, Disk().UsableSpace)
+            : _transport.LinkOf(node)?.Session is { MemoryBudget: > 0 } peer ? (peer.MemoryPercent, peer.MemoryBudget, peer.DiskSpace)
             : (0, long.MaxValue, long.MaxValue);
         return _replicas().Any(static hosted => hosted.Cache.HasCheckpoints)
-            ? diskRoom / 2 // Records that arrive are on the disk twice for a while.
-            : Math.Min(diskRoom / 2, Math.Max(0, MemoryLevels.FullPercent - percent) * (budget / 100));
+            ? diskSpace / 2 // Records that arrive are on the disk twice for a while.
+            : Math.Min(diskSpace / 2, Math.Max(0, MemoryLevels.FullPercent - percent) * (budget / 100));
     }
 
     /// <summary>A warning for operators; null while there is room. Any thread.</summary>
@@ -98,12 +98,12 @@ internal sealed class MemoryWatch : PeriodicTask
     {
         var (percent, smallest) = (Measure(), _budget);
         var reports = new List<(NodeId, int)> { (_node, percent) };
-        List<NodeId> low = Disk().Room == 0 ? [_node] : [];
+        List<NodeId> low = Disk().UsableSpace == 0 ? [_node] : [];
         foreach (var link in _transport.Links)
         {
             if (link is { IsRouter: false, Session: { } session })
             {
-                session.TellRoom(percent, _budget, Disk().Room);
+                session.TellSpace(percent, _budget, Disk().UsableSpace);
                 if (session.MemoryBudget > 0)
                 {
                     Members.Learn(link.Peer, session.MemoryBudget);
@@ -113,7 +113,7 @@ internal sealed class MemoryWatch : PeriodicTask
                 if (_transport.IsAlive(link.Peer))
                 {
                     reports.Add((link.Peer, session.MemoryPercent));
-                    low.AddRange(session.DiskRoom == 1 ? [link.Peer] : []); // A frame says 1 for none.
+                    low.AddRange(session.DiskSpace == 1 ? [link.Peer] : []); // A frame says 1 for none.
                 }
             }
         }
@@ -133,8 +133,8 @@ internal sealed class MemoryWatch : PeriodicTask
         (_percent, _levels, SmallestBudget) = (percent, _levels.After(reports).WithLowDisks(low), smallest);
         Say(before, wasFull);
         CheckTotal();
-        var hasLittleRoom = _shares.AreShrinking || low.Count > 0 || reports.Exists(static report => report.Item2 >= 50);
-        return ValueTask.FromResult<TimeSpan?>(hasLittleRoom ? PauseWithLittleRoom : Pause);
+        var hasLittleSpace = _shares.AreShrinking || low.Count > 0 || reports.Exists(static report => report.Item2 >= 50);
+        return ValueTask.FromResult<TimeSpan?>(hasLittleSpace ? PauseWithLittleSpace : Pause);
     }
 
     /// <summary>The approximate bytes of a replica's records, including the overlay of a register epoch.</summary>
@@ -170,7 +170,7 @@ internal sealed class MemoryWatch : PeriodicTask
 
         // An idle node never collects by itself, so the garbage of a burst would keep the cache small.
         var isCacheSqueezed = accounts.Heap > _plan.UsualHeap && caches.Sum(static cache => cache.WholeBytes) > accounts.Cache;
-        if (percent >= MemoryLevels.RoomPercent || isCacheSqueezed)
+        if (percent >= MemoryLevels.RecoveredPercent || isCacheSqueezed)
         {
             _meter.Collect();
         }
@@ -181,7 +181,7 @@ internal sealed class MemoryWatch : PeriodicTask
             Cache = caches.Sum(static cache => cache.CachedBytes),
             Unwritten = caches.Sum(static cache => cache.UnwrittenBytes),
             OnDisk = Disk().Bytes,
-            Room = earlier.Count > 0 ? RoomAt(_node) : Disk().Room,
+            UsableSpace = earlier.Count > 0 ? FreeSpaceAt(_node) : Disk().UsableSpace,
             Lookups = (caches.Sum(static cache => cache.Lookups.Hits), caches.Sum(static cache => cache.Lookups.Misses)),
         };
         return percent;

@@ -11,7 +11,7 @@ internal sealed record Stall(string Cause, bool LacksSpace = false)
     /// <param name="what">The work, to begin a sentence with: "writing a checkpoint".</param>
     /// <param name="failure">Its last failure.</param>
     public static Stall Fails(string what, Exception failure) =>
-        new($"{what} fails: {NoRoom.ReasonOf(failure).TrimEnd('.')}", NoRoom.IsLackOfSpace(failure));
+        new($"{what} fails: {NoSpace.ReasonOf(failure).TrimEnd('.')}", NoSpace.IsLackOfSpace(failure));
 
     /// <summary>Some work gets no answer from the disk.</summary>
     /// <param name="what">The work, to begin a sentence with.</param>

@@ -47,24 +47,24 @@ internal sealed class LocalRecords : IAsyncDisposable
 
     /// <summary>Checks that a snapshot of so many bytes fits. If deleted records are in its way, a compaction follows.</summary>
     /// <exception cref="IOException">The disk has no room now, or its free space can't be read.</exception>
-    public void RequireRoom(long bytes)
+    public void RequireSpace(long bytes)
     {
-        if (Space.HasRoomFor(bytes))
+        if (Space.HasSpaceFor(bytes))
         {
             return;
         }
 
-        if (Space.HasRoomFor(bytes - (Stores.Disk.Bytes - Stores.LiveBytes)))
+        if (Space.HasSpaceFor(bytes - (Stores.Disk.Bytes - Stores.LiveBytes)))
         {
             _upkeep.RequestCompaction();
         }
 
         throw new IOException(
-            $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoRoom.DiskFull);
+            $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoSpace.DiskFull);
     }
 
     /// <summary>Frees the space of evicted records before the disk is low, if they take a tenth of the files.</summary>
-    public void CompactIfShortOfRoom()
+    public void CompactIfShortOfSpace()
     {
         if (Space.IsShort && Stores.LiveBytes < Space.RecordBytes / 10 * 9)
         {

@@ -88,7 +88,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskWatch disk, Obstacle
                 stores.Commit(part);
                 ended.SetResult(null);
             }
-            catch (IOException e) when (NoRoom.IsCauseOf(e) || !disk.IsInPlace())
+            catch (IOException e) when (NoSpace.IsCauseOf(e) || !disk.IsInPlace())
             {
                 ended.SetResult(e);
             }
@@ -233,7 +233,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskWatch disk, Obstacle
 
             return true;
         }
-        catch (IOException e) when (NoRoom.IsCauseOf(e) || !disk.IsInPlace())
+        catch (IOException e) when (NoSpace.IsCauseOf(e) || !disk.IsInPlace())
         {
             NoteFailure(batch, e);
             return false;

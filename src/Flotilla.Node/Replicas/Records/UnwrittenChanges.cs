@@ -64,8 +64,8 @@ internal sealed class UnwrittenChanges(long memoryBytes)
         }
 
         // A hyperbola: it withholds all room at first, and never quite none.
-        var room = Math.Max(0, WritableBytes - _bytesBeforeWait);
-        _withheldBytes = room * room / (room + (FirstBytesPerMs * waitedForMergesMs));
+        var space = Math.Max(0, WritableBytes - _bytesBeforeWait);
+        _withheldBytes = space * space / (space + (FirstBytesPerMs * waitedForMergesMs));
     }
 
     /// <summary>What a replica should do in its next flush.</summary>

@@ -67,7 +67,7 @@ internal sealed class IncomingStreams(LocalRecords records, BulkPace pace, ILogg
             try
             {
                 // An import begins only if all can end.
-                records.RequireRoom(first.Snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
+                records.RequireSpace(first.Snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
             }
             catch (IOException e)
             {

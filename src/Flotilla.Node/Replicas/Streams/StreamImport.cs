@@ -40,7 +40,7 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
         if (_import.IsComplete || Store.UnwrittenBytes - (_writing?.Bytes ?? 0) >= _fileBytes)
         {
             await EndFileAsync();
-            records.RequireRoom(Store.FileBytes + MissingBytes);
+            records.RequireSpace(Store.FileBytes + MissingBytes);
             var part = _import.TakePart();
             _writing = new PendingFile(part.Changes, Store.UnwrittenBytes, records.Writer.WriteAsync(part, _fileBytes));
         }

@@ -83,7 +83,8 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
             {
                 path.Pass(this, write);
             }
-            else if (judgement == Judgement.IsRefused || (write.Deadline <= Now && quota != QuotaTable.None && rules.RoomOf(quota) <= 0))
+            else if (judgement == Judgement.IsRefused
+                || (write.Deadline <= Now && quota != QuotaTable.None && rules.FreeSpaceOf(quota) <= 0))
             {
                 path.Refuse(write, rules.Refuse(quota));
             }
@@ -131,16 +132,16 @@ internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRul
 
         var lacksRecord = false;
         var quotas = rules.GrownBy(write, SizeOf).Distinct().ToList();
-        foreach (var quota in quotas.OrderBy(rules.MakesRoom))
+        foreach (var quota in quotas.OrderBy(rules.FreesSpace))
         {
-            var room = rules.RoomOf(quota);
-            if (room > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command))
+            var space = rules.FreeSpaceOf(quota);
+            if (space > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command))
             {
                 continue;
             }
 
             obstacle = quota;
-            return room > 0 || lacksRecord || rules.MakesRoom(quota) ? Judgement.Waits : Judgement.IsRefused;
+            return space > 0 || lacksRecord || rules.FreesSpace(quota) ? Judgement.Waits : Judgement.IsRefused;
         }
 
         quotas.ForEach(quota => _underWay.Add(rules.Counts.All[quota], rules.BytesOf(write)));

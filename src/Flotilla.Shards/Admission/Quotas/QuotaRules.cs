@@ -34,14 +34,14 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     public long LimitOf(int quota) => Math.Min(Counts.ShareOf(quota), Table.All[quota].Evicts ? DiskLimit : long.MaxValue);
 
     /// <summary>The bytes that a quota has left. Until its records are counted, it has no limit.</summary>
-    public long RoomOf(int quota) =>
+    public long FreeSpaceOf(int quota) =>
         IsDiskShort && Table.All[quota].Evicts ? 0 : CeilingOf(quota) - Counts.UseOf(quota)?.Bytes ?? long.MaxValue;
 
     /// <summary>Whether a quota is far beyond its limit.</summary>
     public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= CeilingOf(quota) * OverfullPercent;
 
     /// <summary>Whether a quota that has no room will get some by itself.</summary>
-    public bool MakesRoom(int quota) => MakesRoom(Table.All[quota]);
+    public bool FreesSpace(int quota) => FreesSpace(Table.All[quota]);
 
     /// <summary>The quotas to which a write may add. A script is judged while it runs, so only the caches that it names count.</summary>
     /// <param name="write">The write.</param>
@@ -115,13 +115,13 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
         return _ceilings.All[quota].Follow(LimitOf(quota), use.Bytes);
     }
 
-    private bool MakesRoom(Quota? quota) => quota is { Evicts: true } && !IsEvictionStuck && !WithoutVictims.Contains(quota);
+    private bool FreesSpace(Quota? quota) => quota is { Evicts: true } && !IsEvictionStuck && !WithoutVictims.Contains(quota);
 
     // In a database, a script need not name its keys.
     private IEnumerable<ReadOnlyMemory<byte>> CachedKeysOf(
         DataCommand script, ReadOnlyMemory<byte>[] arguments, ReadOnlyMemory<byte> database)
     {
         var keys = script.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(database, key)).DefaultIfEmpty(database);
-        return keys.Where(key => script.IsWrite && MakesRoom(Table.Find(key.Span)));
+        return keys.Where(key => script.IsWrite && FreesSpace(Table.Find(key.Span)));
     }
 }

@@ -17,7 +17,7 @@ internal sealed class QuotaShortage(QuotaRules rules, QuotaTable table, HashSet<
         }
 
         var table = rules.Table;
-        var full = Those(quota => rules.MakesRoom(quota) ? rules.IsOverfull(quota) : rules.RoomOf(quota) <= 0);
+        var full = Those(quota => rules.FreesSpace(quota) ? rules.IsOverfull(quota) : rules.FreeSpaceOf(quota) <= 0);
         return full.Count == 0 ? null : new QuotaShortage(rules, table, full, Those(rules.IsOverfull));
 
         HashSet<Quota> Those(Func<int, bool> condition) => [.. table.All.Where((_, quota) => rules.LimitOf(quota) > 0 && condition(quota))];

@@ -123,8 +123,8 @@ public sealed class RedisRead : IDataRecords
 
             var fits = records == RangeFetch.Ready;
             (_seen, _needed, _call.Reply.IsResp2) = (default, null, Head.IsResp2);
-            var room = Head.ReplyBytes - _call.Reply.KeptBytes;
-            var outcome = fits ? _call.Run(command, new(_arguments, first, count), room) : RunOutcome.TooLong;
+            var space = Head.ReplyBytes - _call.Reply.KeptBytes;
+            var outcome = fits ? _call.Run(command, new(_arguments, first, count), space) : RunOutcome.TooLong;
             budget -= (int)Math.Min(budget, _seen.Bytes + _call.ReadBytes + (_call.Steps * Work.OfStep) + (count * CommandWork));
             if (outcome == RunOutcome.NotFetched)
             {

@@ -229,7 +229,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         }
     }
 
-    private ResultCode? RefusalOfLate() => !Leads ? ResultCode.NotLeader : Raft.HasRoomToCommit ? null : ResultCode.Overloaded;
+    private ResultCode? RefusalOfLate() => !Leads ? ResultCode.NotLeader : Raft.HasSpaceToCommit ? null : ResultCode.Overloaded;
 
     private void Repeat(ref Batch batch)
     {

@@ -24,7 +24,7 @@ internal interface IShortage
 }
 
 /// <summary>A shard has no room for more records.</summary>
-internal sealed class RoomShortage(CommandResult refusal, bool isSevere) : IShortage
+internal sealed class CapacityShortage(CommandResult refusal, bool isSevere) : IShortage
 {
     public bool IsSevereFor(ReadOnlyMemory<byte> key) => isSevere;
 

@@ -39,7 +39,7 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
             _added = key.ToArray();
         }
 
-        _hasRemoved |= call.Command.IsWrite && !ChangesInPlace(call.Command) && NamesKeyWithoutRoom(call);
+        _hasRemoved |= call.Command.IsWrite && !ChangesInPlace(call.Command) && NamesKeyWithoutSpace(call);
         _mayFinish |= _hasRemoved && _added is null;
     }
 
@@ -54,6 +54,6 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
     private static bool ChangesInPlace(DataCommand command) =>
         command.Name is "incr" or "decr" or "incrby" or "decrby" or "hincrby" or "lset";
 
-    private bool NamesKeyWithoutRoom(ScriptCall call) => call.Command.NeededRights(call.Arguments)
+    private bool NamesKeyWithoutSpace(ScriptCall call) => call.Command.NeededRights(call.Arguments)
         .Any(key => key.IsWrite && shortage.Covers(RedisDatabase.KeyOf(records.Prefix, key.Prefix)));
 }

@@ -27,7 +27,7 @@ namespace Flotilla.Shards.Admission.Scripting;
 /// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
 /// </list>
 /// </remarks>
-internal sealed class ScriptQueues(ReplicaContext context, WritePath path, RoomRules room, MemoryClaim claim)
+internal sealed class ScriptQueues(ReplicaContext context, WritePath path, CapacityRules capacity, MemoryClaim claim)
     : ReplicaPart(context), IWriteStage
 {
     private const double MsPerFlush = 2;
@@ -286,7 +286,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, RoomR
         Request = count => Output.Counts.Add(count),
         Limits = path.Proposals.Limits ?? EntryLimits.Unnamed,
         MaxLoggedBytes = path.Heavy.MaxLoggedBytes,
-        Shortage = room.ShortageForScripts(),
+        Shortage = capacity.ShortageForScripts(),
     };
 
     private bool MayNeedMuch(SlotQueue queue) => (_needsMuch ??= queue) == queue;

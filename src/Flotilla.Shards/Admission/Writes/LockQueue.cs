@@ -46,7 +46,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     private readonly HashSet<UInt128> _abandoned = [];
 
     // The step among the prepares that has waited for room; null for none.
-    private Waiter? _takesRoom;
+    private Waiter? _takesSpace;
 
     private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
     private bool _isWoken;
@@ -123,7 +123,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             if (_prepares.Remove(replies[i].Id, out var prepare))
             {
                 Array.ForEach(prepare.Locks, key => _claims.Remove(key));
-                _takesRoom = _takesRoom == prepare ? null : _takesRoom;
+                _takesSpace = _takesSpace == prepare ? null : _takesSpace;
                 _isWoken = true;
             }
             else if (_finishes.Remove(replies[i].Id, out var attempts))
@@ -164,7 +164,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
                 continue;
             }
 
-            waiter.HasLackedRoom |= LacksRoom(waiter);
+            waiter.HasLackedSpace |= LacksSpace(waiter);
             var dies = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
                 || (waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null);
 
@@ -241,7 +241,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         _queue.Insert(place, waiter);
 
         // A step that waits for room must not keep plain writes from keys that nobody has locked.
-        if (!LacksRoom(waiter))
+        if (!LacksSpace(waiter))
         {
             _wanted.UnionWith(waiter.Locks);
         }
@@ -261,8 +261,8 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         waiter.Step is { MakesPart: true } && (HeldUntil != default
             || (!_draining.Slots.IsEmpty && Array.Exists(waiter.Locks, key => _draining.Slots.Contains(Slot.Of(key.Span)))));
 
-    private bool LacksRoom(Waiter waiter) => waiter.Step is { MakesPart: true }
-        && (!Table.HasRoom(path.Proposals.Limits ?? EntryLimits.Unnamed) || (waiter.HasLackedRoom && _takesRoom is not null));
+    private bool LacksSpace(Waiter waiter) => waiter.Step is { MakesPart: true }
+        && (!Table.HasCapacity(path.Proposals.Limits ?? EntryLimits.Unnamed) || (waiter.HasLackedSpace && _takesSpace is not null));
 
     private Obstacle ObstacleOf(Waiter waiter)
     {
@@ -271,7 +271,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             return Obstacle.None;
         }
 
-        if (LacksRoom(waiter) || (waiter.Step is { MakesPart: true } && Array.Exists(waiter.Locks, _reservations.HasKey)))
+        if (LacksSpace(waiter) || (waiter.Step is { MakesPart: true } && Array.Exists(waiter.Locks, _reservations.HasKey)))
         {
             return Obstacle.Older;
         }
@@ -298,7 +298,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         {
             _prepares[waiter.Id] = waiter;
             Array.ForEach(waiter.Locks, key => _claims[key] = attempt);
-            _takesRoom = waiter.HasLackedRoom ? waiter : _takesRoom;
+            _takesSpace = waiter.HasLackedSpace ? waiter : _takesSpace;
         }
         else if (waiter.Step is { } decide && _reservations.Remove(decide.Attempt.Id))
         {
@@ -320,7 +320,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         /// <summary>When the write arrived, or when its transaction made its first attempt.</summary>
         public double BornMs { get; } = now.MsSince(default) - (write.Parsed.Step?.Attempt.AgeMs ?? 0);
 
-        public bool HasLackedRoom { get; set; }
+        public bool HasLackedSpace { get; set; }
 
         public ReadOnlyMemory<byte>[] Locks { get; } = [.. write.Parsed.Keys().Select(TransactionTable.LockOf)];
     }

@@ -159,7 +159,7 @@ internal sealed class Proposals(ReplicaOptions options)
         var refusal = outcome switch
         {
             ProposeOutcome.Overloaded => CommandResult.Of(BusyCause.Queue),
-            ProposeOutcome.NoRoom => CommandResult.Of(new Reason.NoRoomHere()),
+            ProposeOutcome.NoSpace => CommandResult.Of(new Reason.NoSpaceHere()),
             _ => CommandResult.Of(ResultCode.NotLeader),
         };
         foreach (ref readonly var waiter in waiters)

@@ -21,17 +21,17 @@ internal sealed class WritePath : ReplicaPart
 {
     private readonly HeldRequests _held;
     private readonly SyncModes _modes;
-    private readonly RoomRules _room;
+    private readonly CapacityRules _capacity;
     private readonly IWriteStage[] _stages;
 
-    public WritePath(ReplicaContext context, HeldRequests held, SyncModes modes, RoomRules room, MemoryClaim claim)
+    public WritePath(ReplicaContext context, HeldRequests held, SyncModes modes, CapacityRules capacity, MemoryClaim claim)
         : base(context)
     {
         _held = held;
         _modes = modes;
-        _room = room;
-        Quotas = new QuotaGate(context, this, room.Quotas);
-        Scripts = new ScriptQueues(context, this, room, claim);
+        _capacity = capacity;
+        Quotas = new QuotaGate(context, this, capacity.Quotas);
+        Scripts = new ScriptQueues(context, this, capacity, claim);
         Locks = new LockQueue(context, this);
         Heavy = new HeavyWrites(context, this);
         _stages = [Quotas, Scripts, Locks, Heavy];
@@ -230,9 +230,9 @@ internal sealed class WritePath : ReplicaPart
             Proposals.Refuse(static (command, _) => command.NamesKey ? CommandResult.Of(new Reason.ReplicasDiffer()) : null, Output);
         }
 
-        if (_room.Memory.Full.Count > 0)
+        if (_capacity.Memory.Full.Count > 0)
         {
-            Proposals.Refuse((command, _) => _room.RefusalForMemory(in command), Output);
+            Proposals.Refuse((command, _) => _capacity.RefusalForMemory(in command), Output);
         }
 
         if (Raft.Level < FormatLevel.Newest)

@@ -451,7 +451,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
 
         // A full disk could not store the Seal, and without it the voter can't be read. The merge would give a node
         // with overfull memory the values that async withholds from it.
-        IReadOnlyList<NodeId> full = state.IsSealed ? [] : [.. raft.WithoutRoom, .. host.Overfull];
+        IReadOnlyList<NodeId> full = state.IsSealed ? [] : [.. raft.WithoutSpace, .. host.Overfull];
         var silent = new List<NodeId>();
         foreach (var voter in state.Voters)
         {

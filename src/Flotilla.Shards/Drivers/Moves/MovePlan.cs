@@ -65,7 +65,7 @@ public static class MovePlan
             var busy = ownership.Outgoing.Count(m => m.TargetShard == target && m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen);
             if (open < limits.Moves && busy < limits.MovesPerTarget
                 && !isDeaf && groupOf(target) is { } there && there != group
-                && Fitting(slots, limits.Room(target), limits) is { IsEmpty: false } fitting)
+                && Fitting(slots, limits.FreeSpace(target), limits) is { IsEmpty: false } fitting)
             {
                 steps.Add(new ShardLogEntry.Begin(group, target, there, ownership.Slots.Only(fitting)));
                 open++;
@@ -76,14 +76,14 @@ public static class MovePlan
     }
 
     // The first slots that fit together. One that is too large even alone stays, and holds up no others.
-    private static SlotSet Fitting(List<Slot> slots, long room, MoveLimits limits)
+    private static SlotSet Fitting(List<Slot> slots, long space, MoveLimits limits)
     {
-        var possible = slots.FindAll(slot => limits.BytesOf(slot) <= room);
+        var possible = slots.FindAll(slot => limits.BytesOf(slot) <= space);
         var fitting = new List<Slot>();
         var taken = 0L;
         foreach (var slot in possible)
         {
-            var most = fitting.Count < limits.SlotsPerMove ? room : room * limits.ShareForMore;
+            var most = fitting.Count < limits.SlotsPerMove ? space : space * limits.ShareForMore;
             if (taken + limits.BytesOf(slot) <= most)
             {
                 fitting.Add(slot);
@@ -112,7 +112,7 @@ public static class MovePlan
 public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int SlotsPerMove = 1024)
 {
     /// <summary>For how many bytes a target has room.</summary>
-    public Func<ShardId, long> Room { get; init; } = static _ => long.MaxValue;
+    public Func<ShardId, long> FreeSpace { get; init; } = static _ => long.MaxValue;
 
     /// <summary>
     /// A move takes more than <see cref="SlotsPerMove"/> slots as long as all of them fit into this part of the target's room. Other

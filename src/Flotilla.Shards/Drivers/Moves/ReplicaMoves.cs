@@ -22,17 +22,18 @@ public sealed class ReplicaMoves : ReplicaPart
     private readonly MoveHost _host;
     private readonly EpochDriver _epochs;
     private readonly SyncModes _modes;
-    private readonly RoomRules _room;
+    private readonly CapacityRules _capacity;
     private readonly LockQueue _locks;
     private readonly List<MoveMessage> _heldMessages = [];
 
-    internal ReplicaMoves(ReplicaContext context, MoveHost host, EpochDriver epochs, SyncModes modes, RoomRules room, LockQueue locks)
+    internal ReplicaMoves(
+        ReplicaContext context, MoveHost host, EpochDriver epochs, SyncModes modes, CapacityRules capacity, LockQueue locks)
         : base(context)
     {
         _host = host;
         _epochs = epochs;
         _modes = modes;
-        _room = room;
+        _capacity = capacity;
         _locks = locks;
     }
 
@@ -139,7 +140,7 @@ public sealed class ReplicaMoves : ReplicaPart
     internal bool Drive(bool checkpointsLag, ClockReading clock)
     {
         TakeHeldMessages();
-        _host.HasMemory = _room.HasRoomForMoves && !Raft.ReplicasDiffer && !checkpointsLag;
+        _host.HasMemory = _capacity.HasSpaceForMoves && !Raft.ReplicasDiffer && !checkpointsLag;
         _host.StampMs = Context.LogClock.Stamp(clock);
 
         // Writes may wait for the disk all the time, and a move must use its own records before they are evicted.

@@ -101,7 +101,7 @@ public sealed record FleetNode(NodeId Id, Incarnation Directory, string? Zone = 
     public bool IsCrowded { get; init; }
 
     /// <summary>The bytes of the largest replica that fits.</summary>
-    public long Room { get; init; } = long.MaxValue;
+    public long UsableSpace { get; init; } = long.MaxValue;
 
     /// <summary>The bytes that it can take, and still be far from crowded.</summary>
     public long SpareBytes { get; init; } = long.MaxValue;

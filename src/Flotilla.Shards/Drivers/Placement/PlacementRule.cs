@@ -109,7 +109,7 @@ public static class PlacementRule
             for (var i = 0; i < rank.Length; i++)
             {
                 var node = rank[(first + i) % rank.Length];
-                if (MayHost(shard, node) && (!needsSpare || (HasSpareRoom(shard, node) && !node.IsUnstable)))
+                if (MayHost(shard, node) && (!needsSpare || (HasSpareSpace(shard, node) && !node.IsUnstable)))
                 {
                     return node;
                 }
@@ -120,9 +120,10 @@ public static class PlacementRule
     }
 
     private static bool MayHost(ShardMembership shard, FleetNode node) =>
-        node.Room >= shard.Bytes && !shard.Has(node.Id) && !shard.HasRemoved(node.Id, node.Directory) && !shard.Refusing.Contains(node.Id);
+        node.UsableSpace >= shard.Bytes && !shard.Has(node.Id) && !shard.HasRemoved(node.Id, node.Directory)
+            && !shard.Refusing.Contains(node.Id);
 
-    private static bool HasSpareRoom(ShardMembership shard, FleetNode node) => node.SpareBytes > shard.Bytes;
+    private static bool HasSpareSpace(ShardMembership shard, FleetNode node) => node.SpareBytes > shard.Bytes;
 
     private static PlacementReason? ReasonFor(ShardMembership shard, Swap swap, Fleet fleet)
     {
@@ -133,7 +134,7 @@ public static class PlacementRule
         }
 
         // While a majority is full too, the shard takes no writes, so the full voter's copy is as good as any.
-        var mayChoose = mayMoveUnasked && HasSpareRoom(shard, swap.To) && !shard.Silent.Contains(swap.Old);
+        var mayChoose = mayMoveUnasked && HasSpareSpace(shard, swap.To) && !shard.Silent.Contains(swap.Old);
         if (mayChoose && swap is { From: { IsFull: true, IsCrowded: true }, Crowding: < 0 } && shard.SpareVotes >= 0)
         {
             return PlacementReason.Full;
@@ -163,7 +164,7 @@ public static class PlacementRule
 
         // The outage of a zone must not fill the others, unless that lets the shard survive the loss of one more.
         var waitsForZone = zones.IsDown(swap.From?.Zone) && !zones.CanSurviveAnotherZone;
-        return zones.CanSurviveZone ? swap.Excess <= 0 && !waitsForZone : HasSpareRoom(shard, swap.To);
+        return zones.CanSurviveZone ? swap.Excess <= 0 && !waitsForZone : HasSpareSpace(shard, swap.To);
     }
 
     private static PlacementReason? VoluntaryReasonFor(ShardMembership shard, Swap swap, Fleet fleet)

@@ -36,14 +36,14 @@ public sealed class ReplicaSaves : ReplicaPart
     private readonly SnapshotSchedule _snapshots;
     private readonly CheckpointSchedule _checkpoints;
     private readonly RegisterHost _registers;
-    private readonly RoomRules _room;
+    private readonly CapacityRules _capacity;
     private ReceivedState? _received; // It waits for a checkpoint of the old state to end.
     private ReceivedState? _installing; // Its checkpoint is being written.
 
-    internal ReplicaSaves(ReplicaContext context, RegisterHost registers, RoomRules room)
+    internal ReplicaSaves(ReplicaContext context, RegisterHost registers, CapacityRules capacity)
         : base(context)
     {
-        (_registers, _room) = (registers, room);
+        (_registers, _capacity) = (registers, capacity);
         _snapshots = new SnapshotSchedule(Options);
         _checkpoints = new CheckpointSchedule(Options, Machine.Records.Bytes);
     }
@@ -203,7 +203,7 @@ public sealed class ReplicaSaves : ReplicaPart
         if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
             // The reserve of a low disk is for the merges that free room.
-            var isLow = _room.Memory.LowOnDisk.Contains(Context.Self);
+            var isLow = _capacity.Memory.LowOnDisk.Contains(Context.Self);
             Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now) && !isLow);
             _checkpoints.Begun(Machine.Records.Bytes);
         }

@@ -45,7 +45,7 @@ public static class RegisterMessageCodec
                 query.Stamp(m.Above);
                 return query.ToArray();
             case QueryReply m:
-                var reply = Head(m.NoRoom ? (byte)15 : (byte)2, m, m.Question, 128 + (m.Item?.Cost ?? 0));
+                var reply = Head(m.NoSpace ? (byte)15 : (byte)2, m, m.Question, 128 + (m.Item?.Cost ?? 0));
                 reply.Stamp(m.Stamp);
                 reply.Flag(m.Item is not null);
                 if (m.Item is { } there)
@@ -120,7 +120,7 @@ public static class RegisterMessageCodec
         RegisterMessage message = kind switch
         {
             1 => new Query(epoch, question, Key(ref reader), reader.Flag(), reader.Stamp()),
-            2 or 15 => new QueryReply(epoch, question, reader.Stamp(), reader.Flag() ? reader.Item() : null, NoRoom: kind == 15),
+            2 or 15 => new QueryReply(epoch, question, reader.Stamp(), reader.Flag() ? reader.Item() : null, NoSpace: kind == 15),
             3 or 16 => new Store(epoch, question, reader.Item(), ForRead: kind == 16),
             4 => new Stored(epoch, question),
             5 => new Spread(epoch, question, reader.Items()),

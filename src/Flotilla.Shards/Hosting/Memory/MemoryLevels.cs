@@ -6,7 +6,7 @@ namespace Flotilla.Shards.Hosting.Memory;
 /// The nodes that have no memory for more records, from their own reports. Immutable.
 /// </summary>
 /// <remarks>
-/// A node is full from <see cref="FullPercent"/> of its budget until it is below <see cref="RoomPercent"/>, so that it
+/// A node is full from <see cref="FullPercent"/> of its budget until it is below <see cref="RecoveredPercent"/>, so that it
 /// does not switch at every write. It may exceed its budget, for example after a partition. From
 /// <see cref="OverfullPercent"/> on, it gets nothing that can wait.
 /// </remarks>
@@ -19,7 +19,7 @@ public sealed class MemoryLevels
     public const int FullPercent = 95;
 
     /// <summary>Below this, a full node takes records again.</summary>
-    public const int RoomPercent = 92;
+    public const int RecoveredPercent = 92;
 
     /// <summary>From here on the process is in danger. Data that can wait does so until the node is below its budget.</summary>
     public const int OverfullPercent = 110;
@@ -51,7 +51,7 @@ public sealed class MemoryLevels
         var overfull = new List<NodeId>();
         foreach (var (node, percent) in reports)
         {
-            if (percent >= (Full.Contains(node) ? RoomPercent : FullPercent))
+            if (percent >= (Full.Contains(node) ? RecoveredPercent : FullPercent))
             {
                 full.Add(node);
             }

@@ -61,10 +61,10 @@ internal sealed class RedisDivision : Division
     {
         _replies[number] = new(RedisBatch.RepliesOf(in result));
         _replyBytes += result.Value.Length;
-        var room = _batch.Head.ReplyBytes;
+        var space = _batch.Head.ReplyBytes;
         return result.Code != ResultCode.Ok || result.ReasonOfBatch is Reason.NotRun ? result
             : _replyBytes > RedisBatch.MaxResultBytes ? ExceededLimit.Refusal(ExceededLimit.RepliesTooMuch)
-            : _replyBytes > room && room < RedisBatch.MaxReplyBytes ? CommandResult.Of(new Reason.NotRun(NotRunCause.NoRoomForReply))
+            : _replyBytes > space && space < RedisBatch.MaxReplyBytes ? CommandResult.Of(new Reason.NotRun(NotRunCause.NoSpaceForReply))
             : null;
     }
 

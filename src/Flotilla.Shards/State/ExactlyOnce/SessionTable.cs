@@ -150,7 +150,7 @@ internal sealed class SessionTable
     /// The most bytes of Redis replies that an open session can store for its next write. The limit is for each session, so that the
     /// results of a dead client stop no other. It is seldom reached, since a gateway frees each long reply at once.
     /// </summary>
-    public int RoomOf(SessionKey key) =>
+    public int FreeSpaceOf(SessionKey key) =>
         _byKey[key].Session is var session && session.LongBytes < session.Terms.MaxResults * LongBytesPerResult
             ? RedisBatch.MaxReplyBytes
             : RecordedResult.MaxValueBytes;

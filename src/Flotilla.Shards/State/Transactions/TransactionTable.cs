@@ -68,11 +68,11 @@ public sealed class TransactionTable
         StepKind.Recall or StepKind.Reserve => false,
         StepKind.Decide => step.Parts.Count == 0
             || (step.Attempt.Number >= Floor && !_decisions.ContainsKey(step.Attempt.Id) && _decisions.Count < FullDecisions),
-        _ => HasRoom(limits) && !_parts.ContainsKey(step.Attempt.Id),
+        _ => HasCapacity(limits) && !_parts.ContainsKey(step.Attempt.Id),
     };
 
     /// <summary>Whether another part may be made, of any size.</summary>
-    internal bool HasRoom(EntryLimits limits) => _partBytes < limits.AllPartsBytes;
+    internal bool HasCapacity(EntryLimits limits) => _partBytes < limits.AllPartsBytes;
 
     internal void Add(Part part)
     {

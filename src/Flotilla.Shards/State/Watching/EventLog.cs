@@ -126,7 +126,7 @@ public sealed class EventLog
         }
 
         var size = HeadSize() + VersionEncoding.SizeOf(version) + Encoded.BytesSize(key.Length) + Encoded.BytesSize(value.Length);
-        var segment = Room(size);
+        var segment = SegmentFor(size);
         var at = WriteHead(segment, kind);
         at = VersionEncoding.Write(segment.Bytes, at, version);
         at = Encoded.WriteBytes(segment.Bytes, at, key);
@@ -309,7 +309,7 @@ public sealed class EventLog
 
     private void AddNotice(ShardEventKind kind, ShardId source, LogIndex move, GroupId group = default)
     {
-        var segment = Room(
+        var segment = SegmentFor(
             HeadSize() + Encoded.VarintSize((uint)source.Value) + Encoded.VarintSize(move.Value) + Encoded.VarintSize(group.Value));
         var at = WriteHead(segment, kind);
         at = Encoded.WriteVarint(segment.Bytes, at, (uint)source.Value);
@@ -329,7 +329,7 @@ public sealed class EventLog
         return at;
     }
 
-    private EventSegment Room(int size)
+    private EventSegment SegmentFor(int size)
     {
         if (_tail.Bytes.Length - _tail.Length >= size)
         {
@@ -341,17 +341,17 @@ public sealed class EventLog
             return Begin(Math.Max(size, FirstSegmentBytes)); // Another long value may end this segment soon.
         }
 
-        var room = Math.Max(size, _nextSegmentBytes);
+        var space = Math.Max(size, _nextSegmentBytes);
         _nextSegmentBytes = Math.Min(2 * _nextSegmentBytes, SegmentBytes);
-        return Begin(room);
+        return Begin(space);
     }
 
-    private EventSegment Begin(int room)
+    private EventSegment Begin(int space)
     {
-        _bytes += room;
-        _bytesUntilOlderEnd -= room;
+        _bytes += space;
+        _bytesUntilOlderEnd -= space;
         var dropped = DropOldest();
-        var array = dropped?.Bytes.Length == room && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(room);
+        var array = dropped?.Bytes.Length == space && dropped.TryTakeBack() ? dropped.Bytes : GC.AllocateUninitializedArray<byte>(space);
         var segment = new EventSegment(array, _last);
         _tail.Next = segment;
         _tail = segment;

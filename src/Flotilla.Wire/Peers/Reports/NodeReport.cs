@@ -108,7 +108,7 @@ public sealed record NodeSample(long Time, int Seconds)
     public long RecordsOnDisk { get; init; }
 
     /// <summary>By how many bytes the records may grow, at least 1; 0 from earlier releases.</summary>
-    public long Room { get; init; }
+    public long UsableSpace { get; init; }
 
     /// <summary>Reads that found all in memory.</summary>
     public long CacheHits { get; init; }

@@ -37,9 +37,9 @@ internal sealed class SocketWriter(LoopSocket socket)
         lock (_gate)
         {
             var frames = _toEncrypt ?? _toSend;
-            var room = frames.Add(FrameHead.Bytes + head.Length);
-            head.Write(room);
-            payload.CopyTo(room[FrameHead.Bytes..]);
+            var space = frames.Add(FrameHead.Bytes + head.Length);
+            head.Write(space);
+            payload.CopyTo(space[FrameHead.Bytes..]);
             if (more && frames.Length < FullBytes)
             {
                 return _draining;
@@ -104,7 +104,7 @@ internal sealed class SocketWriter(LoopSocket socket)
     {
         while (true)
         {
-            _ = await socket.WaitForRoomAsync();
+            _ = await socket.WaitForSpaceAsync();
             lock (_gate)
             {
                 if (TrySend())

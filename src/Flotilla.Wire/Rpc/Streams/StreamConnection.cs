@@ -386,15 +386,15 @@ internal abstract class StreamConnection : RpcDuplexEnd
     {
         lock (_gate)
         {
-            var room = (int)Math.Min(Math.Min(wanted, FrameHead.MaxLength), Math.Min(_streamWindow, _connectionWindow));
-            _waitsForWindow = room <= 0;
-            if (room > 0)
+            var space = (int)Math.Min(Math.Min(wanted, FrameHead.MaxLength), Math.Min(_streamWindow, _connectionWindow));
+            _waitsForWindow = space <= 0;
+            if (space > 0)
             {
-                _streamWindow -= room;
-                _connectionWindow -= room;
+                _streamWindow -= space;
+                _connectionWindow -= space;
             }
 
-            return Math.Max(room, 0);
+            return Math.Max(space, 0);
         }
     }
 
@@ -428,8 +428,8 @@ internal abstract class StreamConnection : RpcDuplexEnd
 
                 for (var rest = result.Buffer; !rest.IsEmpty;)
                 {
-                    var room = TakeWindow(rest.Length);
-                    if (room == 0)
+                    var space = TakeWindow(rest.Length);
+                    if (space == 0)
                     {
                         await _windowOpened.WaitAsync();
                         if (_isAborted)
@@ -440,9 +440,9 @@ internal abstract class StreamConnection : RpcDuplexEnd
                         continue;
                     }
 
-                    var frame = rest.Slice(0, room);
-                    rest = rest.Slice(room);
-                    if (_out.Write(new FrameHead(room, FrameType.Data, 0, StreamNumber), frame, more: !rest.IsEmpty) is { } drained)
+                    var frame = rest.Slice(0, space);
+                    rest = rest.Slice(space);
+                    if (_out.Write(new FrameHead(space, FrameType.Data, 0, StreamNumber), frame, more: !rest.IsEmpty) is { } drained)
                     {
                         await drained;
                     }

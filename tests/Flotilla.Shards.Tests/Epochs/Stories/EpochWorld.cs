@@ -105,7 +105,7 @@ internal sealed class EpochWorld
                 _fleet.Step(_fleet.Leader);
                 break;
             case "full" or "room":
-                Of(words[0]).Replica!.HasNoRoom = verb == "full";
+                Of(words[0]).Replica!.HasNoSpace = verb == "full";
                 break;
             case "backup":
                 Print(Of(words[0]).Replica!.Backups.TakeBackup() is { } image ? $"as of {image.LastApplied}" : "not now");

@@ -54,7 +54,7 @@ internal sealed record SyncFault(SyncTarget Target, bool StrikesAll, bool LacksS
 
     /// <summary>The error of the sync of a file or folder.</summary>
     public IOException ErrorOf(string name) => LacksSpace
-        ? new IOException($"The sync of '{name}' failed: No space left on device.", NoRoom.DiskFull)
+        ? new IOException($"The sync of '{name}' failed: No space left on device.", NoSpace.DiskFull)
         : new IOException($"The sync of '{name}' failed: Input/output error.");
 
     /// <summary>Whether an operation of a disk is a sync of the target.</summary>

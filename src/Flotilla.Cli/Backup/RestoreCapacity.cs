@@ -5,7 +5,7 @@ namespace Flotilla.Cli.Backup;
 
 /// <summary>Compares the least that a restore stores on each node with the most that the node's disk can take.</summary>
 /// <param name="shards">The shards of the cluster.</param>
-internal sealed class RestoreRoom(IReadOnlyList<ShardDocument> shards)
+internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
 {
     private readonly long[] _bytesBySlot = new long[Slot.Count];
     private readonly SortedDictionary<string, StorageDocument> _disks = new(StringComparer.Ordinal);

@@ -1,7 +1,7 @@
 namespace Flotilla.Machines.Disk;
 
 /// <summary>Distinguishes a disk that stores nothing new at present, which can recover, from a broken one.</summary>
-public static class NoRoom
+public static class NoSpace
 {
     // Linux error numbers, which .NET passes on.
     private const int PermissionDenied = 13;

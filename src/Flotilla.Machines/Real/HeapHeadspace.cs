@@ -6,7 +6,7 @@ namespace Flotilla.Machines.Real;
 /// runtime's own limit can't do this job: an array that meets it may get an <see cref="OutOfMemoryException"/> although half of the heap
 /// is garbage. So that one is higher. A node that leaks ends there, or at the limit of its container.
 /// </remarks>
-internal static class HeapHeadroom
+internal static class HeapHeadspace
 {
     private const long MaxBytes = 48 << 20;
     private const long LeastHoleBytes = 128 << 20;
@@ -29,18 +29,18 @@ internal static class HeapHeadroom
     {
         for (var before = 0L; ;)
         {
-            var (room, allocated) = (0L, GC.GetTotalAllocatedBytes());
+            var (space, allocated) = (0L, GC.GetTotalAllocatedBytes());
             try
             {
                 CompactIfSparse();
-                room = CompactIfFull();
+                space = CompactIfFull();
             }
             catch (OutOfMemoryException)
             {
                 // Whoever needs the memory reports that.
             }
 
-            Thread.Sleep(allocated - before > BusyBytes && room < 2 * MaxBytes ? BusyPauseMs : IdlePauseMs);
+            Thread.Sleep(allocated - before > BusyBytes && space < 2 * MaxBytes ? BusyPauseMs : IdlePauseMs);
             before = allocated;
         }
     }
@@ -68,13 +68,13 @@ internal static class HeapHeadroom
 
         // Large arrays can fill the heap without any collection in between.
         var since = GC.GetTotalMemory(forceFullCollection: false) - (heap.HeapSizeBytes - heap.FragmentedBytes);
-        var room = limit - heap.TotalCommittedBytes - Math.Max(since, Math.Min(limit / 4, MaxBytes));
-        if (room < 0 && heap.TotalCommittedBytes + since - MemoryMeter.LastFull().PromotedBytes > limit / 4)
+        var space = limit - heap.TotalCommittedBytes - Math.Max(since, Math.Min(limit / 4, MaxBytes));
+        if (space < 0 && heap.TotalCommittedBytes + since - MemoryMeter.LastFull().PromotedBytes > limit / 4)
         {
             // Only this mode returns the freed regions.
             GC.Collect(GC.MaxGeneration, GCCollectionMode.Aggressive, blocking: true, compacting: true);
         }
 
-        return room;
+        return space;
     }
 }

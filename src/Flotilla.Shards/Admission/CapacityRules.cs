@@ -28,13 +28,13 @@ namespace Flotilla.Shards.Admission;
 /// budget gets no more values from the others, and the leader merges no epoch of it unasked, until there is memory again.</item>
 /// </list>
 /// </summary>
-public sealed class RoomRules : ReplicaPart
+public sealed class CapacityRules : ReplicaPart
 {
     private const int LongestLeaseBytes = 1024;
 
     private readonly RegisterHost _registers;
 
-    internal RoomRules(ReplicaContext context, RegisterHost registers)
+    internal CapacityRules(ReplicaContext context, RegisterHost registers)
         : base(context)
     {
         _registers = registers;
@@ -66,7 +66,7 @@ public sealed class RoomRules : ReplicaPart
             : [];
 
     /// <summary>Whether the other voters whose disks are not known to be low are a majority.</summary>
-    public bool HasRoomElsewhere =>
+    public bool HasSpaceElsewhere =>
         2 * Raft.Configuration.Voters.Count(voter => voter != Context.Self && !Memory.LowOnDisk.Contains(voter))
             > Raft.Configuration.Voters.Count;
 
@@ -74,7 +74,7 @@ public sealed class RoomRules : ReplicaPart
     internal QuotaRules Quotas { get; }
 
     /// <summary>All voters have memory and disk for the records that a move would bring.</summary>
-    internal bool HasRoomForMoves => !VotersAmong(Memory.Full).Any() && !VotersAmong(Memory.LowOnDisk).Any();
+    internal bool HasSpaceForMoves => !VotersAmong(Memory.Full).Any() && !VotersAmong(Memory.LowOnDisk).Any();
 
     /// <summary>Whether a write may need more room for records. A counter that is not in memory counts as new.</summary>
     public bool MayGrow(in Command command) => MayGrow(in command, coldCountersExist: false);
@@ -85,9 +85,9 @@ public sealed class RoomRules : ReplicaPart
     /// <summary>What scripts must know of a lack of room; null if there is room for all scripts.</summary>
     internal IShortage? ShortageForScripts()
     {
-        var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(new Reason.NoRoomHere());
+        var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(new Reason.NoSpaceHere());
         var isSevere = IsDiskVeryLow || VotersAmong(Memory.Overfull).Any();
-        return refusal is null ? QuotaShortage.Of(Quotas) : new RoomShortage(refusal.Value, isSevere);
+        return refusal is null ? QuotaShortage.Of(Quotas) : new CapacityShortage(refusal.Value, isSevere);
     }
 
     /// <summary>Overloaded, with the names of the full voters; null if the command may be executed.</summary>

@@ -10,7 +10,7 @@ namespace Flotilla.Node.Operations.Quotas;
 /// How large the caches of a node may be, so that its disk does not become low. The answer is a level, and not an amount to
 /// remove. So a shortage evicts only once, although deletes free the disk only later.
 /// </summary>
-internal static class CacheRoom
+internal static class CacheCapacity
 {
     /// <summary>A cache, and a checkpoint, may have this much on any disk.</summary>
     private const long LeastBytes = 1 << 20;
@@ -45,7 +45,7 @@ internal static class CacheRoom
         var capacity = Math.Max(space / 2, space - IRecordDisk.MergeBytes);
         var fileBytes = (capacity - node.Records.Stores.LiveBytes) / Checkpoints;
         node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, fileBytes / node.Host.Loops.Count); // The loops may share a file.
-        node.Records.CompactIfShortOfRoom();
+        node.Records.CompactIfShortOfSpace();
         if (node.Disk.IsFull)
         {
             return 0; // It would not store the evictions either, so they would empty the caches of the other nodes in vain.
@@ -56,8 +56,8 @@ internal static class CacheRoom
         var others = replicas.Sum(static replica => RecordMemory.Of(replica.Bytes, replica.Keys)) - stored;
 
         // Other records may be compressed, so they take no more than the files do.
-        var room = ForCaches * ((Usable * capacity) - Math.Clamp(others, 0, node.Disk.RecordBytes));
-        return LevelOf(caches, cached > 0 && stored > 0 ? room * cached / stored : room);
+        var freeSpace = ForCaches * ((Usable * capacity) - Math.Clamp(others, 0, node.Disk.RecordBytes));
+        return LevelOf(caches, cached > 0 && stored > 0 ? freeSpace * cached / stored : freeSpace);
     }
 
     /// <summary>
@@ -76,9 +76,9 @@ internal static class CacheRoom
     }
 
     // Small caches keep room to double, and the others get equal parts of the rest.
-    private static long LevelOf(List<QuotaUse> caches, double room)
+    private static long LevelOf(List<QuotaUse> caches, double space)
     {
-        if (caches.Sum(static cache => (double)cache.ShareBytes) <= room || caches.Count == 0)
+        if (caches.Sum(static cache => (double)cache.ShareBytes) <= space || caches.Count == 0)
         {
             return 0;
         }
@@ -86,15 +86,15 @@ internal static class CacheRoom
         var left = caches.Count;
         foreach (var bytes in caches.Select(static cache => cache.Use?.Bytes ?? 0).Order().SkipLast(1))
         {
-            if (2.0 * bytes * left > room)
+            if (2.0 * bytes * left > space)
             {
                 break;
             }
 
-            room -= 2.0 * bytes;
+            space -= 2.0 * bytes;
             left--;
         }
 
-        return Math.Max(LeastBytes, (long)(room / left));
+        return Math.Max(LeastBytes, (long)(space / left));
     }
 }

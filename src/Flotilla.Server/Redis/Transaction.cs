@@ -248,10 +248,10 @@ internal sealed class Transaction
         }
 
         var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
-        var (isSpoilt, isUnguarded, moved) = (transaction._isAborted, transaction._isUnguarded, transaction._movedSlots);
+        var (isAborted, isUnguarded, moved) = (transaction._isAborted, transaction._isUnguarded, transaction._movedSlots);
         client.Trace.Limit = transaction._limit;
         transaction.End();
-        if (isSpoilt)
+        if (isAborted)
         {
             // After the usual text, ioredis follows the MOVED or TRYAGAIN of the queued commands, and sends them again without WATCH.
             client.Reply.WriteError(isUnguarded ? "EXECABORT Transaction discarded because of: a command has failed since WATCH"

@@ -64,7 +64,7 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
             }
         }
 
-        if (batch.Head.Form == BatchForm.Spoilt)
+        if (batch.Head.Form == BatchForm.Aborted)
         {
             return CommandResult.Of(ResultCode.VersionMismatch);
         }

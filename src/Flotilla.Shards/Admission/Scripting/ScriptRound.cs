@@ -44,7 +44,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     private readonly HashSet<ulong> _marks = []; // The first one, and those after its batches. Empty below the level of guards.
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
-    private bool _isSpoilt; // The log will not make all the changes.
+    private bool _isAborted; // The log will not make all the changes.
     private bool _namesTooMuch; // The records of the last command don't fit into memory together.
     private ulong _batches;
     private int _loggedBytes;
@@ -80,7 +80,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     /// <summary>Later scripts wait for the next round.</summary>
     public bool IsOver =>
-        _isSpoilt || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
+        _isAborted || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
         || ScriptHost.MemoryOf(_changes) > Limits.BatchBytes / SharedPart;
 
     /// <summary>What goes into the log for the last batch.</summary>
@@ -151,7 +151,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         if (Outdated is not null)
         {
             Abandon();
-            _isSpoilt = true;
+            _isAborted = true;
         }
     }
 
@@ -184,12 +184,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     {
         var logged = batch.Commands.Select(static one => one.Arguments).ToArray();
         var bytes = Result.Value.Length + GuardBytes;
-        for (var i = 0; i < logged.Length && !_isSpoilt; i++)
+        for (var i = 0; i < logged.Length && !_isAborted; i++)
         {
             var call = new ScriptCall(batch.Commands[i].Command, logged[i], batch.Head.IsResp2);
             if (call.Command.IsScript && batch.Head.Form == BatchForm.SubBatch && i > 0 && IsOver)
             {
-                _isSpoilt = true;
+                _isAborted = true;
                 break;
             }
 
@@ -207,7 +207,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
             if (Refusal is not null)
             {
-                _isSpoilt |= i > 0 || records.WrittenBytes > 0 || records.GrownBytes != 0;
+                _isAborted |= i > 0 || records.WrittenBytes > 0 || records.GrownBytes != 0;
                 yield break;
             }
 
@@ -218,7 +218,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             }
         }
 
-        _isSpoilt |= batch.Watched.Count > 0 || bytes > MaxLoggedBytes;
+        _isAborted |= batch.Watched.Count > 0 || bytes > MaxLoggedBytes;
         _loggedBytes += bytes;
         if (bytes > MaxLoggedBytes)
         {
@@ -247,18 +247,18 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     {
         if (call.Command.IsWrite)
         {
-            _isSpoilt = _changes.Bytes > Limits.BatchBytes || records.Steps > Limits.BatchSteps;
-            while (!_isSpoilt && !records.TryRun(call))
+            _isAborted = _changes.Bytes > Limits.BatchBytes || records.Steps > Limits.BatchSteps;
+            while (!_isAborted && !records.TryRun(call))
             {
                 foreach (var pause in Fetch(records))
                 {
                     yield return pause;
                 }
 
-                _isSpoilt = _namesTooMuch;
+                _isAborted = _namesTooMuch;
             }
 
-            _isSpoilt |= records.Exceeded is not null;
+            _isAborted |= records.Exceeded is not null;
             UsedMs += records.LastWork / WorkPerMs;
         }
 
@@ -274,8 +274,8 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         if (script is null)
         {
             // If the script is only unknown, the client's node sends it again with its text.
-            _isSpoilt = error.Length == 0;
-            _trace = _isSpoilt ? null : new(records.NowMs, IsStopped: false, 0, ScriptRun.ErrorOf(error), default);
+            _isAborted = error.Length == 0;
+            _trace = _isAborted ? null : new(records.NowMs, IsStopped: false, 0, ScriptRun.ErrorOf(error), default);
             yield break;
         }
 
@@ -307,7 +307,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         }
 
         Refusal = host.Growth?.Refusal;
-        _isSpoilt = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
+        _isAborted = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
         if (_trace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)
         {
             _trace = null; // Its node sends it again with more room for the reply. Until then the log needs no trace.

@@ -203,7 +203,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         if (missing.Any(one => Machine.MissingKeys.MayBeWritten(Machine, one.Key, one.Moment)))
         {
             var command = waiter.Command;
-            waiter.Parsed = ParsedCommand.Of(command with { Value = RedisBatchCodec.Spoil(command.Value.Span) });
+            waiter.Parsed = ParsedCommand.Of(command with { Value = RedisBatchCodec.MarkAborted(command.Value.Span) });
         }
 
         return true;

@@ -17,7 +17,7 @@ public enum BatchForm : byte
     SubBatch = 2,
 
     /// <summary>None: the leader has found that a watched key was written meanwhile (<c>MissingKeys</c>).</summary>
-    Spoilt = 3,
+    Aborted = 3,
 }
 
 /// <summary>What holds for all commands of a <see cref="RedisBatch"/>.</summary>

@@ -25,8 +25,8 @@ internal static class RedisBatchCodec
         return ReadHead(ref reader, FormOf(batch.Span));
     }
 
-    /// <summary>A copy of a transaction, as <see cref="BatchForm.Spoilt"/>.</summary>
-    public static byte[] Spoil(ReadOnlySpan<byte> batch) => [.. batch[..FormAt], (byte)BatchForm.Spoilt, .. batch[(FormAt + 1)..]];
+    /// <summary>A copy of a transaction, as <see cref="BatchForm.Aborted"/>.</summary>
+    public static byte[] MarkAborted(ReadOnlySpan<byte> batch) => [.. batch[..FormAt], (byte)BatchForm.Aborted, .. batch[(FormAt + 1)..]];
 
     /// <summary>Encodes a batch. It does not check it; <see cref="Decode"/> refuses an invalid one.</summary>
     public static byte[] Encode(
@@ -127,7 +127,7 @@ internal static class RedisBatchCodec
         _ = reader.Take(FormAt + 1);
         var (prefix, replyBytes) = (reader.Bytes(), reader.Int32(1, RedisBatch.MaxReplyBytes));
         var flags = reader.Int32(0, Resp2Flag | ScriptsFlag | GuardFlag);
-        reader.Require(form <= BatchForm.Spoilt, "there is no such form of a Redis batch");
+        reader.Require(form <= BatchForm.Aborted, "there is no such form of a Redis batch");
         reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
         var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0);
         head = (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Rights = reader.Bytes() };

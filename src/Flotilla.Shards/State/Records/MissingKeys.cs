@@ -13,7 +13,7 @@ namespace Flotilla.Shards.State.Records;
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>It is no part of the state. Only the leader asks, and puts the answer into the log (<see cref="BatchForm.Spoilt"/>).</item>
+/// <item>It is no part of the state. Only the leader asks, and puts the answer into the log (<see cref="BatchForm.Aborted"/>).</item>
 /// <item>The leader asks when all earlier writes to the slot are applied, and later ones wait (<c>HeavyWrites</c>).</item>
 /// <item>What it can't know counts as written: before its start, before the slot came, or many removals ago.</item>
 /// </list>

@@ -72,7 +72,7 @@ internal static class RequestLogs
         log.Log(Command.CloseSession(session), batches[0].In(session, ++sequence));
         log.Log(Batches.Batch("INCR n").Under("once"), Batches.Batch("INCR n").Under("once"), Batches.Batch("DECR n").Under("once"));
         var watching = Batches.Guarded([("n", log.Machine.Get(B("n")).Version), ("{n}missing", default)], "INCR n");
-        log.Log(watching, watching, RedisBatch.Of([Batches.ArgumentsOf("INCR n")], [], log.Head with { Form = BatchForm.Spoilt }));
+        log.Log(watching, watching, RedisBatch.Of([Batches.ArgumentsOf("INCR n")], [], log.Head with { Form = BatchForm.Aborted }));
     }
 
     public static void Transactions(Recorder log)

@@ -62,22 +62,22 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
             return exchange.Fail(Problems.BadRequest, $"\"prefix\" may have {Shown.KeyBytes} bytes here.");
         }
 
-        var sight = Sight.Of(served.Gate, exchange.Caller, prefix);
-        if (sight.Readable is [] && served.Gate!.Check(exchange.Caller, isWrite: false, prefix, $"GET {target.Path}") is { } refusal)
+        var visible = VisiblePrefixes.Of(served.Gate, exchange.Caller, prefix);
+        if (visible.Readable is [] && served.Gate!.Check(exchange.Caller, isWrite: false, prefix, $"GET {target.Path}") is { } refusal)
         {
             return exchange.Fail(Problems.Of(refusal.Code), refusal.Detail);
         }
 
         var waitMs = WaitMsOf(call, ClusterInsight.UsualWaitMs);
         return exchange.Route == Route.Traffic
-            ? SendAsync(exchange, sight, () => _cluster.TrafficAsync(sight, limit, waitMs), DocumentsJson.Default.TrafficDocument)
-            : SendAsync(exchange, sight, SizesAsync, DocumentsJson.Default.SizesDocument);
+            ? SendAsync(exchange, visible, () => _cluster.TrafficAsync(visible, limit, waitMs), DocumentsJson.Default.TrafficDocument)
+            : SendAsync(exchange, visible, SizesAsync, DocumentsJson.Default.SizesDocument);
 
         async Task<SizesDocument> SizesAsync()
         {
             var timeout = TimeSpan.FromMilliseconds(call.TimeoutMs > 0 ? call.TimeoutMs : UsualTimeoutMs);
             using var time = new TimeLimit(timeout, Machine.Current, exchange.Gone);
-            return await _cluster.SizesAsync(sight, limit, time.Token);
+            return await _cluster.SizesAsync(visible, limit, time.Token);
         }
     }
 
@@ -93,18 +93,18 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         return RecordAnswers.SendItems(exchange, json);
     }
 
-    private async Task SendAsync<T>(HttpExchange exchange, Sight sight, Func<Task<T>> gather, JsonTypeInfo<T> type)
+    private async Task SendAsync<T>(HttpExchange exchange, VisiblePrefixes visible, Func<Task<T>> gather, JsonTypeInfo<T> type)
         where T : class
     {
         T? document;
-        var intake = _intakes.GetOrAdd((exchange.Route, sight.User is null), new Intake(limits with { MaxInFlight = MaxAtOnce }));
+        var intake = _intakes.GetOrAdd((exchange.Route, visible.User is null), new Intake(limits with { MaxInFlight = MaxAtOnce }));
         using (var permit = intake.Enter())
         {
             document = permit.IsFree ? await Machine.Current.Pool.Run(gather) : null;
         }
 
         await (document is null ? exchange.Fail(Problems.Overloaded, $"{MaxAtOnce} such requests are under way here. Try again later.")
-            : exchange.HasLostRights() || !Sight.Of(served.Gate, exchange.Caller, sight.Prefix).Includes(sight)
+            : exchange.HasLostRights() || !VisiblePrefixes.Of(served.Gate, exchange.Caller, visible.Prefix).Includes(visible)
                 ? exchange.Fail(Problems.Forbidden, "Your rights have changed during this request. Send it again.")
             : Reply(exchange, document, type));
     }

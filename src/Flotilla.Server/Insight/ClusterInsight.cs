@@ -32,10 +32,10 @@ internal sealed class ClusterInsight
     private ClusterView View => _served.Gateway.View;
 
     /// <summary>The traffic of all nodes and routers that answer within a time. The slowest one is often the one that matters.</summary>
-    public async Task<TrafficDocument> TrafficAsync(Sight sight, int limit, int waitMs)
+    public async Task<TrafficDocument> TrafficAsync(VisiblePrefixes visible, int limit, int waitMs)
     {
         // Only nodes reach all routers.
-        var (view, question) = (View, new TrafficQuestion(sight, limit, IsOfAll: false));
+        var (view, question) = (View, new TrafficQuestion(visible, limit, IsOfAll: false));
         foreach (var helper in view.Nodes.Where(node => view.IsRouter && node.Alive))
         {
             var ofAll = question with { IsOfAll = true, WaitMs = waitMs * 3 / 4 };
@@ -56,7 +56,7 @@ internal sealed class ClusterInsight
     }
 
     /// <summary>Reads the shards one after the other, page by page. When it is cancelled, it returns what it has counted.</summary>
-    public async Task<SizesDocument> SizesAsync(Sight sight, int limit, CancellationToken cancellation)
+    public async Task<SizesDocument> SizesAsync(VisiblePrefixes visible, int limit, CancellationToken cancellation)
     {
         var (sum, shards) = (new SizesDocument(0, 0, [], [], []), View.Shards.Where(static shard => shard.Ranges.Count > 0).ToList());
         var warnings = new List<string>();
@@ -88,12 +88,12 @@ internal sealed class ClusterInsight
         async Task<bool> AddAsync(ShardView shard)
         {
             var voters = new Queue<NodeId>(shard.Voters.OrderByDescending(voter => voter == shard.Leader));
-            foreach (var prefix in sight.Readable)
+            foreach (var prefix in visible.Readable)
             {
                 for (var from = prefix; from is not null;)
                 {
                     cancellation.ThrowIfCancellationRequested();
-                    var question = new SizeQuestion(shard.Shard.Value, prefix, from, sight.Prefix.Length, limit);
+                    var question = new SizeQuestion(shard.Shard.Value, prefix, from, visible.Prefix.Length, limit);
                     if (await ReadPageAsync(voters, question).Until(cancellation) is not { } page)
                     {
                         return false;
@@ -190,7 +190,7 @@ internal sealed class ClusterInsight
 }
 
 /// <summary>Asks for the traffic of one process, or of all that it reaches.</summary>
-internal sealed record TrafficQuestion(Sight Sight, int Limit, bool IsOfAll, int? WaitMs = null);
+internal sealed record TrafficQuestion(VisiblePrefixes Sight, int Limit, bool IsOfAll, int? WaitMs = null);
 
 /// <summary>A question to another process. Later releases may add members.</summary>
 internal sealed record Inquiry(TrafficQuestion? Traffic = null, SizeQuestion? Sizes = null, bool? Quotas = null);

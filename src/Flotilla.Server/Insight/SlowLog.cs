@@ -68,11 +68,12 @@ internal sealed class SlowLog
     }
 
     /// <summary>The entries that a caller may see, the newest first.</summary>
-    public IEnumerable<Entry> Read(Sight sight)
+    public IEnumerable<Entry> Read(VisiblePrefixes visible)
     {
         lock (_gate)
         {
-            return _entries.ToArray().Where(entry => sight.Shows(entry.Request.Client) && sight.Counts(entry.Key, entry.Request.Client));
+            return _entries.ToArray().Where(
+                entry => visible.Shows(entry.Request.Client) && visible.Counts(entry.Key, entry.Request.Client));
         }
     }
 

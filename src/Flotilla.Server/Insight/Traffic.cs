@@ -25,14 +25,14 @@ internal sealed class Traffic
         [.. parts.SelectMany(static part => part.Missing)]);
 
     /// <summary>The report of this process. It has more keys and clients than the limit, since the sums decide which are first.</summary>
-    public TrafficDocument Report(string node, Sight sight, int limit)
+    public TrafficDocument Report(string node, VisiblePrefixes visible, int limit)
     {
-        var seen = Samples.Read(Machine.Current.GetTimestamp()).FindAll(one => sight.Counts(one.Sample.Key, one.Sample.Client));
+        var seen = Samples.Read(Machine.Current.GetTimestamp()).FindAll(one => visible.Counts(one.Sample.Key, one.Sample.Client));
         var keys = seen.Where(static one => one.Sample.Key.Length > 0).Select(static one =>
             new HotKey(Shown.Text(one.Sample.Key), Shown.Base64(one.Sample.Key), one.Weight, one.Sample.IsWrite ? one.Weight : 0, 1));
-        var clients = seen.Where(one => sight.Shows(one.Sample.Client))
+        var clients = seen.Where(one => visible.Shows(one.Sample.Client))
             .Select(static one => new BusyClient(one.Sample.Client, one.Weight, one.Sample.IsWrite ? one.Weight : 0));
-        var slow = Slow.Read(sight).Take(limit)
+        var slow = Slow.Read(visible).Take(limit)
             .Select(entry => entry.Request with { Node = node, Key = Shown.Text(entry.Key), KeyBase64 = Shown.Base64(entry.Key) });
         var (hottest, busiest) = (Rank(keys).Take(MaxRows).ToList(), Rank(clients).Take(MaxRows).ToList());
         var isEstimate = seen.Exists(static one => one.Weight > 1) || Math.Max(hottest.Count, busiest.Count) == MaxRows;

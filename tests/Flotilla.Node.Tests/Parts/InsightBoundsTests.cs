@@ -41,7 +41,8 @@ public sealed class InsightBoundsTests
             log.Add(new SlowRequest("get", micros, Client, 1), []);
         }
 
-        Assert.Equal([1L, 997, 998, 999], log.Read(Sight.Of(null, null, [])).Select(static entry => entry.Request.Micros).Order());
+        Assert.Equal(
+            [1L, 997, 998, 999], log.Read(VisiblePrefixes.Of(null, null, [])).Select(static entry => entry.Request.Micros).Order());
         return Task.CompletedTask;
     }
 
@@ -54,7 +55,7 @@ public sealed class InsightBoundsTests
             log.Add(new SlowRequest("eval", micros, Client, 1) { Script = $"{micros}" }, []);
         }
 
-        var kept = log.Read(Sight.Of(null, null, [])).ToList();
+        var kept = log.Read(VisiblePrefixes.Of(null, null, [])).ToList();
         Assert.Equal((16, "5000"), (kept.Count, kept[^1].Request.Script));
         return Task.CompletedTask;
     }

@@ -8,10 +8,10 @@ namespace Flotilla.Server.Insight;
 /// <param name="Prefix">What the keys must begin with.</param>
 /// <param name="Readable">The parts of that prefix that the caller may read. None begins with another.</param>
 /// <param name="User">Only the clients of this user are shown; null for all.</param>
-internal sealed record Sight(byte[] Prefix, byte[][] Readable, string? User)
+internal sealed record VisiblePrefixes(byte[] Prefix, byte[][] Readable, string? User)
 {
     /// <summary>The sight of a caller who has passed the gate.</summary>
-    public static Sight Of(Gate? gate, Caller? caller, byte[] prefix)
+    public static VisiblePrefixes Of(Gate? gate, Caller? caller, byte[] prefix)
     {
         if (gate is not { Mode: AuthMode.On } || caller!.Has(RightKind.Operate))
         {
@@ -29,7 +29,7 @@ internal sealed record Sight(byte[] Prefix, byte[][] Readable, string? User)
     public bool Counts(byte[] key, ClientDocument client) => key.Length == 0 ? Prefix.Length == 0 && Shows(client) : Reads(key);
 
     /// <summary>Whether it shows all that another one does.</summary>
-    public bool Includes(Sight other) => (User is null || User == other.User) && Array.TrueForAll(other.Readable, Reads);
+    public bool Includes(VisiblePrefixes other) => (User is null || User == other.User) && Array.TrueForAll(other.Readable, Reads);
 
     private bool Reads(byte[] key) => Array.Exists(Readable, prefix => key.AsSpan().StartsWith(prefix));
 }

@@ -80,7 +80,7 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
     /// </summary>
     public bool MustBeLinearizable { get; init; }
 
-    /// <summary>Who sends the request. If rights are checked (<see cref="Access.Gate"/>), a request of nobody is refused.</summary>
+    /// <summary>Who sends the request. If rights are checked (<see cref="Access.Authorizer"/>), a request of nobody is refused.</summary>
     public Access.Caller? Caller { get; init; }
 
     /// <summary>Is told the request's keys, for the slow log and the hot keys; null for none.</summary>

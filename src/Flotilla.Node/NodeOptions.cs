@@ -166,7 +166,7 @@ public sealed record NodeOptions
     public Credentials? Credentials { get; init; }
 
     /// <summary>Whether and how rights are checked. Default: they are not.</summary>
-    public GateOptions Gate { get; init; } = new(AuthMode.Off);
+    public AuthOptions Auth { get; init; } = new(AuthMode.Off);
 
     /// <summary>The audit log's file; null for <c>audit.log</c> in <see cref="DataDir"/>.</summary>
     public string? AuditLog { get; init; }
@@ -245,8 +245,8 @@ public sealed record RouterOptions
     /// <summary>As <see cref="NodeOptions.Credentials"/>.</summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>As <see cref="NodeOptions.Gate"/>.</summary>
-    public GateOptions Gate { get; init; } = new(AuthMode.Off);
+    /// <summary>As <see cref="NodeOptions.Auth"/>.</summary>
+    public AuthOptions Auth { get; init; } = new(AuthMode.Off);
 
     /// <summary>The audit log's file; null for the process's log.</summary>
     public string? AuditLog { get; init; }

@@ -71,7 +71,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         Problems.Register(_transport.Guard.Problems);
         Problems.Register(Obstacles.ProblemsOf);
         Problems.Register(Obstacles.SourceOf("connecting to nodes", () => _transport.Refusal));
-        _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksRights = options.Gate.Mode == AuthMode.On };
+        _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksRights = options.Auth.Mode == AuthMode.On };
         _transport.Guard.DirectoryOf = _cluster.DirectoryOf;
         _gossip = new Gossip(_cluster, _transport, new GossipOptions(0, null, 0, 0), GossipTable.Empty, saver: null, _log);
         var survey = new FleetSurvey(_cluster, _transport, node => _cluster.TraitsOf(node)?.ReplaceAfter, _cluster.MaintenanceLeftOf)
@@ -97,7 +97,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _access = new ClusterAccess(_cluster, new ChangeSender(_cluster, _transport, here: null));
         Changes = new ClusterChanges(_cluster, _transport, _gossip.Comparisons, _views, _access, here: null);
         BackupViews = new ViewCoordinator(_cluster, new ViewPeers(_cluster, _transport), here: null, options.RequestTimeout);
-        Problems.Register(process => SecurityWarnings.Of(process, options.Credentials, options.Gate, _access));
+        Problems.Register(process => SecurityWarnings.Of(process, options.Credentials, options.Auth, _access));
         _meters = new NodeMeters(
             new MeterSources(
                 () => _views.Now,

@@ -19,30 +19,30 @@ internal static class JoinRules
     public static async Task<RpcReply<JoinReply>> AnswerAsync(
         NodeShell shell, JoinRequest request, RpcCall call, Served served)
     {
-        var gate = served.Gate;
+        var authorizer = served.Authorizer;
         var identity = call.Security.Identity;
         var what = $"join of node {request.NodeId}";
         if (call.Security.IsTls && identity != new Identity(IdentityKind.Node, request.NodeId))
         {
             var who = identity?.ToString() ?? "nobody";
             var mismatch = $"The certificate names {who}, and the node calls itself {request.NodeId}.";
-            gate?.NoteRefusal(who, call.PeerAddress, what, mismatch);
+            authorizer?.NoteRefusal(who, call.PeerAddress, what, mismatch);
             return KvStatus.Of(Problems.Forbidden, mismatch);
         }
 
-        if (gate is not null && BearerToken.Of(call.Header("authorization")) is { } token)
+        if (authorizer is not null && BearerToken.Of(call.Header("authorization")) is { } token)
         {
-            var caller = gate.Identify(last: null, call.Security, token, call.PeerAddress);
+            var caller = authorizer.Identify(last: null, call.Security, token, call.PeerAddress);
             if (!caller.Has(RightKind.Operate))
             {
                 // In mode log too: the node would stay admitted.
                 var reason = caller.Problem ?? $"{caller} needs the right operate to let a node in.";
-                gate.NoteRefusal(caller.ToString(), caller.From, what, reason);
+                authorizer.NoteRefusal(caller.ToString(), caller.From, what, reason);
                 return KvStatus.Of(Problems.Forbidden, reason);
             }
 
             var admitted = await served.Users!.AdmitAsync(request.NodeId, Timeout);
-            gate.Note(caller, what, Problems.StatusOf(admitted.Code));
+            authorizer.Note(caller, what, Problems.StatusOf(admitted.Code));
             if (admitted.Code != Wire.Peers.ChangeCode.Done)
             {
                 return KvStatus.Of(Problems.NoQuorum, admitted.Detail ?? "The node could not be admitted now.");
@@ -52,7 +52,7 @@ internal static class JoinRules
         var reply = shell.Join(request);
         if (reply.Status is { Code: RpcCode.FailedPrecondition, Message: { } refusal })
         {
-            gate?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, what, refusal);
+            authorizer?.NoteRefusal(identity?.ToString() ?? "nobody", call.PeerAddress, what, refusal);
         }
 
         return reply;

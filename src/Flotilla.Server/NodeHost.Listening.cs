@@ -116,7 +116,7 @@ public sealed partial class NodeHost
     private async Task ListenHttpAsync(CancellationToken cancellation)
     {
         var security = _loggers.CreateLogger("Flotilla.Security");
-        _audit = _options.Gate.Mode == AuthMode.Off ? null
+        _audit = _options.Auth.Mode == AuthMode.Off ? null
             : new AuditLog(_options.AuditLog ?? Path.Combine(_options.DataDir, "audit.log"), security);
         _problems.Register(Obstacles.SourceOf("writing the audit log", () => _audit?.Problem));
         _problems.Register(Obstacles.SourceOf("taking new connections", () => _http?.Connections.Problem ?? _rpc?.Connections.Problem));
@@ -184,9 +184,9 @@ public sealed partial class NodeHost
             credentials.Revocations = Revocations.By(shell.Access);
         }
 
-        var gate = _audit is null ? null : new Gate(_options.Gate, shell.Access, _audit, shell.Gateway.Clock);
-        gate?.Start();
-        var served = new Served(shell.Gateway, gate, shell.Watches, _loggers)
+        var authorizer = _audit is null ? null : new Authorizer(_options.Auth, shell.Access, _audit, shell.Gateway.Clock);
+        authorizer?.Start();
+        var served = new Served(shell.Gateway, authorizer, shell.Watches, _loggers)
         {
             Broadcast = shell.Broadcast,
             Probes = shell.Probes,

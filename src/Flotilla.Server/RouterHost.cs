@@ -44,7 +44,7 @@ public sealed class RouterHost : IAsyncDisposable
         ArgumentNullException.ThrowIfNull(options);
         var shell = new RouterShell(options, loggers);
         var security = loggers.CreateLogger("Flotilla.Security");
-        var audit = options.Gate.Mode == AuthMode.Off ? null : new AuditLog(options.AuditLog, security);
+        var audit = options.Auth.Mode == AuthMode.Off ? null : new AuditLog(options.AuditLog, security);
         shell.Problems.Register(Obstacles.SourceOf("writing the audit log", () => audit?.Problem));
         shell.Problems.Register(Obstacles.SourceOf("writing the log", () => (loggers as TextLoggerFactory)?.Problem));
         if (options.Credentials is { } credentials)
@@ -54,8 +54,8 @@ public sealed class RouterHost : IAsyncDisposable
             credentials.Revocations = Revocations.By(shell.Access);
         }
 
-        var gate = audit is null ? null : new Gate(options.Gate, shell.Access, audit, shell.Gateway.Clock);
-        gate?.Start();
+        var authorizer = audit is null ? null : new Authorizer(options.Auth, shell.Access, audit, shell.Gateway.Clock);
+        authorizer?.Start();
         var httpOptions = new HttpServerOptions
         {
             Listen = options.Listen,
@@ -70,7 +70,7 @@ public sealed class RouterHost : IAsyncDisposable
             Memory = new(MemoryBudget.OfProcess.RequestBytes),
             Lab = options.Lab,
         };
-        var served = new Served(shell.Gateway, gate, shell.Watches, loggers)
+        var served = new Served(shell.Gateway, authorizer, shell.Watches, loggers)
         {
             Changes = shell.Changes,
             BackupViews = shell.BackupViews,

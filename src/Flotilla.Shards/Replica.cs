@@ -98,7 +98,7 @@ public sealed class Replica
         _committed = new CommittedEntries(self);
         _cache = new CacheKeeper(_context, claim, Admission.Path.Scripts, _committed);
         _applier = new LogApplier(_context, _committed, Admission.Path.Proposals, _cache, Saves, Registers);
-        _inSync = new InSyncDriver(_context, Modes.Gate, Admission.Path.Proposals, Moves);
+        _inSync = new InSyncDriver(_context, Modes.Tracker, Admission.Path.Proposals, Moves);
         _timeEntries = new TimeEntries(_context, Admission.Reads);
         _overdue = new OverdueTransactions(_context, Modes);
         Clocks = new ReplicaClocks(_context);

@@ -103,9 +103,9 @@ public sealed class AccessTests
 
         bool MayRead(IAccess access, string token)
         {
-            var gate = new Gate(new GateOptions(AuthMode.On), access, audit);
-            var caller = gate.Identify(null, new ConnectionSecurity(), token.AsMemory(), IPAddress.Loopback);
-            return gate.Check(caller, isWrite: false, "k"u8, "get") is null;
+            var authorizer = new Authorizer(new AuthOptions(AuthMode.On), access, audit);
+            var caller = authorizer.Identify(null, new ConnectionSecurity(), token.AsMemory(), IPAddress.Loopback);
+            return authorizer.Check(caller, isWrite: false, "k"u8, "get") is null;
         }
     }
 

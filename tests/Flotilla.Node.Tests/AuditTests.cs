@@ -19,7 +19,7 @@ namespace Flotilla.Node.Tests;
 /// <summary>The audit log has every refusal, at every port. TLS needs real sockets.</summary>
 public sealed class AuditTests : IDisposable
 {
-    private static readonly GateOptions Checked = new(AuthMode.On, null);
+    private static readonly AuthOptions Checked = new(AuthMode.On, null);
 
     private readonly TestCertificates _certificates = new();
     private readonly DirectoryInfo _folder = Directory.CreateTempSubdirectory("flotilla-audit-");
@@ -60,7 +60,7 @@ public sealed class AuditTests : IDisposable
     public async Task A_node_writes_down_what_each_of_its_ports_refuses()
     {
         await using var node = await RealNode.StartAsync(
-            _folder, o => o with { Credentials = _certificates.NodeCredentials(), Gate = Checked, AuditLog = AuditFile });
+            _folder, o => o with { Credentials = _certificates.NodeCredentials(), Auth = Checked, AuditLog = AuditFile });
         await RefusesHttpAsync(node.Http);
         await WritesAsync("TLS handshake", () => ShakeHandsAsync(node.Rpc, "h2"));
         await WritesAsync("TLS handshake", () => ShakeHandsAsync(node.Rpc, "flotilla-stream"));
@@ -89,7 +89,7 @@ public sealed class AuditTests : IDisposable
                 Listen = RealNode.AnyPort,
                 Nodes = [RealNode.AnyPort with { Port = nobody.Port }],
                 Credentials = _certificates.NodeCredentials("router:r1"),
-                Gate = Checked,
+                Auth = Checked,
                 AuditLog = AuditFile,
             },
             NullLoggerFactory.Instance, Token);

@@ -136,7 +136,7 @@ public sealed class InsightTests
         var folder = Directory.CreateTempSubdirectory("flotilla-insight-");
         try
         {
-            await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new(AuthMode.On), SlowRequest = default });
+            await using var node = await RealNode.StartAsync(folder, static o => o with { Auth = new(AuthMode.On), SlowRequest = default });
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             await CheckRightsAsync(node);
         }

@@ -36,8 +36,8 @@ public sealed class RevokedTokenTests
         bool Accepts(IAccess access)
         {
             using var audit = new AuditLog(path: null, NullLogger.Instance);
-            var gate = new Gate(new GateOptions(AuthMode.On), access, audit);
-            return gate.Identify(last: null, new ConnectionSecurity(), token.AsMemory(), IPAddress.Loopback).User is not null;
+            var authorizer = new Authorizer(new AuthOptions(AuthMode.On), access, audit);
+            return authorizer.Identify(last: null, new ConnectionSecurity(), token.AsMemory(), IPAddress.Loopback).User is not null;
         }
     }
 }

@@ -252,7 +252,7 @@ internal sealed class NodeCommand : CliCommand
             ReplaceAfter = invocation.Get(ReplaceAfter),
             Insecure = invocation.Get(NodeFlags.Insecure),
             Credentials = security.Credentials,
-            Gate = security.Gate,
+            Auth = security.AuthOptions,
             AuditLog = security.AuditLog,
             JoinTokenFile = invocation.TryGet(JoinToken, out var joinToken) ? joinToken : null,
         });

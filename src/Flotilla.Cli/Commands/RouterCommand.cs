@@ -80,7 +80,7 @@ internal sealed class RouterCommand : CliCommand
             AllowedHosts = NodeFlags.AllowedHostsOf(invocation),
             Insecure = invocation.Get(NodeFlags.Insecure),
             Credentials = security.Credentials,
-            Gate = security.Gate,
+            Auth = security.AuthOptions,
             AuditLog = security.AuditLog,
             RequestTimeout = invocation.Get(RequestTimeout),
             SlowRequest = invocation.Get(NodeFlags.SlowRequest),

@@ -8,9 +8,9 @@ namespace Flotilla.Cli.Commands;
 
 /// <summary>What a node or router does about TLS, users and rights (docs/operate/security.md).</summary>
 /// <param name="Credentials">What it shows and trusts; null for no TLS.</param>
-/// <param name="Gate">How it checks rights.</param>
+/// <param name="AuthOptions">How it checks rights.</param>
 /// <param name="AuditLog">The audit log's file; null for the default.</param>
-internal sealed record SecurityFlags(Credentials? Credentials, GateOptions Gate, string? AuditLog)
+internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthOptions, string? AuditLog)
 {
     private static readonly Flag<string> Certificates = new(
         "--certs", "DIR", "Folder with ca.crt, node.crt and node.key, as flotilla cert makes them. Turns on TLS and --auth",
@@ -41,7 +41,7 @@ internal sealed record SecurityFlags(Credentials? Credentials, GateOptions Gate,
     public static IReadOnlyList<Flag> All { get; } = [Certificates, Tls, Auth, MaxAge, AuditFile];
 
     /// <summary>Others can only reach what they may.</summary>
-    public bool Protects => Credentials is { AlsoPlain: false } && Gate.Mode == AuthMode.On;
+    public bool Protects => Credentials is { AlsoPlain: false } && AuthOptions.Mode == AuthMode.On;
 
     /// <summary>Reads the flags.</summary>
     /// <exception cref="UsageException">They contradict each other, or a file can't be used.</exception>
@@ -59,7 +59,7 @@ internal sealed record SecurityFlags(Credentials? Credentials, GateOptions Gate,
         {
             return new SecurityFlags(
                 tls == "off" ? null : Credentials.FromFolder(folder!, alsoPlain: tls == "both"),
-                new GateOptions(
+                new AuthOptions(
                     auth switch { "on" => AuthMode.On, "log" => AuthMode.Log, _ => AuthMode.Off }, invocation.Get(MaxAge)),
                 invocation.TryGet(AuditFile, out var file) ? file : null);
         }
@@ -77,21 +77,21 @@ internal sealed record SecurityFlags(Credentials? Credentials, GateOptions Gate,
     public void CheckUse(Invocation invocation, string? node, bool beginsCluster)
     {
         const string Remedy = "Start with --certs DIR and TLS (flotilla cert makes the certificates), or with --auth off";
-        if (Credentials is null && Gate.Mode == AuthMode.On && beginsCluster)
+        if (Credentials is null && AuthOptions.Mode == AuthMode.On && beginsCluster)
         {
             throw new UsageException(
                 $"--auth on needs certificates: the only user of a new cluster signs in with one, so nobody could. {Remedy}");
         }
 
-        if (Credentials is null && Gate.Mode != AuthMode.Off)
+        if (Credentials is null && AuthOptions.Mode != AuthMode.Off)
         {
             invocation.Warn(
                 $"without certificates, users can sign in only from this machine, with tokens that the cluster has already. {Remedy}");
         }
 
-        if (Gate.Mode == AuthMode.Off)
+        if (AuthOptions.Mode == AuthMode.Off)
         {
-            invocation.WarnOfUnused(Gate.MaxAge is null ? [AuditFile] : [AuditFile, MaxAge], "--auth log or --auth on");
+            invocation.WarnOfUnused(AuthOptions.MaxAge is null ? [AuditFile] : [AuditFile, MaxAge], "--auth log or --auth on");
         }
 
         if (Credentials?.Set is { Identity: var named }

@@ -9,17 +9,17 @@ namespace Flotilla.Machines.RocksDb;
 /// <item>RocksDB recovers only from a full disk. It keeps any other error until it is opened anew, and refuses every ingestion.</item>
 /// <item>A compaction that fails before it writes the <c>MANIFEST</c> has changed nothing, and its files are deleted. So its error is
 /// cleared, even that of a sync. RocksDB starts it again after a second, with new files. On a full disk it then waits at
-/// the <see cref="MergeGate"/>.</item>
+/// the <see cref="CompactionGuard"/>.</item>
 /// <item>Damage and errors of the <c>MANIFEST</c> stay, since no retry is safe (hazard 9).</item>
 /// </list>
 /// </remarks>
-internal sealed unsafe class BackgroundErrors(string folder, MergeGate gate)
+internal sealed unsafe class BackgroundErrors(string folder, CompactionGuard guard)
 {
     /// <summary>RocksDB's <c>BackgroundErrorReason::kCompaction</c>.</summary>
     private const uint InCompaction = 1;
 
     private readonly string _folder = folder;
-    private readonly MergeGate _gate = gate;
+    private readonly CompactionGuard _guard = guard;
 
     /// <summary>Why the last compaction has failed; null if it has succeeded.</summary>
     public IOException? OfCompaction { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
@@ -60,18 +60,18 @@ internal sealed unsafe class BackgroundErrors(string folder, MergeGate gate)
     private static void Destroy(nint state) => GCHandle.FromIntPtr(state).Free();
 
     [UnmanagedCallersOnly]
-    private static void CompactionBegins(nint state, nint database, nint compaction) => Of(state)._gate.Pass(InputsOf(compaction));
+    private static void CompactionBegins(nint state, nint database, nint compaction) => Of(state)._guard.Pass(InputsOf(compaction));
 
     [UnmanagedCallersOnly]
     private static void CompactionEnded(nint state, nint database, nint compaction)
     {
-        Of(state)._gate.Leave(InputsOf(compaction));
+        Of(state)._guard.Leave(InputsOf(compaction));
         nint error = 0;
         Rocks.GetCompactionError(compaction, ref error);
         if (error == 0)
         {
             Of(state).OfCompaction = null;
-            Of(state)._gate.Open();
+            Of(state)._guard.Open();
         }
 
         Rocks.Free(error);
@@ -98,7 +98,7 @@ internal sealed unsafe class BackgroundErrors(string folder, MergeGate gate)
         Rocks.ResetStatus(status);
         if (failure.HResult == NoSpace.DiskFull)
         {
-            errors._gate.Close();
+            errors._guard.Close();
         }
     }
 }

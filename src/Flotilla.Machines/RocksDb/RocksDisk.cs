@@ -43,7 +43,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly RocksHandle _options = new(Rocks.CreateOptions, Rocks.FreeOptions);
     private readonly RocksHandle _db;
     private readonly RocksView _present;
-    private readonly MergeGate _merges;
+    private readonly CompactionGuard _merges;
     private readonly BackgroundErrors _background;
     private IOException? _failure; // after which no commit may follow
     private bool _hasHardLinks = true;
@@ -65,7 +65,7 @@ public sealed partial class RocksDisk : IRecordDisk
             + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
         Rocks.ParseOptions(_options, settings, _options, ref error);
         RocksErrors.Check(error, folder);
-        _merges = new MergeGate(_files);
+        _merges = new CompactionGuard(_files);
         _background = new BackgroundErrors(folder, _merges);
         _background.Listen(_options);
         var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();

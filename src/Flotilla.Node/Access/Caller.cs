@@ -4,7 +4,7 @@ using Flotilla.Machines.Connections;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>Who sends a request, as <see cref="Gate"/> has found out. Immutable.</summary>
+/// <summary>Who sends a request, as <see cref="Authorizer"/> has found out. Immutable.</summary>
 public sealed class Caller
 {
     internal Caller(AccessRules rules, ConnectionSecurity security, string? token, IPAddress? from)

@@ -6,26 +6,27 @@ namespace Flotilla.Node.Access;
 /// Lets watches pass if the <see cref="WatchRequest.Caller"/> may read all their keys, and ends them when that right ends.
 /// </summary>
 /// <param name="watches">Provides the events.</param>
-/// <param name="gate">Decides.</param>
-public sealed class GuardedWatches(IWatches watches, Gate gate) : IWatches
+/// <param name="authorizer">Decides.</param>
+public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IWatches
 {
     /// <inheritdoc/>
     public async ValueTask<WatchOpening> OpenAsync(WatchRequest request, CancellationToken cancellation)
     {
         ArgumentNullException.ThrowIfNull(request);
-        if (gate.Check(request.Caller, isWrite: false, request.Filter.Bytes.Span, "watch") is { } refusal)
+        if (authorizer.Check(request.Caller, isWrite: false, request.Filter.Bytes.Span, "watch") is { } refusal)
         {
             return new WatchOpening(
-                refusal.Code == GateCode.Unknown ? WatchOutcome.NoQuorum : WatchOutcome.Forbidden, null, refusal.Detail);
+                refusal.Code == AuthCode.Unknown ? WatchOutcome.NoQuorum : WatchOutcome.Forbidden, null, refusal.Detail);
         }
 
         var opening = await watches.OpenAsync(request, cancellation);
         return opening.Stream is { } stream && request.Caller is { } caller
-            ? opening with { Stream = new GuardedStream(stream, request.Filter.Bytes, caller, gate) }
+            ? opening with { Stream = new GuardedStream(stream, request.Filter.Bytes, caller, authorizer) }
             : opening;
     }
 
-    private sealed class GuardedStream(IWatchStream stream, ReadOnlyMemory<byte> prefix, Caller caller, Gate gate) : IWatchStream
+    private sealed class GuardedStream(IWatchStream stream, ReadOnlyMemory<byte> prefix, Caller caller, Authorizer authorizer)
+        : IWatchStream
     {
         // After this time at the latest, a right that has ended is noticed.
         private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(1);
@@ -43,11 +44,11 @@ public sealed class GuardedWatches(IWatches watches, Gate gate) : IWatches
 
         public WatchEvent? TryTake()
         {
-            var now = gate.Renew(_caller);
-            if (gate.Mode == AuthMode.On && !_isRefused)
+            var now = authorizer.Renew(_caller);
+            if (authorizer.Mode == AuthMode.On && !_isRefused)
             {
                 _caller = now;
-                _isRefused = gate.Check(now, isWrite: false, prefix.Span, "watch") is not null;
+                _isRefused = authorizer.Check(now, isWrite: false, prefix.Span, "watch") is not null;
             }
 
             return _isRefused ? null : stream.TryTake();

@@ -15,11 +15,11 @@ internal static class SecurityWarnings
     /// <summary>The present warnings of a process.</summary>
     /// <param name="who">The process.</param>
     /// <param name="credentials">What it shows and trusts; null for no TLS.</param>
-    /// <param name="gate">How it checks rights.</param>
+    /// <param name="auth">How it checks rights.</param>
     /// <param name="access">The users and their rights.</param>
-    public static IEnumerable<StatusProblem> Of(ReportingProcess who, Credentials? credentials, GateOptions gate, IAccess access)
+    public static IEnumerable<StatusProblem> Of(ReportingProcess who, Credentials? credentials, AuthOptions auth, IAccess access)
     {
-        if (gate is { Mode: AuthMode.On, MaxAge: { } most } && access.AgeMs > most.TotalMilliseconds)
+        if (auth is { Mode: AuthMode.On, MaxAge: { } most } && access.AgeMs > most.TotalMilliseconds)
         {
             yield return Warning(
                 StatusKinds.StalePermissions,
@@ -63,7 +63,7 @@ internal static class SecurityWarnings
                 "it also accepts connections without TLS (--tls both), so its data is not protected: continue with --tls only");
         }
 
-        if (gate.Mode == AuthMode.Log || (credentials is { AlsoPlain: false } && gate.Mode == AuthMode.Off))
+        if (auth.Mode == AuthMode.Log || (credentials is { AlsoPlain: false } && auth.Mode == AuthMode.Off))
         {
             yield return Warning(StatusKinds.Insecure, "it refuses nobody: continue with --auth on");
         }

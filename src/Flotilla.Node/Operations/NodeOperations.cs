@@ -92,7 +92,7 @@ internal sealed class NodeOperations : IAsyncDisposable
                 .Select(text => new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.Rollback, Node = process.Id.Value }),
             .. DoubledShards.Warnings(gossip.View)
                 .Select(static text => new StatusProblem(StatusProblem.Warning, text) { Kind = StatusKinds.DuplicateShard }),
-            .. SecurityWarnings.Of(process, options.Credentials, options.Gate, access),
+            .. SecurityWarnings.Of(process, options.Credentials, options.Auth, access),
             .. diverged.Problems,
             .. meters.Problems, .. disk.Problems, .. removed.Problems,
             .. TransactionsView.Problems(replicas.Host.Replicas.Select(static replica => replica.View)),

@@ -87,10 +87,10 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
     {
         string? user = null;
         string? obstacle;
-        if (served.Gate is { Mode: AuthMode.On } gate)
+        if (served.Authorizer is { Mode: AuthMode.On } authorizer)
         {
-            var caller = gate.Renew(exchange.Caller!);
-            if (gate.Check(caller, null, "GET /console/events") is not null)
+            var caller = authorizer.Renew(exchange.Caller!);
+            if (authorizer.Check(caller, null, "GET /console/events") is not null)
             {
                 return null;
             }

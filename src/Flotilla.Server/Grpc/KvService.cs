@@ -271,7 +271,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         var timeout = call.Remaining is { } left && left - AnswerTime < MaxAddNodeTime ? left - AnswerTime : MaxAddNodeTime;
         var answer = await changes.AddNodeAsync(
             new NodeId(request.Id), address, ShardChoice.Hosted, timeout < TimeSpan.Zero ? TimeSpan.Zero : timeout);
-        served.Gate?.Note(CallerOf(call), $"{call.Path} {request.Id} at {address}", Problems.StatusOf(answer.Code));
+        served.Authorizer?.Note(CallerOf(call), $"{call.Path} {request.Id} at {address}", Problems.StatusOf(answer.Code));
         return answer.Code == ChangeCode.Done ? new AddNodeResponse() : KvStatus.Of(answer);
     }
 
@@ -297,7 +297,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         {
             await _monitor.StreamAsync(
                 TimeSpan.FromMilliseconds(request.IntervalMs == 0 ? 1000 : request.IntervalMs), writer,
-                () => served.Gate is not { Mode: AuthMode.On } || Refusal(call, right: null) is null, call.Cancellation);
+                () => served.Authorizer is not { Mode: AuthMode.On } || Refusal(call, right: null) is null, call.Cancellation);
             return Refusal(call, right: null) ?? RpcStatus.Ok;
         }
         finally
@@ -324,23 +324,24 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         where TResponse : class, IMessage<TResponse> =>
         services.Unary(
             Service + name, parser,
-            served.Gate is null
+            served.Authorizer is null
                 ? handler
                 : (request, call) => Refusal(call, right) is { } refusal ? new(refusal) : handler(request, call),
             maxBytes);
 
     private RpcStatus? Refusal(RpcCall call, RightKind? right) =>
-        served.Gate is { } gate && gate.Check(CallerOf(call)!, right, call.Path) is { } refusal ? KvStatus.Of(refusal) : null;
+        served.Authorizer is { } authorizer && authorizer.Check(CallerOf(call)!, right, call.Path) is { } refusal ? KvStatus.Of(refusal)
+            : null;
 
     /// <summary>Who calls; null if rights are not checked.</summary>
     private Caller? CallerOf(RpcCall call)
     {
-        if (served.Gate is not { } gate)
+        if (served.Authorizer is not { } authorizer)
         {
             return null;
         }
 
-        var caller = gate.Identify(
+        var caller = authorizer.Identify(
             call.Security.Client as Caller, call.Security, BearerToken.Of(call.Header("authorization")), call.PeerAddress);
         call.Security.Client = caller;
         return caller;

@@ -23,7 +23,7 @@ internal static class KvStatus
         RpcStatus.WithCode(kind.Rpc, kind.Code, detail ?? kind.Detail);
 
     /// <summary>The gate refuses the call.</summary>
-    public static RpcStatus Of(GateRefusal refusal) => Of(Problems.Of(refusal.Code), refusal.Detail);
+    public static RpcStatus Of(AuthRefusal refusal) => Of(Problems.Of(refusal.Code), refusal.Detail);
 
     /// <summary>Too many calls.</summary>
     public static RpcStatus Overloaded { get; } = Of(Problems.Overloaded);

@@ -38,7 +38,7 @@ internal sealed class HttpExchange
     public Caller? Caller { get; set; }
 
     /// <summary>Decides about <see cref="Caller"/>; null if rights are not checked.</summary>
-    public Gate? Gate { get; set; }
+    public Authorizer? Authorizer { get; set; }
 
     /// <summary>Follows the connection's requests, once the process serves.</summary>
     public HttpTrace? Trace { get; set; }
@@ -109,32 +109,32 @@ internal sealed class HttpExchange
     }
 
     /// <summary>Why the caller may not use the route; null if it may. The gateway decides about keys.</summary>
-    public GateRefusal? CheckRights(Gate gate)
+    public AuthRefusal? CheckRights(Authorizer authorizer)
     {
         var info = Routes.All[(int)Route];
         var what = $"{Method} {info.Template}";
         return info.Access switch
         {
             RouteAccess.Open => null,
-            RouteAccess.AllRecords => gate.Check(Caller, isWrite: true, [], what),
-            RouteAccess.Backup => gate.Check(Caller!, RightKind.Backup, what),
-            RouteAccess.Operate => gate.Check(Caller!, RightKind.Operate, what),
-            RouteAccess.Admin => gate.Check(Caller!, RightKind.Admin, what),
-            _ => gate.Check(Caller!, right: null, what),
+            RouteAccess.AllRecords => authorizer.Check(Caller, isWrite: true, [], what),
+            RouteAccess.Backup => authorizer.Check(Caller!, RightKind.Backup, what),
+            RouteAccess.Operate => authorizer.Check(Caller!, RightKind.Operate, what),
+            RouteAccess.Admin => authorizer.Check(Caller!, RightKind.Admin, what),
+            _ => authorizer.Check(Caller!, right: null, what),
         };
     }
 
     /// <summary>Whether the right for the route has ended since the request began. The client decides how long a request takes.</summary>
     public bool HasLostRights()
     {
-        if (Gate is not { } gate || Caller is not { } before)
+        if (Authorizer is not { } authorizer || Caller is not { } before)
         {
             return false;
         }
 
         // In mode log, each check of the same caller would repeat a line of the audit log.
-        Caller = gate.Renew(before);
-        return (gate.Mode == AuthMode.On || Caller != before) && CheckRights(gate) is not null;
+        Caller = authorizer.Renew(before);
+        return (authorizer.Mode == AuthMode.On || Caller != before) && CheckRights(authorizer) is not null;
     }
 
     /// <summary>For the end of a body: refuses the request if <see cref="HasLostRights"/>.</summary>

@@ -62,8 +62,9 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
             return exchange.Fail(Problems.BadRequest, $"\"prefix\" may have {Shown.KeyBytes} bytes here.");
         }
 
-        var visible = VisiblePrefixes.Of(served.Gate, exchange.Caller, prefix);
-        if (visible.Readable is [] && served.Gate!.Check(exchange.Caller, isWrite: false, prefix, $"GET {target.Path}") is { } refusal)
+        var visible = VisiblePrefixes.Of(served.Authorizer, exchange.Caller, prefix);
+        if (visible.Readable is []
+            && served.Authorizer!.Check(exchange.Caller, isWrite: false, prefix, $"GET {target.Path}") is { } refusal)
         {
             return exchange.Fail(Problems.Of(refusal.Code), refusal.Detail);
         }
@@ -104,7 +105,7 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         }
 
         await (document is null ? exchange.Fail(Problems.Overloaded, $"{MaxAtOnce} such requests are under way here. Try again later.")
-            : exchange.HasLostRights() || !VisiblePrefixes.Of(served.Gate, exchange.Caller, visible.Prefix).Includes(visible)
+            : exchange.HasLostRights() || !VisiblePrefixes.Of(served.Authorizer, exchange.Caller, visible.Prefix).Includes(visible)
                 ? exchange.Fail(Problems.Forbidden, "Your rights have changed during this request. Send it again.")
             : Reply(exchange, document, type));
     }

@@ -74,7 +74,7 @@ internal sealed class OperationRoutes(
             && query.Verbose is not ("false" or "0");
 
     private static string[]? WritablePrefixesOf(HttpExchange exchange) =>
-        exchange is { Gate.Mode: AuthMode.On, Caller.User: { } user } && !user.May(isWrite: true, [])
+        exchange is { Authorizer.Mode: AuthMode.On, Caller.User: { } user } && !user.May(isWrite: true, [])
             ? [.. user.Rights.Where(static right => right.Kind == RightKind.Write).Select(static right => right.Prefix)]
             : null;
 

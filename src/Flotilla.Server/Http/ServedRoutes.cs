@@ -124,11 +124,11 @@ internal sealed class ServedRoutes(
     {
         if (!exchange.Security.IsTls && options.Credentials is { AlsoPlain: false })
         {
-            served.Gate?.NoteRefusal("nobody", exchange.ClientAddress, $"{exchange.Method} {info.Template}", "no TLS");
+            served.Authorizer?.NoteRefusal("nobody", exchange.ClientAddress, $"{exchange.Method} {info.Template}", "no TLS");
             return (Problems.TlsRequired, null);
         }
 
-        if (served.Gate is not { } gate)
+        if (served.Authorizer is not { } authorizer)
         {
             // Whoever reaches the port now could make a token that is valid once rights are checked.
             return info is { Access: RouteAccess.Admin, Route: not Route.ConfigQuota }
@@ -136,10 +136,10 @@ internal sealed class ServedRoutes(
                 : null;
         }
 
-        exchange.Gate = gate;
-        exchange.Caller = gate.Identify(
+        exchange.Authorizer = authorizer;
+        exchange.Caller = authorizer.Identify(
             exchange.Caller, exchange.Security, BearerToken.Of(exchange.Headers.Authorization), exchange.ClientAddress);
-        var refusal = isAsset ? null : exchange.CheckRights(gate);
+        var refusal = isAsset ? null : exchange.CheckRights(authorizer);
         return refusal is null ? null : (Problems.Of(refusal.Code), refusal.Detail);
     }
 
@@ -147,10 +147,10 @@ internal sealed class ServedRoutes(
     public void End(HttpExchange exchange)
     {
         exchange.Trace?.End();
-        if (served.Gate is { } gate && exchange.Act is { } act)
+        if (served.Authorizer is { } authorizer && exchange.Act is { } act)
         {
             var info = Routes.All[(int)exchange.Route];
-            gate.Note(exchange.Caller, $"{exchange.Method} {info.Template} {act}", exchange.Status);
+            authorizer.Note(exchange.Caller, $"{exchange.Method} {info.Template} {act}", exchange.Status);
         }
 
         if (exchange.IsTooMuch)

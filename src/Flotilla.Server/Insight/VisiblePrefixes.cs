@@ -11,14 +11,15 @@ namespace Flotilla.Server.Insight;
 internal sealed record VisiblePrefixes(byte[] Prefix, byte[][] Readable, string? User)
 {
     /// <summary>The sight of a caller who has passed the gate.</summary>
-    public static VisiblePrefixes Of(Gate? gate, Caller? caller, byte[] prefix)
+    public static VisiblePrefixes Of(Authorizer? authorizer, Caller? caller, byte[] prefix)
     {
-        if (gate is not { Mode: AuthMode.On } || caller!.Has(RightKind.Operate))
+        if (authorizer is not { Mode: AuthMode.On } || caller!.Has(RightKind.Operate))
         {
             return new(prefix, [prefix], null);
         }
 
-        var readable = gate.PrefixesFor(caller, isWrite: false, prefix).Where(one => gate.HasRight(caller, isWrite: false, one.Span));
+        var readable =
+            authorizer.PrefixesFor(caller, isWrite: false, prefix).Where(one => authorizer.HasRight(caller, isWrite: false, one.Span));
         return new(prefix, [.. readable.Select(static one => one.ToArray())], caller.User?.Name ?? "");
     }
 

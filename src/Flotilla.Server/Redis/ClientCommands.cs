@@ -208,7 +208,7 @@ internal static class ClientCommands
             "id" when RespInteger.TryParse(value.Span, out var id) && id > 0 => other => other.Ends.Id == id,
             "addr" => other => $"{other.Ends.From}" == text,
             "laddr" => other => $"{other.Ends.To}" == text,
-            "user" when text == "default" || client.Served.Gate is not null => other => other.User == text,
+            "user" when text == "default" || client.Served.Authorizer is not null => other => other.User == text,
             "type" => OfType(value),
             _ => null,
         };

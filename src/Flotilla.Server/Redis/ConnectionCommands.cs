@@ -93,7 +93,7 @@ internal static class ConnectionCommands
     {
         const string wrong = "WRONGPASS invalid username-password pair or user is disabled.";
         var name = Encoding.UTF8.GetString(user.Span);
-        if (client.Served.Gate is not { Mode: not AuthMode.Off } gate)
+        if (client.Served.Authorizer is not { Mode: not AuthMode.Off } authorizer)
         {
             return user.IsEmpty
                 ? "ERR AUTH <password> called without any password configured for the default user. "
@@ -102,7 +102,7 @@ internal static class ConnectionCommands
         }
 
         var token = Encoding.UTF8.GetString(password.Span);
-        return client.TrySignIn(gate, name is "" or "default" ? null : name, token) ? null
+        return client.TrySignIn(authorizer, name is "" or "default" ? null : name, token) ? null
             : $"{wrong} The password is a token of flotilla user.";
     }
 
@@ -150,7 +150,7 @@ internal static class ConnectionCommands
             }
         }
 
-        if (client.Served.Gate is { Mode: AuthMode.On } && client.Caller?.Identity is null)
+        if (client.Served.Authorizer is { Mode: AuthMode.On } && client.Caller?.Identity is null)
         {
             client.NoteRefusal("hello", "It came without a token, and before any.");
             return client.Fail(
@@ -182,7 +182,7 @@ internal static class ConnectionCommands
     /// <summary>Answers with an error if the client may not do something that concerns the whole cluster.</summary>
     internal static bool Refuses(RedisClient client, string what, RightKind? right = RightKind.Operate)
     {
-        if (client.Served.Gate is not { } gate || gate.Check(client.Caller!, right, what) is not { } refusal)
+        if (client.Served.Authorizer is not { } authorizer || authorizer.Check(client.Caller!, right, what) is not { } refusal)
         {
             return false;
         }

@@ -15,24 +15,25 @@ internal static class EarlyRights
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
         var isEarly = client.Transaction.IsOpen || entry.Data is { IsScript: true } or { IsWrite: true, Joining: not Joining.None };
-        if (!isEarly || client.Served.Gate is not { Mode: AuthMode.On } gate)
+        if (!isEarly || client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
         {
             return null;
         }
 
-        return Check(gate, client, entry, command) is { } refusal ? ErrorOf(refusal) : null;
+        return Check(authorizer, client, entry, command) is { } refusal ? ErrorOf(refusal) : null;
     }
 
     /// <summary>A refusal as a Redis error.</summary>
-    public static string ErrorOf(GateRefusal refusal) => $"{Problems.Of(refusal.Code).Redis} {refusal.Detail}";
+    public static string ErrorOf(AuthRefusal refusal) => $"{Problems.Of(refusal.Code).Redis} {refusal.Detail}";
 
-    private static GateRefusal? Check(Gate gate, RedisClient client, RedisCommand entry, RespCommand command) => entry switch
+    private static AuthRefusal? Check(Authorizer authorizer, RedisClient client, RedisCommand entry, RespCommand command) => entry switch
     {
-        { Data: { } data } => GuardedGateway.CheckRedisCommand(gate, client.Caller, client.Prefix, data, DataRequests.ArgumentsOf(command)),
-        { Name: "script|load" } => gate.CheckAnyKey(client.Caller, "script load"),
+        { Data: { } data } =>
+            GuardedGateway.CheckRedisCommand(authorizer, client.Caller, client.Prefix, data, DataRequests.ArgumentsOf(command)),
+        { Name: "script|load" } => authorizer.CheckAnyKey(client.Caller, "script load"),
         { Name: "script|exists" } => ScriptRequests.CheckExists(client),
         { Name: "script|flush" or "client|list" or "client|kill" or "client|unblock" or "config|set" or "slowlog|reset" } =>
-            gate.Check(client.Caller!, RightKind.Operate, entry.Name.Replace('|', ' ')),
+            authorizer.Check(client.Caller!, RightKind.Operate, entry.Name.Replace('|', ' ')),
         _ => null,
     };
 }

@@ -76,5 +76,6 @@ internal sealed record Audience(int Number, ReadOnlyMemory<byte> Key)
     public bool Has(RedisClient client) =>
         Number < client.DatabaseCount
         && Key.Span[..RedisDatabase.PrefixLength(Key.Span)].SequenceEqual((client.DatabaseOf(Number)?.Prefix ?? default).Span)
-        && (client.Served.Gate is not { Mode: AuthMode.On } gate || gate.HasRight(client.Caller, isWrite: false, Key.Span));
+        && (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
+        || authorizer.HasRight(client.Caller, isWrite: false, Key.Span));
 }

@@ -42,8 +42,8 @@ internal sealed class Listing
         (_client, _database) = (client, database?.Prefix ?? default);
         prefix = RecordKeyOf(prefix);
         _isInDatabase = RedisDatabase.PrefixLength(prefix.Span) > 0;
-        _prefixes = client.Served.Gate?.PrefixesFor(client.Caller!, isWrite, prefix) ?? [prefix];
-        IsForbidden = client.Served.Gate is { Mode: AuthMode.On } && client.Caller!.User?.May(isWrite, _prefixes[0].Span) == false;
+        _prefixes = client.Served.Authorizer?.PrefixesFor(client.Caller!, isWrite, prefix) ?? [prefix];
+        IsForbidden = client.Served.Authorizer is { Mode: AuthMode.On } && client.Caller!.User?.May(isWrite, _prefixes[0].Span) == false;
         Slots = client.Ends.IsCluster ? client.Masters.Own : null;
     }
 

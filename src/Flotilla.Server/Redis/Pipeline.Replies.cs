@@ -95,8 +95,9 @@ internal sealed partial class Pipeline
         }
 
         // A client decides how long it takes to read long values.
-        return (command.SplitAt > 0 || command.Reply.Length > RequestMemory.Small) && _client.Served.Gate is { Mode: AuthMode.On } gate
-            && gate.Check(_client.Caller, isWrite: false, RedisDatabase.KeyOf(_client.Prefix, command[1]).Span, "get") is not null
+        return (command.SplitAt > 0 || command.Reply.Length > RequestMemory.Small)
+            && _client.Served.Authorizer is { Mode: AuthMode.On } authorizer
+            && authorizer.Check(_client.Caller, isWrite: false, RedisDatabase.KeyOf(_client.Prefix, command[1]).Span, "get") is not null
                 ? EndConnectionAsync()
                 : _client.SendValueAsync(command.Reply);
     }

@@ -33,7 +33,7 @@ internal sealed partial class RedisClient
     /// <summary>The node had not loaded its data when the present commands arrived.</summary>
     public bool IsLoading { get; private set; }
 
-    private bool IsSignedIn => Served.Gate is not { Mode: AuthMode.On } || Caller?.Identity is not null;
+    private bool IsSignedIn => Served.Authorizer is not { Mode: AuthMode.On } || Caller?.Identity is not null;
 
     private bool LacksTls => !_security.IsTls && _server.Options.Credentials is { AlsoPlain: false };
 
@@ -42,12 +42,12 @@ internal sealed partial class RedisClient
     private bool IsStranger => LacksTls || AwaitsRights || !IsSignedIn;
 
     /// <summary>Signs in with a token, if it is valid and the user's.</summary>
-    /// <param name="gate">Knows the tokens.</param>
+    /// <param name="authorizer">Knows the tokens.</param>
     /// <param name="user">The user's name; null for any.</param>
     /// <param name="token">The token.</param>
-    public bool TrySignIn(Gate gate, string? user, string token)
+    public bool TrySignIn(Authorizer authorizer, string? user, string token)
     {
-        var caller = gate.Identify(null, _security, token.AsMemory(), _security.From);
+        var caller = authorizer.Identify(null, _security, token.AsMemory(), _security.From);
         if (caller.Identity is null || (user is not null && user != caller.Identity.Value.Name))
         {
             NoteRefusal("auth", caller.Problem ?? $"The token is of {caller}, and came with another name.");
@@ -196,7 +196,7 @@ internal sealed partial class RedisClient
 
     /// <summary>Why a valid command is not carried out now; null if it is.</summary>
     private string? Refusal(RedisCommand entry, RespCommand command) =>
-        SignInRefusal(entry) ?? UserLimits.Refusal(Served.Gate, _caller, entry, command) ?? EarlyRights.Refusal(this, entry, command)
+        SignInRefusal(entry) ?? UserLimits.Refusal(Served.Authorizer, _caller, entry, command) ?? EarlyRights.Refusal(this, entry, command)
         ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadRefusal(entry)
         ?? Subscriptions.Refusal(entry)
         ?? (Ends.IsCluster && !IsLoading ? ClusterPortRefusal(entry) ?? ClusterCommands.Refusal(this, entry, command) : null)
@@ -204,18 +204,19 @@ internal sealed partial class RedisClient
 
     private string? SignInRefusal(RedisCommand entry)
     {
-        if (Served.Gate is not { } gate || entry.IsNoAuth || Caller!.Identity is not null)
+        if (Served.Authorizer is not { } authorizer || entry.IsNoAuth || Caller!.Identity is not null)
         {
             return null;
         }
 
         // The gate writes the audit log. In mode log the command goes on, and one that needs a right is written down later.
-        if (gate.Mode == AuthMode.On || !(entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
+        if (authorizer.Mode == AuthMode.On || !(entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
         {
-            _ = gate.Check(_caller!, right: null, entry.Name);
+            _ = authorizer.Check(_caller!, right: null, entry.Name);
         }
 
-        return gate.Mode != AuthMode.On ? null : "NOAUTH Authentication required." + (_caller!.Problem is { } problem ? $" {problem}" : "");
+        return authorizer.Mode != AuthMode.On ? null
+            : "NOAUTH Authentication required." + (_caller!.Problem is { } problem ? $" {problem}" : "");
     }
 
     // MULTI is never refused for this: the commands behind it would be carried out one by one.

@@ -72,15 +72,15 @@ internal sealed partial class RedisClient
     /// <summary>Whether it certainly has the rights for a command. If not, the gateway decides, and writes the audit log.</summary>
     public bool HasRights(in QueuedCommand command)
     {
-        var (gate, caller, data) = (Served.Gate, Caller, command.Data);
-        if (gate is null || gate.HasRight(caller, data.IsWrite, Prefix.Span))
+        var (authorizer, caller, data) = (Served.Authorizer, Caller, command.Data);
+        if (authorizer is null || authorizer.HasRight(caller, data.IsWrite, Prefix.Span))
         {
             return true;
         }
 
         for (var (keys, i) = (command.Positions, 0); i < keys.Count; i++)
         {
-            if (!gate.HasRight(caller, data.IsWrite, RedisDatabase.KeyOf(Prefix, command[keys[i]]).Span))
+            if (!authorizer.HasRight(caller, data.IsWrite, RedisDatabase.KeyOf(Prefix, command[keys[i]]).Span))
             {
                 return false;
             }

@@ -114,9 +114,9 @@ internal sealed partial class RedisClient : IDisposable
     public CallOptions Options => CallOptions.Default with { Caller = Caller, FailsFast = true };
 
     /// <summary>Who it is, by the newest rights; null if rights are not checked.</summary>
-    public Caller? Caller => _caller = Served.Gate is not { } gate ? null
-        : _caller is null ? gate.Identify(null, _security, null, _security.From)
-        : gate.Renew(_caller);
+    public Caller? Caller => _caller = Served.Authorizer is not { } authorizer ? null
+        : _caller is null ? authorizer.Identify(null, _security, null, _security.From)
+        : authorizer.Renew(_caller);
 
     /// <summary>Serves it until it leaves.</summary>
     /// <param name="connection">Its place among the connections.</param>

@@ -53,8 +53,8 @@ internal static class ScriptRequests
     public static ReadOnlyMemory<byte> RightsOf(RedisClient client)
     {
         var caller = client.Caller;
-        if (client.Served.Gate is not { Mode: AuthMode.On } gate
-            || (caller?.User?.Channels is null && gate.HasRight(caller, isWrite: true, client.Prefix.Span)))
+        if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
+            || (caller?.User?.Channels is null && authorizer.HasRight(caller, isWrite: true, client.Prefix.Span)))
         {
             return default;
         }
@@ -62,7 +62,7 @@ internal static class ScriptRequests
         var rights = (caller?.User?.Rights ?? []).Where(static right => right.Kind is RightKind.Read or RightKind.Write)
             .Select(static right => (MayWrite: right.Kind == RightKind.Write, Prefix: Encoding.UTF8.GetBytes(right.Prefix)));
         var channels = caller?.User is { } user ? user.Channels : [];
-        return ScriptRights.Of([.. rights.Where(right => gate.HasRight(caller, right.MayWrite, right.Prefix))], channels);
+        return ScriptRights.Of([.. rights.Where(right => authorizer.HasRight(caller, right.MayWrite, right.Prefix))], channels);
     }
 
     /// <summary>Publishes the messages of a <see cref="ScriptReply"/>, and writes the rest.</summary>
@@ -84,13 +84,13 @@ internal static class ScriptRequests
     }
 
     /// <summary>Why a client may not ask which scripts exist; null if it may, because it may run or manage them.</summary>
-    public static GateRefusal? CheckExists(RedisClient client) => client.Caller is { User: { } user } caller && user.Has(RightKind.Operate)
-        ? client.Served.Gate?.Check(caller, RightKind.Operate, "script exists")
-        : client.Served.Gate?.CheckAnyKey(client.Caller, "script exists");
+    public static AuthRefusal? CheckExists(RedisClient client) => client.Caller is { User: { } user } caller && user.Has(RightKind.Operate)
+        ? client.Served.Authorizer?.Check(caller, RightKind.Operate, "script exists")
+        : client.Served.Authorizer?.CheckAnyKey(client.Caller, "script exists");
 
     private static async ValueTask LoadAsync(RedisClient client, RespCommand command)
     {
-        if (client.Served.Gate?.CheckAnyKey(client.Caller, "script load") is { } refusal)
+        if (client.Served.Authorizer?.CheckAnyKey(client.Caller, "script load") is { } refusal)
         {
             client.Reply.WriteError(EarlyRights.ErrorOf(refusal));
             return;

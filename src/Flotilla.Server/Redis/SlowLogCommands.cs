@@ -19,7 +19,7 @@ internal static class SlowLogCommands
         "slowlog", [], new("slowlog|get", -2, Admin, Get), new("slowlog|len", 2, Admin, Count), new("slowlog|reset", 2, Admin, Reset));
 
     private static IEnumerable<SlowLog.Entry> EntriesFor(RedisClient client) =>
-        client.Served.Traffic.Slow.Read(VisiblePrefixes.Of(client.Served.Gate, client.Caller, []));
+        client.Served.Traffic.Slow.Read(VisiblePrefixes.Of(client.Served.Authorizer, client.Caller, []));
 
     private static ValueTask Get(RedisClient client, RespCommand command)
     {

@@ -161,7 +161,7 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>Has the client's task check its rights, if they may have changed. Any thread.</summary>
     public void ReviewRights()
     {
-        if (client.Served.Gate is { Mode: AuthMode.On } gate && (_checked is not { } known || gate.Renew(known) != known))
+        if (client.Served.Authorizer is { Mode: AuthMode.On } authorizer && (_checked is not { } known || authorizer.Renew(known) != known))
         {
             lock (_gate)
             {
@@ -244,7 +244,7 @@ internal sealed class Subscriptions(RedisClient client)
     private void CheckRights()
     {
         const string What = "receive messages";
-        if (client.Served.Gate is not { Mode: AuthMode.On } gate)
+        if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
         {
             return;
         }
@@ -252,7 +252,8 @@ internal sealed class Subscriptions(RedisClient client)
         var caller = client.Caller!;
         var hasLostChannel = caller != _checked && caller.User?.Channels is not null
             && !Enum.GetValues<Kind>().All(AreAllowed);
-        if (hasLostChannel ? gate.RefusesBeyondLimit(caller, What, channel: null) : gate.Check(caller, right: null, What) is not null)
+        if (hasLostChannel ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
+            : authorizer.Check(caller, right: null, What) is not null)
         {
             throw new IOException("The rights of this subscriber have ended.");
         }

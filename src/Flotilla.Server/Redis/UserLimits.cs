@@ -15,16 +15,16 @@ internal static class UserLimits
         + "allowed for the following reason: no permission to access one of the channels used as arguments";
 
     /// <summary>Why a command is refused as a whole; null if it is not.</summary>
-    public static string? Refusal(Gate? gate, Caller? caller, RedisCommand entry, RespCommand command)
+    public static string? Refusal(Authorizer? authorizer, Caller? caller, RedisCommand entry, RespCommand command)
     {
-        if (gate is null || caller?.User is not { Channels: not null } user || entry.IsNoAuth)
+        if (authorizer is null || caller?.User is not { Channels: not null } user || entry.IsNoAuth)
         {
             return null;
         }
 
         if (user.OnlyBacksUp)
         {
-            return gate.RefusesBeyondLimit(caller, entry.Name, channel: null)
+            return authorizer.RefusesBeyondLimit(caller, entry.Name, channel: null)
                 ? $"NOPERM User {user.Name} has no permissions to run the '{entry.Name}' command"
                 : null;
         }
@@ -34,7 +34,7 @@ internal static class UserLimits
         {
             if (!Covers(user, command[i], isPattern: entry.Name == "psubscribe"))
             {
-                var isRefused = gate.RefusesBeyondLimit(caller, entry.Name, command[i].ToArray());
+                var isRefused = authorizer.RefusesBeyondLimit(caller, entry.Name, command[i].ToArray());
                 return isRefused ? "NOPERM No permissions to access a channel" : null;
             }
         }
@@ -44,7 +44,7 @@ internal static class UserLimits
 
     /// <summary>Whether a channel or pattern is open to a client now. Writes nothing into the audit log.</summary>
     public static bool Allow(RedisClient client, ReadOnlyMemory<byte> name, bool isPattern = false) =>
-        client.Served.Gate is not { Mode: AuthMode.On }
+        client.Served.Authorizer is not { Mode: AuthMode.On }
         || (client.Caller is { } caller && (caller.User is { } user ? Covers(user, name, isPattern) : caller.IsProcess));
 
     private static bool Covers(AccessUser user, ReadOnlyMemory<byte> name, bool isPattern) =>

@@ -19,9 +19,9 @@ namespace Flotilla.Server.Requests;
 /// The real gateway itself catches what a single write or get meets later. Another asynchronous method would cost each of them memory.
 /// </remarks>
 /// <param name="gateway">Carries the requests out.</param>
-/// <param name="gate">Decides; null to let everybody do everything.</param>
+/// <param name="authorizer">Decides; null to let everybody do everything.</param>
 /// <param name="log">Gets the defects.</param>
-internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) : IGateway
+internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, ILogger log) : IGateway
 {
     private static readonly FrozenDictionary<CommandKind, string> Names =
         Enum.GetValues<CommandKind>().ToFrozenDictionary(static kind => kind, static kind => kind.ToString().ToLowerInvariant());
@@ -63,7 +63,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     {
         try
         {
-            if (gate is not null)
+            if (authorizer is not null)
             {
                 return await ExecuteAllowedAsync(commands, options);
             }
@@ -102,20 +102,20 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
     }
 
     /// <summary>Why a caller may not run a Redis command in the database with this prefix; null if it may.</summary>
-    public static GateRefusal? CheckRedisCommand(
-        Gate gate, Caller? caller, ReadOnlyMemory<byte> database, DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    public static AuthRefusal? CheckRedisCommand(
+        Authorizer authorizer, Caller? caller, ReadOnlyMemory<byte> database, DataCommand command, ReadOnlyMemory<byte>[] arguments)
     {
         var hasKeys = false;
         foreach (var (prefix, isWrite) in command.NeededRights(arguments))
         {
             hasKeys = true;
-            if (gate.Check(caller, isWrite, RedisDatabase.KeyOf(database, prefix).Span, command.Name) is { } refusal)
+            if (authorizer.Check(caller, isWrite, RedisDatabase.KeyOf(database, prefix).Span, command.Name) is { } refusal)
             {
                 return refusal;
             }
         }
 
-        return hasKeys || StoredScripts.Owns(command) ? null : gate.CheckAnyKey(caller, command.Name);
+        return hasKeys || StoredScripts.Owns(command) ? null : authorizer.CheckAnyKey(caller, command.Name);
     }
 
     private static void Note(in Command command, IRequestTrace? trace) =>
@@ -128,7 +128,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
         {
             foreach (var prefix in prefixes)
             {
-                if (gate?.Check(options.Caller, isWrite: false, prefix.Span, what) is { } refusal)
+                if (authorizer?.Check(options.Caller, isWrite: false, prefix.Span, what) is { } refusal)
                 {
                     return new ScanAnswer(CodeOf(refusal), [], null, default, default, null, refusal.Detail);
                 }
@@ -174,10 +174,10 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
         return answers;
     }
 
-    private static ResultCode CodeOf(GateRefusal refusal) =>
-        refusal.Code == GateCode.Unknown ? ResultCode.NoQuorum : ResultCode.Forbidden;
+    private static ResultCode CodeOf(AuthRefusal refusal) =>
+        refusal.Code == AuthCode.Unknown ? ResultCode.NoQuorum : ResultCode.Forbidden;
 
-    private static Answer Refused(GateRefusal refusal) =>
+    private static Answer Refused(AuthRefusal refusal) =>
         new(CommandResult.Of(CodeOf(refusal)), default, default, null, refusal.Detail);
 
     // Notes the keys of a command in its trace, and checks the rights for them. It parses the command only if one of both needs that.
@@ -189,7 +189,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
             Note(in command, options.Trace);
         }
 
-        if (gate is null && !tracesParts)
+        if (authorizer is null && !tracesParts)
         {
             return null;
         }
@@ -203,49 +203,49 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
             }
 
             // A client decides how long its body takes, and its rights may have ended meanwhile.
-            return gate is null ? null : Check(gate, in parsed, options.Caller is { } caller ? gate.Renew(caller) : null);
+            return authorizer is null ? null : Check(authorizer, in parsed, options.Caller is { } caller ? authorizer.Renew(caller) : null);
         }
         catch (MalformedPayloadException)
         {
             // Without a gate the replica refuses it.
-            return gate is null ? null : new Answer(CommandResult.Of(ResultCode.BadRequest), default, default, null, null);
+            return authorizer is null ? null : new Answer(CommandResult.Of(ResultCode.BadRequest), default, default, null, null);
         }
     }
 
-    private static Answer? Check(Gate gate, in ParsedCommand parsed, Caller? caller)
+    private static Answer? Check(Authorizer authorizer, in ParsedCommand parsed, Caller? caller)
     {
         if (parsed.Redis is { } batch)
         {
-            return CheckRedisBatch(gate, batch, caller);
+            return CheckRedisBatch(authorizer, batch, caller);
         }
 
         if (parsed.Kind == CommandKind.RedisWait)
         {
             return WaitMessage.Decode(parsed.Command.Value) is { Step: not WaitStep.Leave } wait
-                ? CheckRedisBatch(gate, RedisBatch.Decode(parsed.Command with { Value = wait.Batch }), caller)
+                ? CheckRedisBatch(authorizer, RedisBatch.Decode(parsed.Command with { Value = wait.Batch }), caller)
                 : null;
         }
 
-        return parsed.Atomic is { } parts ? CheckAtomic(gate, parts, caller) : CheckPlain(gate, parsed.Command, caller);
+        return parsed.Atomic is { } parts ? CheckAtomic(authorizer, parts, caller) : CheckPlain(authorizer, parsed.Command, caller);
     }
 
-    private static Answer? CheckAtomic(Gate gate, List<Command> parts, Caller? caller) =>
-        parts.Select(part => CheckPlain(gate, in part, caller)).FirstOrDefault(static refusal => refusal is not null);
+    private static Answer? CheckAtomic(Authorizer authorizer, List<Command> parts, Caller? caller) =>
+        parts.Select(part => CheckPlain(authorizer, in part, caller)).FirstOrDefault(static refusal => refusal is not null);
 
-    private static Answer? CheckPlain(Gate gate, in Command command, Caller? caller)
+    private static Answer? CheckPlain(Authorizer authorizer, in Command command, Caller? caller)
     {
         // Idempotency keys of a backup belong to all keys of a slot.
         var refusal = command.Kind == CommandKind.LearnKeys
-            ? gate.Check(caller, isWrite: true, [], "restore idempotency keys")
-            : gate.Check(caller, command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span, Names[command.Kind]);
+            ? authorizer.Check(caller, isWrite: true, [], "restore idempotency keys")
+            : authorizer.Check(caller, command.Kind is not (CommandKind.Get or CommandKind.Check), command.Key.Span, Names[command.Kind]);
         return refusal is { } refused ? Refused(refused) : null;
     }
 
-    private static Answer? CheckRedisBatch(Gate gate, DecodedBatch batch, Caller? caller)
+    private static Answer? CheckRedisBatch(Authorizer authorizer, DecodedBatch batch, Caller? caller)
     {
         foreach (var (key, _) in batch.Watched)
         {
-            if (gate.Check(caller, isWrite: false, key.Span, "watch") is { } refusal)
+            if (authorizer.Check(caller, isWrite: false, key.Span, "watch") is { } refusal)
             {
                 return Refused(refusal);
             }
@@ -253,7 +253,7 @@ internal sealed class GuardedGateway(IGateway gateway, Gate? gate, ILogger log) 
 
         foreach (var (command, arguments) in batch.Commands)
         {
-            if (CheckRedisCommand(gate, caller, batch.Head.Prefix, command, arguments) is { } refusal)
+            if (CheckRedisCommand(authorizer, caller, batch.Head.Prefix, command, arguments) is { } refusal)
             {
                 return Refused(refusal);
             }

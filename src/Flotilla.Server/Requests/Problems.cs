@@ -227,10 +227,10 @@ internal static class Problems
     public static ProblemKind Of(in CommandResult result) => result.Reason is Reason.TooManyRecords ? OverMemory : Of(result.Code);
 
     /// <summary>The problem for a refusal of the gate.</summary>
-    public static ProblemKind Of(GateCode code) => code switch
+    public static ProblemKind Of(AuthCode code) => code switch
     {
-        GateCode.Unauthenticated => Unauthenticated,
-        GateCode.Forbidden => Forbidden,
+        AuthCode.Unauthenticated => Unauthenticated,
+        AuthCode.Forbidden => Forbidden,
         _ => NoQuorum,
     };
 

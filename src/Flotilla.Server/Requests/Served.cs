@@ -11,20 +11,20 @@ namespace Flotilla.Server.Requests;
 
 /// <summary>What a process serves, whatever the protocol. Every request for records passes its gate here.</summary>
 /// <param name="gateway">Carries out the requests.</param>
-/// <param name="gate">Decides who may do what; null to let everybody do everything.</param>
+/// <param name="authorizer">Decides who may do what; null to let everybody do everything.</param>
 /// <param name="watches">Provides changes of records; null if the process can't.</param>
 /// <param name="loggers">Logs defects; null for none.</param>
-public sealed class Served(IGateway gateway, Gate? gate = null, IWatches? watches = null, ILoggerFactory? loggers = null)
+public sealed class Served(IGateway gateway, Authorizer? authorizer = null, IWatches? watches = null, ILoggerFactory? loggers = null)
 {
     /// <summary>Decides who may do what; null to let everybody do everything.</summary>
-    public Gate? Gate => gate;
+    public Authorizer? Authorizer => authorizer;
 
     /// <summary>Carries out what the caller may do. It never throws.</summary>
     public IGateway Gateway { get; } = new GuardedGateway(
-        gateway, gate, (loggers ?? NullLoggerFactory.Instance).CreateLogger("Flotilla.Requests"));
+        gateway, authorizer, (loggers ?? NullLoggerFactory.Instance).CreateLogger("Flotilla.Requests"));
 
     /// <summary>Provides the changes that the caller may see; null if the process can't.</summary>
-    public IWatches? Watches { get; } = gate is null || watches is null ? watches : new GuardedWatches(watches, gate);
+    public IWatches? Watches { get; } = authorizer is null || watches is null ? watches : new GuardedWatches(watches, authorizer);
 
     /// <summary>Brings published messages to other nodes; null if only this process's clients get them.</summary>
     public IBroadcast? Broadcast { get; init; }

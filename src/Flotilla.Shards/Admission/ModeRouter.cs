@@ -52,7 +52,7 @@ internal sealed class ModeRouter(
                 return Now;
             }
 
-            return HasHeld && modes.Gate.DoubtEndsAt > Now ? modes.Gate.DoubtEndsAt : Instant.Never;
+            return HasHeld && modes.Tracker.DoubtEndsAt > Now ? modes.Tracker.DoubtEndsAt : Instant.Never;
         }
     }
 

@@ -14,7 +14,7 @@ public enum WaitReason
     /// <summary>The mode does not support it. A read index must confirm that the mode is still in force.</summary>
     Confirmation,
 
-    /// <summary>A cache must evict first, or the writes under way may fill its quota (<see cref="QuotaGate"/>).</summary>
+    /// <summary>A cache must evict first, or the writes under way may fill its quota (<see cref="QuotaEnforcer"/>).</summary>
     Quota,
 
     /// <summary>Scripts of its slot run or wait (<see cref="ScriptQueues"/>).</summary>

@@ -9,7 +9,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Drivers;
 
 /// <summary>A leader's work in the modes sync and chain: it links the chain, releases answers, and changes the in-sync set.</summary>
-internal sealed class InSyncDriver(ReplicaContext context, InSyncGate gate, Proposals writes, ReplicaMoves moves) : ReplicaPart(context)
+internal sealed class InSyncDriver(ReplicaContext context, InSyncTracker inSync, Proposals writes, ReplicaMoves moves)
+    : ReplicaPart(context)
 {
     private readonly List<NodeId> _linked = [];
 
@@ -27,7 +28,7 @@ internal sealed class InSyncDriver(ReplicaContext context, InSyncGate gate, Prop
             return;
         }
 
-        var members = gate.Members(Raft, Ownership, LastApplied);
+        var members = inSync.Members(Raft, Ownership, LastApplied);
         if (!_linked.SequenceEqual(members))
         {
             _linked.Clear();
@@ -46,8 +47,8 @@ internal sealed class InSyncDriver(ReplicaContext context, InSyncGate gate, Prop
         }
         else if (writes.HasHeld || Ownership.NeedsAllInSync)
         {
-            writes.Release(gate.HeldByAll(Raft, Ownership, LastApplied), Output);
-            if (Ownership.NeedsAllInSync && gate.Check(Raft, Ownership, LastApplied, Now) is { } step)
+            writes.Release(inSync.HeldByAll(Raft, Ownership, LastApplied), Output);
+            if (Ownership.NeedsAllInSync && inSync.Check(Raft, Ownership, LastApplied, Now) is { } step)
             {
                 _ = moves.Propose(step);
             }

@@ -31,5 +31,5 @@ public sealed class SecurityWarningsTests
     private static StatusProblem Warning(Credentials credentials) => Warnings(credentials).First();
 
     private static IEnumerable<StatusProblem> Warnings(Credentials credentials) =>
-        SecurityWarnings.Of(new(new("n1"), IsRouter: false), credentials, new GateOptions(AuthMode.On), access: null!);
+        SecurityWarnings.Of(new(new("n1"), IsRouter: false), credentials, new AuthOptions(AuthMode.On), access: null!);
 }

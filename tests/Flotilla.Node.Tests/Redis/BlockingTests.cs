@@ -212,7 +212,7 @@ public sealed class BlockingTests
         var folder = Directory.CreateTempSubdirectory("flotilla-blocking-");
         try
         {
-            await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new GateOptions(AuthMode.On) });
+            await using var node = await RealNode.StartAsync(folder, static o => o with { Auth = new AuthOptions(AuthMode.On) });
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             var (users, timeout) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
             using var waiter = await RedisConnection.OpenAsync(node.Resp!.Value);

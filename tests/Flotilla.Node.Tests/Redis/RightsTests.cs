@@ -101,7 +101,7 @@ public sealed class RightsTests
         {
             await using var node = await RealNode.StartAsync(folder, options => options with
             {
-                Gate = new GateOptions(AuthMode.On),
+                Auth = new AuthOptions(AuthMode.On),
                 Credentials = certificates.NodeCredentials(),
                 RespSentinel = RealNode.AnyPort,
             });
@@ -125,7 +125,7 @@ public sealed class RightsTests
         var folder = Directory.CreateTempSubdirectory("flotilla-rights-");
         try
         {
-            await using var node = await RealNode.StartAsync(folder, static o => o with { Gate = new GateOptions(AuthMode.On) });
+            await using var node = await RealNode.StartAsync(folder, static o => o with { Auth = new AuthOptions(AuthMode.On) });
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             using var ann = await RedisConnection.OpenAsync(node.Resp!.Value);
             using var all = await RedisConnection.OpenAsync(node.Resp!.Value);

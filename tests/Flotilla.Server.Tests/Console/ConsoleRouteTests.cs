@@ -92,7 +92,7 @@ public sealed class ConsoleRouteTests
     {
         var access = new FakeAccess();
         var token = await access.AddAsync("ann", "read");
-        await using var door = await HttpFixture.StartAsync(gate: access.Gate(), reports: new FakeReports());
+        await using var door = await HttpFixture.StartAsync(authorizer: access.Authorizer(), reports: new FakeReports());
         door.Client.DefaultRequestHeaders.Authorization = new("Bearer", token);
         using var stream = new StreamReader(await door.Client.GetStreamAsync(
             new Uri(door.Door.Url + "/console/events"), TestContext.Current.CancellationToken));

@@ -33,8 +33,8 @@ internal sealed class FakeAccess : IAccess
     public UserChanges Users => new(this, Clock);
 
     /// <summary>A gate for these users, which writes its audit log into a file or nowhere.</summary>
-    public Gate Gate(AuthMode mode = AuthMode.On, TimeSpan? maxAge = null, string? auditLog = null) =>
-        new(new GateOptions(mode, maxAge), this, new AuditLog(auditLog, NullLogger.Instance), Clock);
+    public Authorizer Authorizer(AuthMode mode = AuthMode.On, TimeSpan? maxAge = null, string? auditLog = null) =>
+        new(new AuthOptions(mode, maxAge), this, new AuditLog(auditLog, NullLogger.Instance), Clock);
 
     /// <summary>Creates a user, and returns a token.</summary>
     public async Task<string> AddAsync(string name, params string[] rights)

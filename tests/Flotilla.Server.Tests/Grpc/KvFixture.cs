@@ -28,11 +28,12 @@ internal sealed class KvFixture : IAsyncDisposable
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
-    public static async Task<KvFixture> StartAsync(RequestLimits? options = null, FakeChanges? changes = null, Gate? gate = null)
+    public static async Task<KvFixture> StartAsync(
+        RequestLimits? options = null, FakeChanges? changes = null, Authorizer? authorizer = null)
     {
         var gateway = new FakeGateway { View = Views.OneShard("n1", 3) };
         var services = new RpcServices();
-        new KvService(new Served(gateway, gate) { Changes = changes }, options ?? new RequestLimits()).Register(services);
+        new KvService(new Served(gateway, authorizer) { Changes = changes }, options ?? new RequestLimits()).Register(services);
         return new KvFixture(gateway, await RpcListener.StartAsync(new HostPort("127.0.0.1", 0), services, cancellation: Token));
     }
 

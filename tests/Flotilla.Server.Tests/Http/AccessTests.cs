@@ -262,7 +262,7 @@ public sealed class AccessTests : IDisposable
     [Fact]
     public async Task A_request_that_names_no_caller_is_refused_by_the_gateway()
     {
-        var gateway = new Server.Requests.Served(new FakeGateway(), _access.Gate()).Gateway;
+        var gateway = new Server.Requests.Served(new FakeGateway(), _access.Authorizer()).Gateway;
         var key = Encoding.UTF8.GetBytes("a");
         Assert.Equal(ResultCode.Forbidden, (await gateway.GetAsync(key, CallOptions.Default)).Result.Code);
         Assert.Equal(ResultCode.Forbidden, (await gateway.ExecuteAsync(Command.Put(key, key), CallOptions.Default)).Result.Code);
@@ -274,10 +274,10 @@ public sealed class AccessTests : IDisposable
     public async Task Redis_commands_need_the_rights_for_each_of_their_keys()
     {
         var token = await _access.AddAsync("ann", "read b/", "write a/");
-        var (gate, store) = (_access.Gate(), new FakeGateway());
+        var (authorizer, store) = (_access.Authorizer(), new FakeGateway());
         store.AnswerAll(static () => Task.FromResult(new Answer(CommandResult.Of(ResultCode.Ok), default, default, null, null)));
-        var caller = gate.Identify(null, new ConnectionSecurity { IsTls = true }, token.AsMemory(), null);
-        var gateway = new Server.Requests.Served(store, gate).Gateway;
+        var caller = authorizer.Identify(null, new ConnectionSecurity { IsTls = true }, token.AsMemory(), null);
+        var gateway = new Server.Requests.Served(store, authorizer).Gateway;
         foreach (var (commands, watched, code) in new[]
         {
             (new[] { "SET a/1 v", "GET b/1" }, "b/1", ResultCode.Ok),
@@ -399,7 +399,7 @@ public sealed class AccessTests : IDisposable
 
     private Task<HttpFixture> StartAsync(AuthMode mode = AuthMode.On, TimeSpan? maxAge = null)
     {
-        var gate = _access.Gate(mode, maxAge, AuditFile);
-        return HttpFixture.StartAsync(gate: gate, users: _access.Users);
+        var authorizer = _access.Authorizer(mode, maxAge, AuditFile);
+        return HttpFixture.StartAsync(authorizer: authorizer, users: _access.Users);
     }
 }

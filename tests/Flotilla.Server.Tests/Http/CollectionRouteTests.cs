@@ -29,7 +29,7 @@ public sealed class CollectionRouteTests
     {
         var access = new FakeAccess();
         var ann = ("Authorization", $"Bearer {await access.AddAsync("ann", "write a/", "read b/")}");
-        await using var door = await HttpFixture.StartAsync(gate: access.Gate());
+        await using var door = await HttpFixture.StartAsync(authorizer: access.Authorizer());
         Assert.Equal(200, (await door.SendAsync("POST", "/redis", "RPUSH a/1 x\n", headers: ann)).Status);
         (await door.GetAsync("/elements?key=c/1", ann)).IsProblem(403, "forbidden");
         foreach (var body in new[] { "RENAME a/1 b/1\n", "XGROUP CREATE b/1 g 0\n", "XINFO STREAM c/1\n" })

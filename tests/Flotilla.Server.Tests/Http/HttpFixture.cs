@@ -42,12 +42,12 @@ internal sealed class HttpFixture : IAsyncDisposable
 
     public static async Task<HttpFixture> StartAsync(
         Func<HttpServerOptions, HttpServerOptions>? change = null, FakeGateway? gateway = null,
-        Gate? gate = null, UserChanges? users = null,
+        Authorizer? authorizer = null, UserChanges? users = null,
         IReports? reports = null, ILoggerFactory? loggers = null, IWatches? watches = null, IBulkReads? bulkReads = null)
     {
         gateway ??= new FakeGateway();
         var changes = new FakeChanges();
-        var served = new Served(gateway, gate, watches)
+        var served = new Served(gateway, authorizer, watches)
         {
             Changes = changes,
             Users = users ?? new UserChanges(new FakeAccess()),

@@ -29,7 +29,7 @@ public sealed class LongRequestTests
     {
         await _access.AddAsync("root", "admin");
         var token = await _access.AddAsync("ann", "admin", "operate", "write a");
-        await using var door = await HttpFixture.StartAsync(gate: _access.Gate(), users: _access.Users);
+        await using var door = await HttpFixture.StartAsync(authorizer: _access.Authorizer(), users: _access.Users);
         using var client = await door.ConnectAsync();
         var head = $"{request} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\nExpect: 100-continue\r\n"
             + $"Content-Type: {type}\r\nContent-Length: {body.Length}\r\n\r\n";
@@ -53,7 +53,7 @@ public sealed class LongRequestTests
         await using var second = await StartAsync(new Served(new FakeGateway()) { Backups = backups });
         var view = Views.Node();
         view = view with { Nodes = [.. view.Nodes.Select(node => node with { Http = second.Addresses[0].ToString() })] };
-        await using var first = await StartAsync(new Served(new FakeGateway { View = view }, _access.Gate()) { Backups = backups });
+        await using var first = await StartAsync(new Served(new FakeGateway { View = view }, _access.Authorizer()) { Backups = backups });
         using var client = new HttpClient { DefaultRequestHeaders = { Authorization = new("Bearer", token) } };
         var failure = await Assert.ThrowsAsync<HttpRequestException>(
             () => client.GetByteArrayAsync(new Uri($"{first.Url}/backup?shard=1{relay}"), Cancel));

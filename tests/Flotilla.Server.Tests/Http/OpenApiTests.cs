@@ -54,7 +54,7 @@ public sealed class OpenApiTests
             }
         }
 
-        await using (var door = await HttpFixture.StartAsync(gate: new FakeAccess().Gate()))
+        await using (var door = await HttpFixture.StartAsync(authorizer: new FakeAccess().Authorizer()))
         {
             await QueryAllAsync(door);
         }

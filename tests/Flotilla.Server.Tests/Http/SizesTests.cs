@@ -15,7 +15,7 @@ public sealed class SizesTests
     {
         var (access, reads) = (new FakeAccess(), new HeldReads());
         var (ann, ops) = (await access.AddAsync("ann", "read a/"), await access.AddAsync("ops", "operate"));
-        await using var door = await HttpFixture.StartAsync(gate: access.Gate(AuthMode.On), bulkReads: reads);
+        await using var door = await HttpFixture.StartAsync(authorizer: access.Authorizer(AuthMode.On), bulkReads: reads);
         var held = Task.WhenAll(Enumerable.Repeat(ann, 4).Select(RequestAsync));
         await Claim.WithinAsync(0.01, () => reads.Count == 4, "four requests wait");
 

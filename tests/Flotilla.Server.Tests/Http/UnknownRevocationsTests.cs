@@ -15,18 +15,18 @@ public sealed class UnknownRevocationsTests
         using var certificates = new TestCertificates();
         var access = new FakeAccess();
         access.State = access.State with { IsKnown = false };
-        var gate = access.Gate();
+        var authorizer = access.Authorizer();
         access.Clock.Now += TimeSpan.FromHours(1);
         var security = new ConnectionSecurity(certificates.NodeCredentials("node:n1"), DateTimeOffset.UtcNow.AddDays(7 * madeInWeeks))
         {
             IsTls = true,
             Identity = new Identity(IdentityKind.Node, name),
         };
-        GateCode? expected = counts ? null : GateCode.Unknown;
-        Assert.Equal(expected, gate.Check(gate.Identify(null, security, null, null), RightKind.Operate, "recover")?.Code);
-        Assert.Equal(expected, gate.Check(gate.Identify(null, security, null, null), isWrite: false, "k"u8, "get")?.Code);
+        AuthCode? expected = counts ? null : AuthCode.Unknown;
+        Assert.Equal(expected, authorizer.Check(authorizer.Identify(null, security, null, null), RightKind.Operate, "recover")?.Code);
+        Assert.Equal(expected, authorizer.Check(authorizer.Identify(null, security, null, null), isWrite: false, "k"u8, "get")?.Code);
 
         access.State = access.State with { IsKnown = true };
-        Assert.Null(gate.Check(gate.Identify(null, security, null, null), RightKind.Operate, "recover"));
+        Assert.Null(authorizer.Check(authorizer.Identify(null, security, null, null), RightKind.Operate, "recover"));
     }
 }

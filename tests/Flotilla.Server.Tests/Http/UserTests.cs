@@ -22,7 +22,7 @@ public sealed class UserTests
     {
         var root = Bearer(await _access.AddAsync("root", "admin"));
         var ann = Bearer(await _access.AddAsync("ann", "read"));
-        await using var door = await HttpFixture.StartAsync(gate: _access.Gate(), users: Users);
+        await using var door = await HttpFixture.StartAsync(authorizer: _access.Authorizer(), users: Users);
         _access.Outcome = ChangeCode.UnderWay;
         (await door.SendAsync("DELETE", "/users/ann/token?certificates=true", headers: root)).IsProblem(504, "indeterminate");
         Assert.Equal(401, (await door.GetAsync("/kv", ann)).Status);
@@ -42,7 +42,7 @@ public sealed class UserTests
         var second = (await Users.AddTokenAsync("customer-0123", null, Timeout)).Token!;
         var changed = Assert.Single(_access.State.Pages.NewerThan(before));
         Assert.InRange(changed.Content.Length, 1, 16 << 10);
-        Assert.Equal("user:customer-0123", Identify(_access.Gate(), second).ToString());
+        Assert.Equal("user:customer-0123", Identify(_access.Authorizer(), second).ToString());
     }
 
     [Theory]
@@ -79,7 +79,7 @@ public sealed class UserTests
     {
         var root = Bearer(await _access.AddAsync("root", "admin"));
         await _access.AddAsync("ann", "read");
-        await using var door = await HttpFixture.StartAsync(gate: _access.Gate(), users: Users);
+        await using var door = await HttpFixture.StartAsync(authorizer: _access.Authorizer(), users: Users);
         var made = await door.SendAsync("POST", "/users/ann/token", """{"ttlSeconds":3600}""", headers: root);
         Assert.Equal("2030-01-01T01:00:00Z", made.Of("ends"));
         var ann = Bearer(made.Of("token")!);
@@ -110,11 +110,11 @@ public sealed class UserTests
     public async Task An_open_watch_ends_with_its_token()
     {
         await _access.AddAsync("ann", "read");
-        var gate = _access.Gate();
-        var caller = Identify(gate, (await Users.AddTokenAsync("ann", TimeSpan.FromMinutes(1), Timeout)).Token!);
-        Assert.Same(caller, gate.Renew(caller));
+        var authorizer = _access.Authorizer();
+        var caller = Identify(authorizer, (await Users.AddTokenAsync("ann", TimeSpan.FromMinutes(1), Timeout)).Token!);
+        Assert.Same(caller, authorizer.Renew(caller));
         _access.Clock.Now += TimeSpan.FromMinutes(1);
-        Assert.NotNull(gate.Check(gate.Renew(caller), isWrite: false, "a"u8, "watch"));
+        Assert.NotNull(authorizer.Check(authorizer.Renew(caller), isWrite: false, "a"u8, "watch"));
     }
 
     [Fact]
@@ -127,29 +127,29 @@ public sealed class UserTests
         var now = _access.Clock.Now;
         ConnectionSecurity Of(Identity identity, DateTimeOffset made) => new(credentials, made) { IsTls = true, Identity = identity };
         var (old, other) = (Of(node, now), Of(new Identity(IdentityKind.Node, "n2"), now));
-        var gate = _access.Gate();
-        var caller = gate.Identify(null, old, null, null);
-        Assert.Null(gate.Check(caller, RightKind.Admin, "users"));
+        var authorizer = _access.Authorizer();
+        var caller = authorizer.Identify(null, old, null, null);
+        Assert.Null(authorizer.Check(caller, RightKind.Admin, "users"));
 
         Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([node], Timeout)).Code);
-        Assert.Contains("revoked", gate.Check(gate.Renew(caller), RightKind.Admin, "users")!.Detail, StringComparison.Ordinal);
+        Assert.Contains("revoked", authorizer.Check(authorizer.Renew(caller), RightKind.Admin, "users")!.Detail, StringComparison.Ordinal);
         Assert.NotNull(PeerRules.Refusal(PeerCodec.StreamPath, old, credentials));
         Assert.Null(PeerRules.Refusal(PeerCodec.StreamPath, other, credentials));
         Assert.Null(PeerRules.Refusal(PeerCodec.StreamPath, Of(node, now.AddSeconds(1)), credentials));
 
         // The same for a user, whose tokens stay valid.
-        var admin = gate.Identify(null, Of(user, now), null, null);
+        var admin = authorizer.Identify(null, Of(user, now), null, null);
         Assert.True(admin.Has(RightKind.Admin));
         Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([user], Timeout)).Code);
-        Assert.False(gate.Renew(admin).Has(RightKind.Admin));
-        Assert.True(gate.Identify(null, Of(user, now.AddSeconds(1)), null, null).Has(RightKind.Admin));
+        Assert.False(authorizer.Renew(admin).Has(RightKind.Admin));
+        Assert.True(authorizer.Identify(null, Of(user, now.AddSeconds(1)), null, null).Has(RightKind.Admin));
 
         // It outlasts the user, and an older revocation does not replace a newer one.
         await _access.AddAsync("root", "admin");
         await Users.RemoveAsync("admin", Timeout);
         await Users.RestoreAsync(new([], new Dictionary<string, long>(StringComparer.Ordinal) { ["user:admin"] = 5 }), Timeout);
         await _access.AddAsync("admin", "admin");
-        Assert.False(gate.Identify(null, Of(user, now), null, null).Has(RightKind.Admin));
+        Assert.False(authorizer.Identify(null, Of(user, now), null, null).Has(RightKind.Admin));
     }
 
     [Fact]
@@ -171,18 +171,18 @@ public sealed class UserTests
     {
         using var certificates = new Testing.TestCertificates();
         _access.State = _access.State with { IsKnown = false };
-        var gate = _access.Gate();
+        var authorizer = _access.Authorizer();
         var node = new ConnectionSecurity(certificates.NodeCredentials(), _access.Clock.Now)
         {
             IsTls = true,
             Identity = new Identity(IdentityKind.Node, "n3"),
         };
-        GateRefusal? Check() => gate.Check(gate.Identify(null, node, null, null), RightKind.Admin, "users");
-        Assert.Equal(GateCode.Unknown, Check()?.Code);
+        AuthRefusal? Check() => authorizer.Check(authorizer.Identify(null, node, null, null), RightKind.Admin, "users");
+        Assert.Equal(AuthCode.Unknown, Check()?.Code);
 
         // No time replaces the list.
         _access.Clock.Now += TimeSpan.FromMinutes(10);
-        Assert.Equal(GateCode.Unknown, Check()?.Code);
+        Assert.Equal(AuthCode.Unknown, Check()?.Code);
         _access.State = _access.State with { IsKnown = true };
         Assert.Null(Check());
     }
@@ -217,7 +217,7 @@ public sealed class UserTests
         cluster.Clock.Now = _access.Clock.Now.AddHours(2);
         var root = Bearer(await cluster.AddAsync("root", "admin"));
         await cluster.AddAsync("shop", "admin");
-        await using var door = await HttpFixture.StartAsync(gate: cluster.Gate(), users: cluster.Users);
+        await using var door = await HttpFixture.StartAsync(authorizer: cluster.Authorizer(), users: cluster.Users);
         var body = $$"""{"users":[{"name":"shop","rights":["write a/"],"tokens":["{{string.Join("\",\"", stored)}}"]}]}""";
         Assert.Equal(204, (await door.SendAsync("PUT", "/users", body, headers: root)).Status);
         Assert.Equal(200, (await door.PutAsync("/kv/a/1", "v", Bearer(token))).Status);
@@ -239,8 +239,8 @@ public sealed class UserTests
 
     private static (string, string)[] Bearer(string token) => [("Authorization", "Bearer " + token)];
 
-    private static Caller Identify(Gate gate, string token) =>
-        gate.Identify(null, new ConnectionSecurity { IsTls = true }, token.AsMemory(), null);
+    private static Caller Identify(Authorizer authorizer, string token) =>
+        authorizer.Identify(null, new ConnectionSecurity { IsTls = true }, token.AsMemory(), null);
 
     private async Task<ChangeAnswer> SetAsync(string name, string right) =>
         (await Users.SetAsync(name, [Right.Parse(right, out _)!], Timeout)).Answer;

@@ -262,7 +262,7 @@ public sealed class BacklogTests : IAsyncDisposable
             new RedisServerOptions(new RequestLimits { Memory = memory }) { Listen = new HostPort("127.0.0.1", 0) },
             NullLoggerFactory.Instance,
             TestContext.Current.CancellationToken);
-        _server.Serve(new Served(_store, hasUsers ? _access.Gate() : null));
+        _server.Serve(new Served(_store, hasUsers ? _access.Authorizer() : null));
         return memory;
     }
 

@@ -182,7 +182,7 @@ public sealed class FailureTests : RedisTest
             var client = await StartAsync(options => options with { Audit = audit }, isLoading: true);
             await client.WriteAsync("GET a\r\nSUBSCRIBE news\r\n");
             Assert.StartsWith("-LOADING ", await client.ReadAsync(), StringComparison.Ordinal);
-            Server.Serve(new Served(Store, new Gate(new GateOptions(AuthMode.On, null), access, audit)));
+            Server.Serve(new Served(Store, new Authorizer(new AuthOptions(AuthMode.On, null), access, audit)));
             Assert.StartsWith("-NOAUTH ", await client.ReadAsync(), StringComparison.Ordinal);
             Assert.Equal(
                 "-NOAUTH -WRONGPASS -WRONGPASS +OK -NOPERM -NOPERM",

@@ -21,7 +21,7 @@ public sealed class ScriptRightsTests : RedisTest
             return new(FakeGateway.Answered(ResultCode.Overloaded));
         };
         await StartAsync(static options => options, isLoading: true);
-        Server.Serve(new Served(Store, access.Gate()));
+        Server.Serve(new Served(Store, access.Authorizer()));
 
         var client = await OpenAsync();
         Assert.Equal("+OK -NOPERM -NOPERM", await CallAsync(client, $"AUTH {token}", "EVAL return 1 r1", "SCRIPT FLUSH"));

@@ -26,7 +26,7 @@ public sealed class SignInTests
             TestContext.Current.CancellationToken);
         using var early = await RedisConnection.OpenAsync(server.Address!.Value.Port);
         Assert.StartsWith("-LOADING ", await early.CallAsync("GET", "b/1"), StringComparison.Ordinal);
-        server.Serve(new Served(store, access.Gate()));
+        server.Serve(new Served(store, access.Authorizer()));
 
         using var client = await RedisConnection.OpenAsync(server.Address!.Value.Port);
         foreach (var command in new[] { "GET b/1", "PING", "SUBSCRIBE news", "INFO", "FLUSHALL", "CLIENT LIST", "MULTI" })
@@ -70,7 +70,7 @@ public sealed class SignInTests
             new RedisServerOptions(new RequestLimits()) { Listen = new HostPort("127.0.0.1", 0) },
             NullLoggerFactory.Instance,
             TestContext.Current.CancellationToken);
-        server.Serve(new Served(store, access.Gate()));
+        server.Serve(new Served(store, access.Authorizer()));
         using var client = await RedisConnection.OpenAsync(server.Address!.Value.Port);
         Assert.Equal("+OK", await client.CallAsync("AUTH", token));
         Assert.Equal(["b/1", "b/2", "b/3", "d/1"], await client.CallWordsAsync("KEYS *"));

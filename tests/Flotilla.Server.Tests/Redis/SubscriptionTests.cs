@@ -186,7 +186,7 @@ public sealed class SubscriptionTests : IAsyncLifetime
     {
         var access = new FakeAccess();
         var token = await access.AddAsync("app", "read a");
-        _server.Serve(new Served(new FakeGateway(), access.Gate()));
+        _server.Serve(new Served(new FakeGateway(), access.Authorizer()));
         using var stranger = await RedisConnection.OpenAsync(_server.Address!.Value.Port);
         Assert.StartsWith("-NOAUTH", await stranger.CallAsync("SUBSCRIBE", "news"), StringComparison.Ordinal);
         using var subscriber = await RedisConnection.OpenAsync(_server.Address!.Value.Port);

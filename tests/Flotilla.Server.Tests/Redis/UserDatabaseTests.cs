@@ -24,7 +24,7 @@ public sealed class UserDatabaseTests : RedisTest
         }
 
         await StartAsync(static options => options with { ListenAsCluster = options.Listen }, isLoading: true);
-        Server.Serve(new Served(Store, access.Gate()));
+        Server.Serve(new Served(Store, access.Authorizer()));
         using var sharded = await RedisConnection.OpenAsync(Server.ClusterAddress!.Value.Port);
         Assert.Equal("+OK", await sharded.CallAsync("AUTH", token));
         Assert.StartsWith("-ERR user ann has the database shop", await sharded.CallAsync("GET", "a"), StringComparison.Ordinal);

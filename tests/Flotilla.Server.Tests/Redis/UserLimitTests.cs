@@ -77,7 +77,7 @@ public sealed class UserLimitTests : RedisTest
     private async Task ServeAsync(AuthMode mode = AuthMode.On)
     {
         await StartAsync(isLoading: true);
-        Server.Serve(new Served(Store, _access.Gate(mode)));
+        Server.Serve(new Served(Store, _access.Authorizer(mode)));
     }
 
     private async Task<RedisConnection> SignInAsync(string name, params string[] rights)

@@ -116,8 +116,8 @@ public sealed class AnswersTests
     {
         var access = new FakeAccess();
         var token = $"Bearer {await access.AddAsync("ann", "read x")}";
-        await using var door = await HttpFixture.StartAsync(gate: access.Gate());
-        await using var kv = await StartAsync(gate: access.Gate());
+        await using var door = await HttpFixture.StartAsync(authorizer: access.Authorizer());
+        await using var kv = await StartAsync(authorizer: access.Authorizer());
         (string, string)[] callers =
             [("nobody", ""), ("somebody with a wrong token", "Bearer ann.x"), ("somebody without the right", token)];
         foreach (var (who, header) in callers)

@@ -30,7 +30,7 @@ internal sealed class WritePath : ReplicaPart
         _held = held;
         _modes = modes;
         _capacity = capacity;
-        Quotas = new QuotaGate(context, this, capacity.Quotas);
+        Quotas = new QuotaEnforcer(context, this, capacity.Quotas);
         Scripts = new ScriptQueues(context, this, capacity, claim);
         Locks = new LockQueue(context, this);
         Heavy = new HeavyWrites(context, this);
@@ -38,7 +38,7 @@ internal sealed class WritePath : ReplicaPart
         Proposals = new Proposals(Options);
     }
 
-    public QuotaGate Quotas { get; }
+    public QuotaEnforcer Quotas { get; }
 
     public ScriptQueues Scripts { get; }
 

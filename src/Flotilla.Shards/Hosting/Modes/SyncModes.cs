@@ -5,20 +5,20 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Hosting.Modes;
 
 /// <summary>The modes sync and chain: which member blocks writes, which members must hold them
-/// (<see cref="InSyncGate"/>), and their order in the chain (<see cref="ChainOrder"/>).</summary>
+/// (<see cref="InSyncTracker"/>), and their order in the chain (<see cref="ChainOrder"/>).</summary>
 public sealed class SyncModes : ReplicaPart
 {
     internal SyncModes(ReplicaContext context)
         : base(context)
     {
-        Gate = new InSyncGate(context.Options, context.Self);
+        Tracker = new InSyncTracker(context.Options, context.Self);
     }
 
     /// <summary>
     /// The in-sync set, as applied here: the members that must hold a write before it is acknowledged, in addition to a
     /// majority. Empty except in sync and chain.
     /// </summary>
-    public IReadOnlyList<NodeId> InSync => Ownership.NeedsAllInSync ? [.. Gate.Members(Raft, Ownership, LastApplied)] : [];
+    public IReadOnlyList<NodeId> InSync => Ownership.NeedsAllInSync ? [.. Tracker.Members(Raft, Ownership, LastApplied)] : [];
 
     /// <summary>
     /// The order in which entries travel while this replica leads in mode chain, itself first (<see cref="ChainOrder"/>). Otherwise empty.
@@ -26,16 +26,16 @@ public sealed class SyncModes : ReplicaPart
     public IReadOnlyList<NodeId> Chain => Leads && Ownership.Mode == ShardMode.Chain ? ChainOrder.Of(Context.Self, InSync) : [];
 
     /// <summary>The last entry that all members in sync hold, on the leader; null except in sync and chain.</summary>
-    internal LogIndex? HeldByAll => Leads && Ownership.NeedsAllInSync ? Gate.HeldByAll(Raft, Ownership, LastApplied) : null;
+    internal LogIndex? HeldByAll => Leads && Ownership.NeedsAllInSync ? Tracker.HeldByAll(Raft, Ownership, LastApplied) : null;
 
-    internal InSyncGate Gate { get; }
+    internal InSyncTracker Tracker { get; }
 
     /// <summary>
-    /// The node that blocks writes now, because it must hold them and does not answer (<see cref="InSyncGate"/>). None
+    /// The node that blocks writes now, because it must hold them and does not answer (<see cref="InSyncTracker"/>). None
     /// if no node does, if it is not known yet, or if this replica does not lead.
     /// </summary>
     public NodeId HeldUpBy(Instant now) =>
-        Leads && Ownership.NeedsAllInSync ? Gate.HeldUpBy(Raft, Ownership, LastApplied, now) : default;
+        Leads && Ownership.NeedsAllInSync ? Tracker.HeldUpBy(Raft, Ownership, LastApplied, now) : default;
 
     /// <summary>
     /// On the leader in mode chain: the node that passes entries on to a member. None for the leader itself, and in other modes.
@@ -45,5 +45,5 @@ public sealed class SyncModes : ReplicaPart
 
     /// <summary>This replica leads in sync or chain, and does not know yet whether all members in sync answer.</summary>
     public bool IsInDoubt(Instant now) =>
-        Leads && Ownership.NeedsAllInSync && Gate.IsInDoubt(Raft, Ownership, LastApplied, now);
+        Leads && Ownership.NeedsAllInSync && Tracker.IsInDoubt(Raft, Ownership, LastApplied, now);
 }

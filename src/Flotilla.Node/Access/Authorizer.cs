@@ -7,7 +7,7 @@ using Flotilla.Machines.Connections;
 namespace Flotilla.Node.Access;
 
 /// <summary>Why a request is refused.</summary>
-public enum GateCode
+public enum AuthCode
 {
     /// <summary>It does not say who sends it, or can't prove it.</summary>
     Unauthenticated,
@@ -19,10 +19,10 @@ public enum GateCode
     Unknown,
 }
 
-/// <summary>A refusal of <see cref="Gate"/>.</summary>
+/// <summary>A refusal of <see cref="Authorizer"/>.</summary>
 /// <param name="Code">The kind.</param>
 /// <param name="Detail">The reason and what to do, for the client.</param>
-public sealed record GateRefusal(GateCode Code, string Detail);
+public sealed record AuthRefusal(AuthCode Code, string Detail);
 
 /// <summary>
 /// Finds out who sends a request, and decides what the sender may do. All requests of clients pass it, whatever the protocol. What
@@ -32,7 +32,7 @@ public sealed record GateRefusal(GateCode Code, string Detail);
 /// <param name="access">The users and their rights.</param>
 /// <param name="audit">Gets each refusal.</param>
 /// <param name="clock">Tells when tokens end; null for that of this machine.</param>
-public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, TimeProvider? clock = null)
+public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog audit, TimeProvider? clock = null)
 {
     private const int ShownKeyBytes = 200;
 
@@ -115,7 +115,7 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
     /// <param name="caller">Who sends it.</param>
     /// <param name="right">What it needs; null for any known user.</param>
     /// <param name="what">The request, for the audit log.</param>
-    public GateRefusal? Check(Caller caller, RightKind? right, string what)
+    public AuthRefusal? Check(Caller caller, RightKind? right, string what)
     {
         ArgumentNullException.ThrowIfNull(caller);
         return IsTrustedProcess(caller) || (caller.User is { } user && (right is null || user.Has(right.Value)) && IsCurrent(caller))
@@ -135,7 +135,7 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
     /// <param name="isWrite">It changes records.</param>
     /// <param name="prefix">The key, or the beginning of all its keys.</param>
     /// <param name="what">The request, for the audit log.</param>
-    public GateRefusal? Check(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix, string what)
+    public AuthRefusal? Check(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix, string what)
     {
         if (HasRight(caller, isWrite, prefix))
         {
@@ -153,7 +153,7 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
     /// <summary>Decides about a request that names no key, but is for users of records, such as a script. Null: it may pass.</summary>
     /// <param name="caller">Who sends it; null is refused.</param>
     /// <param name="what">The request, for the audit log.</param>
-    public GateRefusal? CheckAnyKey(Caller? caller, string what)
+    public AuthRefusal? CheckAnyKey(Caller? caller, string what)
     {
         var rights = caller?.User?.Rights ?? [];
         return HasRight(caller, isWrite: false, []) || rights.Any(right => HasRight(caller, isWrite: false, right.PrefixBytes.Span))
@@ -216,21 +216,21 @@ public sealed class Gate(GateOptions options, IAccess access, AuditLog audit, Ti
     private bool IsCurrent(Caller caller) =>
         caller.Rules.State.IsKnown && (options.MaxAge is not { } most || access.AgeMs <= most.TotalMilliseconds);
 
-    private GateRefusal? Refuse(Caller? caller, string what, byte[]? key, string reason, bool isAlways = false)
+    private AuthRefusal? Refuse(Caller? caller, string what, byte[]? key, string reason, bool isAlways = false)
     {
         var isUnknown = caller is { Rules.State.IsKnown: false } and ({ Token: not null } or { Identity: not null });
         var refusal = isUnknown || (caller?.User is not null && !IsCurrent(caller))
-                ? new GateRefusal(
-                    GateCode.Unknown,
+                ? new AuthRefusal(
+                    AuthCode.Unknown,
                     (caller!.IsProcess ? $"This process has not learned yet which certificates are revoked.{Silent}"
                         : isUnknown ? $"This process has not learned yet who may do what.{Silent}"
                         : $"For more than {options.MaxAge?.TotalSeconds:0.###} s nobody has confirmed to this process who may do what.")
                     + " Nothing was done. To look into it, or to recover a lost majority, sign in with a node's certificate "
                     + "at that node: --cert DIR/node.crt, from its --certs.")
             : caller?.Identity is null
-                ? new GateRefusal(
-                    GateCode.Unauthenticated, caller?.Problem ?? "Say who you are: with a token, or with a client certificate.")
-            : new GateRefusal(GateCode.Forbidden, $"{caller} {reason}.");
+                ? new AuthRefusal(
+                    AuthCode.Unauthenticated, caller?.Problem ?? "Say who you are: with a token, or with a client certificate.")
+            : new AuthRefusal(AuthCode.Forbidden, $"{caller} {reason}.");
         var isRefused = options.Mode == AuthMode.On || isAlways;
         audit.Refuse(caller?.ToString(), caller?.From, what, key, isRefused ? "refused" : "would be refused", refusal.Detail);
         return isRefused ? refusal : null;

@@ -25,7 +25,7 @@ namespace Flotilla.Shards.Hosting.Modes;
 /// Otherwise all writes that had waited for a leader would be accepted after a member died, and would wait for it.</item>
 /// </list>
 /// </remarks>
-internal sealed class InSyncGate(ReplicaOptions options, NodeId self)
+internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
 {
     /// <summary>The pause before a step without effect is proposed again.</summary>
     private const double ProposeAgainMs = 500;

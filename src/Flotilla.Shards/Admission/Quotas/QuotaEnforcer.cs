@@ -16,7 +16,7 @@ namespace Flotilla.Shards.Admission.Quotas;
 /// <item>The writes to a key keep their order. Redis clients keep it themselves, with one batch for a slot at a time.</item>
 /// </list>
 /// </remarks>
-internal sealed class QuotaGate(ReplicaContext context, WritePath path, QuotaRules rules) : ReplicaPart(context), IWriteStage
+internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, QuotaRules rules) : ReplicaPart(context), IWriteStage
 {
     private readonly Queue<HeldWrite> _waiting = new();
     private readonly HashSet<ReadOnlyMemory<byte>> _waitingKeys = new(SameBytes.Instance);

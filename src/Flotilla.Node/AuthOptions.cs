@@ -1,11 +1,11 @@
 namespace Flotilla.Node;
 
-/// <summary>The settings of <see cref="Access.Gate"/>.</summary>
+/// <summary>The settings of <see cref="Access.Authorizer"/>.</summary>
 /// <param name="Mode">What to do about rights.</param>
 /// <param name="MaxAge">
 /// The longest time for which this process may rely on rights that the cluster has not confirmed; null for ever.
 /// </param>
-public sealed record GateOptions(AuthMode Mode, TimeSpan? MaxAge = null);
+public sealed record AuthOptions(AuthMode Mode, TimeSpan? MaxAge = null);
 
 /// <summary>What a process does about rights (<c>--auth</c>).</summary>
 public enum AuthMode

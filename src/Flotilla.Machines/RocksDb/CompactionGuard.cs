@@ -8,7 +8,7 @@ namespace Flotilla.Machines.RocksDb;
 /// A merge goes on once the disk has room for all its input. RocksDB's own rule is the same, but it also refuses requested compactions.
 /// These mostly write far less than they read, and nothing else frees the space of deleted records.
 /// </remarks>
-internal sealed class MergeGate(FileDisk files)
+internal sealed class CompactionGuard(FileDisk files)
 {
     private const int PollIntervalMs = 1000;
 

@@ -16,8 +16,8 @@ public interface IBackups
     /// <param name="awaitsTransactions">If false, the state may lack the writes of transactions that are still open here.</param>
     ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions);
 
-    /// <summary>Returns the state of a shard in a view of <see cref="IBackupViews"/>; NotFound if this node does not keep it.</summary>
-    BackupAnswer Open(ShardId shard, ulong view);
+    /// <summary>Returns the state of a shard in a view of <see cref="IBackupSnapshots"/>; NotFound if this node does not keep it.</summary>
+    BackupAnswer Open(ShardId shard, ulong snapshotId);
 
     /// <summary>After so many bytes of a state were sent: waits for the pace of the node's bulk work.</summary>
     Task PaceAsync(int bytes);

@@ -63,7 +63,7 @@ public interface IGateway
     ValueTask<ScanAnswer> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CallOptions options);
 
     /// <summary>The cluster as this process knows it now.</summary>
-    ClusterView View { get; }
+    ClusterStatus Status { get; }
 }
 
 /// <summary>How to carry out one call.</summary>
@@ -149,13 +149,13 @@ public sealed record ScanAnswer(
 /// <param name="Local">The replicas on this node, ordered by shard.</param>
 /// <param name="AgeMs">Milliseconds since the oldest part was learned; 0 for a node that hosts every shard it knows.</param>
 /// <param name="Problems">Problems of this process for the operator, although it serves; null or empty for none.</param>
-public sealed record ClusterView(
+public sealed record ClusterStatus(
     NodeId Node,
     bool IsRouter,
     ulong ClusterId,
-    IReadOnlyList<NodeView> Nodes,
-    IReadOnlyList<ShardView> Shards,
-    IReadOnlyList<ReplicaView> Local,
+    IReadOnlyList<NodeStatus> Nodes,
+    IReadOnlyList<ShardStatus> Shards,
+    IReadOnlyList<ReplicaStatus> Local,
     long AgeMs,
     IReadOnlyList<StatusProblem>? Problems = null)
 {
@@ -169,7 +169,7 @@ public sealed record ClusterView(
     public IReadOnlyList<string> Routers { get; init; } = [];
 
     /// <summary>This process's memory for data; null for a process without replicas.</summary>
-    public MemoryView? Memory { get; init; }
+    public MemoryStatus? Memory { get; init; }
 
     /// <summary>The highest number that any shard ever had. A new shard needs a higher one.</summary>
     public ShardId HighestShard { get; init; }
@@ -192,7 +192,7 @@ public sealed record ClusterView(
     public Func<Redundancy?> Redundancy { get; init; } = static () => null;
 
     /// <summary>How far an upgrade of the cluster is; null while no shard is known.</summary>
-    public UpgradeView? Upgrade { get; init; }
+    public UpgradeStatus? Upgrade { get; init; }
 
     /// <summary>The last backup; null while this process does not know.</summary>
     public LastBackupDocument? LastBackup { get; init; }
@@ -207,7 +207,7 @@ public sealed record ClusterView(
 /// <summary>The memory of a node, in bytes (docs/operate/plan.md).</summary>
 /// <param name="Used">The data that can make it full: all but the cache and the unwritten changes.</param>
 /// <param name="Budget">The limit of that data.</param>
-public sealed record MemoryView(long Used, long Budget)
+public sealed record MemoryStatus(long Used, long Budget)
 {
     /// <summary>What each part of the process may take.</summary>
     public required MemoryAccounts Accounts { get; init; }
@@ -246,7 +246,7 @@ public sealed record MemoryView(long Used, long Budget)
 }
 
 /// <summary>A node. Addresses are <c>HOST:PORT</c>; null if not known yet, or off.</summary>
-public sealed record NodeView(NodeId Node, string? Http, string Rpc, string? Resp, bool Alive)
+public sealed record NodeStatus(NodeId Node, string? Http, string Rpc, string? Resp, bool Alive)
 {
     /// <summary>Its address for clients of a Redis Cluster.</summary>
     public string? RespCluster { get; init; }
@@ -282,7 +282,7 @@ public sealed record NodeView(NodeId Node, string? Http, string Rpc, string? Res
 /// <param name="Ranges">The slots owned, as inclusive ranges, in order.</param>
 /// <param name="Version">The descriptor's version, as text.</param>
 /// <param name="Moves">Moves from and to the shard; null or empty for none. Current at its leader, some seconds old elsewhere.</param>
-public sealed record ShardView(
+public sealed record ShardStatus(
     ShardId Shard,
     string State,
     string Mode,
@@ -293,7 +293,7 @@ public sealed record ShardView(
     IReadOnlyList<NodeId> InSync,
     IReadOnlyList<(int First, int Last)> Ranges,
     string Version,
-    IReadOnlyList<MoveView>? Moves = null)
+    IReadOnlyList<MoveSummary>? Moves = null)
 {
     /// <summary>What its leader is sending, some seconds ago.</summary>
     public IReadOnlyList<TransferDocument> Transfers { get; init; } = [];
@@ -334,7 +334,7 @@ public enum Standing
 /// be committed. <paramref name="Slots"/> counts the slots that it owns by its applied state. <paramref name="Moves"/> are the
 /// shard's moves, null unless this replica leads.
 /// </summary>
-public sealed record ReplicaView(
+public sealed record ReplicaStatus(
     ShardId Shard,
     Role Role,
     Term Term,
@@ -353,7 +353,7 @@ public sealed record ReplicaView(
     IReadOnlyList<NodeId>? Awaited = null,
     Standing Standing = Standing.Voter,
     int Slots = 0,
-    IReadOnlyList<MoveView>? Moves = null)
+    IReadOnlyList<MoveSummary>? Moves = null)
 {
     /// <summary>Proof, found by this replica, that the data directory was rolled back; else null.</summary>
     public Rollback? Rollback { get; init; }
@@ -389,7 +389,7 @@ public sealed record ReplicaView(
     public long DatabaseKeys { get; init; }
 
     /// <summary>Its transactions of several shards; null if it has seen none.</summary>
-    public TransactionsView? Transactions { get; init; }
+    public TransactionsStatus? Transactions { get; init; }
 
     /// <summary>How many requests wait here, by <see cref="WaitReason"/>; null if none does.</summary>
     public IReadOnlyDictionary<WaitReason, int>? Waiting { get; init; }
@@ -413,5 +413,5 @@ public sealed record ReplicaView(
     public bool IsQuiet { get; init; }
 
     /// <summary>The open register epoch as this replica sees it, or null.</summary>
-    public EpochView? Epoch { get; init; }
+    public EpochStatus? Epoch { get; init; }
 }

@@ -29,10 +29,10 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnRequest(PeerSession session, in CallRequest request)
     {
-        if (request.Change is { Kind: >= ChangeKind.ViewCheck and <= ChangeKind.ViewDrop } step)
+        if (request.Change is { Kind: >= ChangeKind.BackupCheck and <= ChangeKind.BackupDrop } step)
         {
             var requested = request;
-            _ = Machine.Current.Pool.Run(() => ViewPeers.ServeAsync(_keptViews, session, requested, step));
+            _ = Machine.Current.Pool.Run(() => BackupSnapshotPeers.ServeAsync(_keptSnapshots, session, requested, step));
         }
         else if (request.Change is { } change)
         {

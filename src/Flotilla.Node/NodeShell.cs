@@ -56,7 +56,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     private readonly LocalReplicas _replicas;
     private readonly Gateway _gateway;
     private readonly RequestServer _requests;
-    private readonly KeptViews _keptViews;
+    private readonly KeptSnapshots _keptSnapshots;
     private readonly Inquiries _inquiries;
     private readonly BulkReads _bulkReads;
     private readonly NodeOperations _operations;
@@ -117,7 +117,7 @@ public sealed partial class NodeShell : IAsyncDisposable
             MayHoldReplicas = _cluster.MayHoldReplicas,
         };
         _transport.IsForgotten = survey.IsForgotten;
-        var views = new ClusterViews(_cluster, _transport, survey)
+        var statusSource = new ClusterStatusSource(_cluster, _transport, survey)
         {
             Placement = () => PlacementOutlook.Of(_cluster, survey),
             Quotas = _cluster.Quotas,
@@ -125,23 +125,23 @@ public sealed partial class NodeShell : IAsyncDisposable
             LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
             Problems = () => state.Problems.Collect(new(options.NodeId, IsRouter: false)),
             StalledBecause = () => _replicas.StalledBecause,
-            Memory = () => _replicas.Memory.View,
+            Memory = () => _replicas.Memory.Status,
             BeganAlone = state.Genesis.Members.Count == 1,
         };
         var watches = new WatchServer();
-        _gateway = new Gateway(_cluster, _transport, views, options.RequestTimeout, _log) { Clock = _replicas.Clock };
+        _gateway = new Gateway(_cluster, _transport, statusSource, options.RequestTimeout, _log) { Clock = _replicas.Clock };
         _requests = new RequestServer(_cluster, _transport, watches);
         _inquiries = new Inquiries(_cluster, _transport, _log);
         _bulkReads = new BulkReads(_cluster, _replicas.Records.Writer, Fail);
-        var viewPeers = new ViewPeers(_cluster, _transport);
-        _keptViews = new KeptViews(_cluster, _replicas.Records.Writer, viewPeers);
-        BackupViews = new ViewCoordinator(_cluster, viewPeers, _keptViews, options.RequestTimeout);
-        Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptViews, _replicas.Pace, options.RequestTimeout);
+        var snapshotPeers = new BackupSnapshotPeers(_cluster, _transport);
+        _keptSnapshots = new KeptSnapshots(_cluster, _replicas.Records.Writer, snapshotPeers);
+        BackupSnapshots = new BackupSnapshotCoordinator(_cluster, snapshotPeers, _keptSnapshots, options.RequestTimeout);
+        Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptSnapshots, _replicas.Pace, options.RequestTimeout);
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
-        _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, views, _gateway, _log);
+        _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, statusSource, _gateway, _log);
         _operations.Add(new TransactionSweeper(_replicas, _gossip, _gateway.Coordinator.Settler));
-        _operations.Add(_keptViews);
+        _operations.Add(_keptSnapshots);
         if ((options.Resp ?? options.RespCluster) is not null)
         {
             _operations.Add(new PeriodicCheck("the search for shards that are down", () =>
@@ -168,7 +168,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     public IBackups Backups { get; }
 
     /// <summary>Makes views for backups.</summary>
-    public IBackupViews BackupViews { get; }
+    public IBackupSnapshots BackupSnapshots { get; }
 
     /// <summary>Asks the other processes.</summary>
     public IInquiries Inquiries => _inquiries;
@@ -322,7 +322,7 @@ public sealed partial class NodeShell : IAsyncDisposable
 
     private async Task EndStreamsAsync()
     {
-        _keptViews.DropAll();
+        _keptSnapshots.DropAll();
         await _bulkReads.DisposeAsync();
         await _replicas.DisposeAsync();
         await _gossip.DisposeAsync();

@@ -38,7 +38,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     private readonly ClusterState _cluster;
     private readonly PeerTransport _transport;
     private readonly Gossip _gossip;
-    private readonly ClusterViews _views;
+    private readonly ClusterStatusSource _statusSource;
     private readonly Gateway _gateway;
     private readonly Inquiries _inquiries;
     private readonly ClusterAccess _access;
@@ -79,7 +79,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             IsPaused = _cluster.IsPlacementPaused,
             MayHoldReplicas = _cluster.MayHoldReplicas,
         };
-        _views = new ClusterViews(_cluster, _transport, survey)
+        _statusSource = new ClusterStatusSource(_cluster, _transport, survey)
         {
             Placement = () => PlacementOutlook.Of(_cluster, survey),
             Quotas = _cluster.Quotas,
@@ -90,17 +90,18 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         };
         _transport.IsForgotten = survey.IsForgotten;
         _agreedClock = new ClusterClock(_self, _transport);
-        _gateway = new Gateway(_cluster, _transport, _views, options.RequestTimeout, _log) { Clock = _agreedClock };
+        _gateway = new Gateway(_cluster, _transport, _statusSource, options.RequestTimeout, _log) { Clock = _agreedClock };
         _inquiries = new Inquiries(_cluster, _transport, _log);
         Watches = new Watches(
             _cluster, new WatchSources(_cluster, _transport, here: null), options.MaxWatches, options.RequestTimeout, _log);
         _access = new ClusterAccess(_cluster, new ChangeSender(_cluster, _transport, here: null));
-        Changes = new ClusterChanges(_cluster, _transport, _gossip.Comparisons, _views, _access, here: null);
-        BackupViews = new ViewCoordinator(_cluster, new ViewPeers(_cluster, _transport), here: null, options.RequestTimeout);
+        Changes = new ClusterChanges(_cluster, _transport, _gossip.Comparisons, _statusSource, _access, here: null);
+        BackupSnapshots =
+            new BackupSnapshotCoordinator(_cluster, new BackupSnapshotPeers(_cluster, _transport), here: null, options.RequestTimeout);
         Problems.Register(process => SecurityWarnings.Of(process, options.Credentials, options.Auth, _access));
         _meters = new NodeMeters(
             new MeterSources(
-                () => _views.Now,
+                () => _statusSource.Now,
                 static () => [],
                 _gateway.Meter,
                 () => _gateway.InFlight,
@@ -131,7 +132,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     public IClusterChanges Changes { get; }
 
     /// <summary>Makes views for backups.</summary>
-    public IBackupViews BackupViews { get; }
+    public IBackupSnapshots BackupSnapshots { get; }
 
     /// <summary>The users of the cluster and their rights.</summary>
     public IAccess Access => _access;
@@ -146,7 +147,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _access.Start(Obstacles, fatal: null);
         _gossip.Start(self: null, Obstacles, fatal: null);
         _clocks.Start(Obstacles, fatal: null);
-        _views.Survey.Silences.Start(Obstacles, fatal: null);
+        _statusSource.Survey.Silences.Start(Obstacles, fatal: null);
         _discovery.Start(Obstacles, fatal: null);
     }
 
@@ -157,7 +158,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         {
             await _discovery.DisposeAsync();
             await _clocks.DisposeAsync();
-            await _views.Survey.Silences.DisposeAsync();
+            await _statusSource.Survey.Silences.DisposeAsync();
             await _meters.DisposeAsync();
             await _access.DisposeAsync();
             await _gateway.CloseSessionsAsync(CloseTimeout);
@@ -305,7 +306,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
         _clusterId = clusterId;
         _transport.Guard.Introducer = status.Router ? default : new NodeId(status.Node);
-        _views.Survey.Replicas = status.Replicas;
+        _statusSource.Survey.Replicas = status.Replicas;
         _transport.Start(
             new Hello(PeerFrame.ProtocolVersion, _self, default, 1, clusterId, _options.Listen.ToString(), null, IsRouter: true),
             this,

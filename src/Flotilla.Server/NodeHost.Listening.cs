@@ -191,7 +191,7 @@ public sealed partial class NodeHost
             Broadcast = shell.Broadcast,
             Probes = shell.Probes,
             Changes = shell.Changes,
-            BackupViews = shell.BackupViews,
+            BackupSnapshots = shell.BackupSnapshots,
             Backups = shell.Backups,
             Users = new UserChanges(shell.Access, shell.Gateway.Clock),
             Reports = shell.Reports,

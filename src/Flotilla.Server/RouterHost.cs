@@ -73,7 +73,7 @@ public sealed class RouterHost : IAsyncDisposable
         var served = new Served(shell.Gateway, authorizer, shell.Watches, loggers)
         {
             Changes = shell.Changes,
-            BackupViews = shell.BackupViews,
+            BackupSnapshots = shell.BackupSnapshots,
             Users = new UserChanges(shell.Access, shell.Gateway.Clock),
             Reports = shell.Reports,
             Inquiries = shell.Inquiries,

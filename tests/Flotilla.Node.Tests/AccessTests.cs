@@ -61,7 +61,7 @@ public sealed class AccessTests
     public async Task The_last_backup_outlasts_changes_of_users_and_a_restart_of_all()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
-        await Claim.WithinAsync(1, () => cluster[1].Gateway.View.LastBackup is { AtMs: null }, "no backup is recorded");
+        await Claim.WithinAsync(1, () => cluster[1].Gateway.Status.LastBackup is { AtMs: null }, "no backup is recorded");
         var users = new UserChanges(cluster[1].Access);
         await users.RecordBackupAsync(6, Timeout, "first");
         var answers = await Task.WhenAll(users.RecordBackupAsync(7, Timeout, "second"), users.RecordBackupAsync(8, Timeout));
@@ -72,9 +72,9 @@ public sealed class AccessTests
         await Claim.PassAsync(60);
         await Task.WhenAll(Enumerable.Range(0, 3).Select(i => cluster[i].StartAsync()));
         await Claim.WithinAsync(
-            2, () => cluster.Running.All(i => cluster[i].Gateway.View.LastBackup is { Bytes: 7, AgeMs: > 59_000 and < 70_000 }),
+            2, () => cluster.Running.All(i => cluster[i].Gateway.Status.LastBackup is { Bytes: 7, AgeMs: > 59_000 and < 70_000 }),
             "all know the backup");
-        Assert.Equal("first", cluster[0].Gateway.View.LastBackup!.Series);
+        Assert.Equal("first", cluster[0].Gateway.Status.LastBackup!.Series);
     }
 
     /// <summary>A node that the leader does not reach gives their stream up after 2.5 s, and asks another node within a second.</summary>
@@ -140,11 +140,11 @@ public sealed class AccessTests
     public async Task It_changes_while_the_mode_is_quorum_and_its_age_is_measured()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2, change: static o => o with { Mode = ShardMode.Quorum });
-        await Claim.WithinAsync(0.1, () => cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen), "the epochs are open");
+        await Claim.WithinAsync(0.1, () => cluster[0].Gateway.Status.Shards.All(static shard => shard.IsOpen), "the epochs are open");
         var access = cluster[1].Access;
         Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
         Assert.Equal(ChangeCode.Done, (await access.ReplaceAsync(1, Bytes("v2"), Timeout)).Code);
-        Assert.True(cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen));
+        Assert.True(cluster[0].Gateway.Status.Shards.All(static shard => shard.IsOpen));
         await IsConfirmedAsync(cluster);
 
         // One node of three can't confirm it. It goes on with what it knows.
@@ -210,7 +210,7 @@ public sealed class AccessTests
     }
 
     private static Task ReplicasGoAsync(SimulatedCluster cluster) => Claim.WithinAsync(
-        SlotShares.Shrinking, () => cluster.Running.All(i => cluster[i].Gateway.View.Local is [{ Shard.Value: 2 }]), "its replicas go");
+        SlotShares.Shrinking, () => cluster.Running.All(i => cluster[i].Gateway.Status.Local is [{ Shard.Value: 2 }]), "its replicas go");
 
     private static async Task RestartWithoutCopiesAsync(SimulatedCluster cluster)
     {

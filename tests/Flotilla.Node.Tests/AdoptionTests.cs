@@ -63,7 +63,7 @@ public sealed class AdoptionTests
         await Claim.ThroughoutAsync(0.1, () => !start.IsCompleted, "it waits again");
         await cluster[1].AddAsync(node).IsDoneAsync();
         Assert.True(node.Runs && cluster.Log.Has(3003, "Node n3 was added to cluster"));
-        Assert.Equal((cluster[0].Gateway.View.ClusterId, 2), (node.Gateway.View.ClusterId, node.Gateway.View.Local.Count));
+        Assert.Equal((cluster[0].Gateway.Status.ClusterId, 2), (node.Gateway.Status.ClusterId, node.Gateway.Status.Local.Count));
         Assert.Contains("\"value\":\"v\"", (await node.HttpGetAsync("/kv/k")).Text, StringComparison.Ordinal);
 
         // After a restart the node is still a member, and its vote counts.
@@ -89,12 +89,12 @@ public sealed class AdoptionTests
         await node.StartAsync();
         await node.Gateway.WriteAsync("mine", "1");
 
-        var (own, other) = (node.Gateway.View.ClusterId, cluster[0].Gateway.View.ClusterId);
+        var (own, other) = (node.Gateway.Status.ClusterId, cluster[0].Gateway.Status.ClusterId);
         await cluster[0].AddAsync(node).EndsAsync(
             ChangeCode.OtherCluster,
             $"at {node.Rpc} node n2 belongs to another cluster ({own:x16}; this one is {other:x16}): "
                 + "it can enter this one only with an empty data directory");
-        Assert.Equal(own, node.Gateway.View.ClusterId);
+        Assert.Equal(own, node.Gateway.Status.ClusterId);
     }
 
     [SimulatedFact]
@@ -107,7 +107,7 @@ public sealed class AdoptionTests
         await cluster[0].AddAsync(node).IsDoneAsync();
         await node.StopAsync();
         await node.StartAsync();
-        Assert.Equal(cluster[0].Gateway.View.ClusterId, node.Gateway.View.ClusterId);
+        Assert.Equal(cluster[0].Gateway.Status.ClusterId, node.Gateway.Status.ClusterId);
     }
 
     [SimulatedFact]
@@ -119,7 +119,7 @@ public sealed class AdoptionTests
         await cluster.WaitsAsync(start, 3002, "Node n2");
         await cluster[0].Changes.AddNodeAsync(new NodeId("n9"), node.Rpc, ShardChoice.All, ChangeTimeout).EndsAsync(
             ChangeCode.WrongNode, $"at {node.Rpc} node n2 answers there, not n9: check the name and the address");
-        Assert.Equal([SimulatedCluster.Id(0)], cluster[0].Gateway.View.Shards[0].Voters);
+        Assert.Equal([SimulatedCluster.Id(0)], cluster[0].Gateway.Status.Shards[0].Voters);
 
         var joined = await cluster.JoinThroughAsync(0);
         await cluster.AreConnectedAsync();

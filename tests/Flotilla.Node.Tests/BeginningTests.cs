@@ -114,7 +114,7 @@ public sealed class BeginningTests
         var late = await FormAsync();
         await Claim.ThroughoutAsync(3, () => !late.IsCompleted, "the master looks out for the worker");
         await Task.WhenAll(workers[2].StartAsync(), late).Within(TimeSpan.FromSeconds(0.5));
-        Assert.Equal(workers[0].Gateway.View.ClusterId, workers[2].Gateway.View.ClusterId);
+        Assert.Equal(workers[0].Gateway.Status.ClusterId, workers[2].Gateway.Status.ClusterId);
 
         Task<Task> FormAsync() => ClusterFormer
             .FormAsync([.. workers.Select(static worker => (worker.Rpc, worker.Http))], ShardMode.Raft, new StringWriter(), default)

@@ -68,7 +68,7 @@ public sealed class BootstrapTests
             }
 
             await Task.WhenAll(starts).TakesAtMost(4);
-            Assert.Single(cluster.Nodes().Select(static node => node.Gateway.View.ClusterId).Distinct());
+            Assert.Single(cluster.Nodes().Select(static node => node.Gateway.Status.ClusterId).Distinct());
             await Claim.WithinAsync(4, () => cluster.Nodes().All(static node => node.Replica().Admitted), "every voter may vote");
             await cluster[2].Gateway.WriteAsync("k", "v");
             await cluster.InTurnAsync(static node => node.KillAsync());
@@ -117,14 +117,14 @@ public sealed class BootstrapTests
         var cluster = await SimulatedCluster.StartAsync(
             9, shards: 6, change: static options => options with { Zone = $"z{(options.NodeId.Value[1] - '1') / 3}" });
         Assert.Null(Simulation.WholeNodes.Fleet.PlacementChecks.Unfinished(cluster.Nodes()));
-        Assert.All(cluster.Nodes(), static node => Assert.Equal(2, node.Gateway.View.Local.Count));
+        Assert.All(cluster.Nodes(), static node => Assert.Equal(2, node.Gateway.Status.Local.Count));
 
         // The voters follow from the zones at the bootstrap, so a node with another zone still computes the same.
-        var shards = cluster[0].Gateway.View.Local.Select(static replica => replica.Shard).ToList();
+        var shards = cluster[0].Gateway.Status.Local.Select(static replica => replica.Shard).ToList();
         await cluster.CopiesNothingAsync(() => Claim.PassAsync(2));
         await cluster[0].KillAsync();
         cluster.Change(0, static options => options with { Zone = "z2" });
         await cluster[0].StartAsync();
-        Assert.Equal(shards, cluster[0].Gateway.View.Local.Select(static replica => replica.Shard));
+        Assert.Equal(shards, cluster[0].Gateway.Status.Local.Select(static replica => replica.Shard));
     }
 }

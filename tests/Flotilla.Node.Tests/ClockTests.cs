@@ -45,7 +45,7 @@ public sealed class ClockTests
     public async Task Of_a_release_that_tells_no_time_nothing_is_claimed()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
-        var (id, frame) = (cluster[0].Gateway.View.ClusterId, new PeerFrame());
+        var (id, frame) = (cluster[0].Gateway.Status.ClusterId, new PeerFrame());
         using var channel = new RpcChannel(cluster[0].Rpc);
         await using var stream = await channel.OpenDuplexAsync(PeerCodec.StreamPath, TimeSpan.FromSeconds(1), CancellationToken.None);
         var hello = new Hello(PeerFrame.ProtocolVersion, new NodeId("n9"), new Incarnation(9), 1, id, null, "n9:1", IsRouter: false);
@@ -66,5 +66,5 @@ public sealed class ClockTests
     }
 
     private static long? AheadMs(SimulatedCluster cluster, string of) =>
-        cluster[0].Gateway.View.Nodes.Single(node => node.Node.Value == of).ClockAheadMs;
+        cluster[0].Gateway.Status.Nodes.Single(node => node.Node.Value == of).ClockAheadMs;
 }

@@ -220,6 +220,6 @@ public sealed class ContendedTransactionTests
     private static async Task<long> ConflictsAsync(SimulatedCluster cluster)
     {
         await Claim.PassAsync(0.3);
-        return cluster.Nodes().SelectMany(static node => node.Gateway.View.Local).Sum(static one => one.Transactions?.Conflicts ?? 0);
+        return cluster.Nodes().SelectMany(static node => node.Gateway.Status.Local).Sum(static one => one.Transactions?.Conflicts ?? 0);
     }
 }

@@ -21,7 +21,7 @@ public sealed class DeadGatewayTests
         for (var node = 0; node < cluster.Count; node++)
         {
             var (gateway, other) = (cluster[node], cluster[(node + 1) % cluster.Count].Gateway);
-            var keys = other.View.Shards.Select(shard => KeyOf(shard, $"{node}-")).ToArray();
+            var keys = other.Status.Shards.Select(shard => KeyOf(shard, $"{node}-")).ToArray();
             var transaction = Command.Atomic([.. keys.Select(key => Command.Increment(key, 10))]);
             _ = gateway.Gateway.ExecuteAsync(transaction, CallOptions.Default).AsTask();
             do
@@ -44,6 +44,6 @@ public sealed class DeadGatewayTests
         IEnumerable<Replica> Replicas() => cluster.Nodes().SelectMany(node => node.Replicas);
     }
 
-    private static ReadOnlyMemory<byte> KeyOf(ShardView shard, string prefix) => Enumerable.Range(0, 1000).Select(i => Bytes(prefix + i))
+    private static ReadOnlyMemory<byte> KeyOf(ShardStatus shard, string prefix) => Enumerable.Range(0, 1000).Select(i => Bytes(prefix + i))
         .First(key => Slot.Of(key.Span).Value is var slot && shard.Ranges.Any(range => range.First <= slot && slot <= range.Last));
 }

@@ -21,7 +21,7 @@ public sealed class DivergenceTests
         // A group becomes quiet only after its replicas were compared and found equal.
         await Claim.WithinAsync(
             8,
-            () => cluster.Nodes().All(static node => node.Gateway.View.Local
+            () => cluster.Nodes().All(static node => node.Gateway.Status.Local
                 .Any(static replica => replica is { Shard.Value: 2, IsQuiet: true, Voters.Count: 3, Slots: > 0, Divergence: null })),
             "it has three voters and slots, and rests");
     }
@@ -113,10 +113,10 @@ public sealed class DivergenceTests
     private static async Task<string> ExportAsync(SimulatedCluster cluster, int node)
     {
         using var http = cluster.HttpTo(node);
-        var view = (await http.CreateViewAsync()).View;
+        var snapshotId = (await http.CreateSnapshotAsync()).View;
         var side = await SideAsync(http, "/backup?shard=1");
-        Assert.Equal(side, await SideAsync(http, $"/backup?shard=1&view={view}"));
-        await http.DeleteAsync($"/backup?view={view}");
+        Assert.Equal(side, await SideAsync(http, $"/backup?shard=1&view={snapshotId}"));
+        await http.DeleteAsync($"/backup?view={snapshotId}");
         return side;
     }
 

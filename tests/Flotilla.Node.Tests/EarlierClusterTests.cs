@@ -14,7 +14,7 @@ public sealed class EarlierClusterTests
     {
         var (cluster, began) = await WipeInOlderAsync(ring);
         await cluster[2].StartAsync();
-        Assert.Equal((began, "v"), (cluster[2].Gateway.View.ClusterId, await cluster[2].Gateway.ReadAsync("k")));
+        Assert.Equal((began, "v"), (cluster[2].Gateway.Status.ClusterId, await cluster[2].Gateway.ReadAsync("k")));
         await cluster[0].RemoveAsync(cluster[2]).IsDoneAsync();
         await cluster.VotesAsync(Placement, cluster[2]);
     }
@@ -29,7 +29,7 @@ public sealed class EarlierClusterTests
         await Claim.ThroughoutAsync(3, () => !start.IsCompleted, "it has no cluster");
         await cluster.InTurnAsync(static node => node.StartAsync(), 0, 1);
         await start.TakesAtMost(0.1);
-        Assert.Equal((began, "v"), (cluster[2].Gateway.View.ClusterId, await cluster[2].Gateway.ReadAsync("k")));
+        Assert.Equal((began, "v"), (cluster[2].Gateway.Status.ClusterId, await cluster[2].Gateway.ReadAsync("k")));
     }
 
     /// <summary>Begins a cluster as an earlier release does, and wipes n3. Later starts of its nodes use this release.</summary>
@@ -43,6 +43,6 @@ public sealed class EarlierClusterTests
         }
 
         await cluster[2].LoseDiskAsync();
-        return (cluster, cluster[0].Gateway.View.ClusterId);
+        return (cluster, cluster[0].Gateway.Status.ClusterId);
     }
 }

@@ -117,7 +117,7 @@ public sealed class FailureTests
         wiped.Host.Disk = SimulatedHost.NewDisk();
         await wiped.StartAsync();
         await cluster[0].Gateway.WriteAsync("k", "still kept");
-        await Claim.WithinAsync(0.15, () => cluster[0].Gateway.View.Nodes.All(static node => node.Alive), "the wiped node is connected");
+        await Claim.WithinAsync(0.15, () => cluster[0].Gateway.Status.Nodes.All(static node => node.Alive), "the wiped node is connected");
 
         // The wiped node serves by asking the nodes that hold the data.
         Assert.Equal("still kept", await wiped.Gateway.ReadAsync("k"));
@@ -126,7 +126,8 @@ public sealed class FailureTests
         await cluster[1].KillAsync();
         var write = cluster[0].Gateway.PutAsync("k", "must not be", ForASecond).AsTask();
         await Claim.ThroughoutAsync(
-            1, () => wiped.Gateway.View.Local.All(static replica => replica is { Admitted: false, LastLogIndex.Value: 0 }), "it is empty");
+            1, () => wiped.Gateway.Status.Local.All(static replica => replica is { Admitted: false, LastLogIndex.Value: 0 }),
+            "it is empty");
         Assert.True((await write).Result.Code is ResultCode.Indeterminate or ResultCode.NoQuorum);
         await cluster[1].StartAsync();
         await cluster[0].Gateway.WriteAsync("k", "again");
@@ -144,7 +145,7 @@ public sealed class FailureTests
         await Claim.WithinAsync(
             0.15, () => cluster.Log.Has(2103, "belongs to cluster") && cluster.Log.Has(2102, "belongs to cluster"), "both sides log it");
         Assert.True(cluster.Log.Has(2103, " lost its data directory, start it with an empty one and --join 10.0.0."));
-        Assert.False(cluster[0].Gateway.View.Nodes.Single(static node => node.Node == SimulatedCluster.Id(2)).Alive);
+        Assert.False(cluster[0].Gateway.Status.Nodes.Single(static node => node.Node == SimulatedCluster.Id(2)).Alive);
     }
 
     [SimulatedFact]

@@ -16,7 +16,7 @@ public sealed class FirstNodeTests
     public async Task A_wiped_first_node_begins_another_cluster_by_its_old_command_and_comes_back_by_joining()
     {
         var cluster = await GrownAsync();
-        var (node, first, began) = (cluster[0], cluster[0].Options, cluster[0].Gateway.View.ClusterId);
+        var (node, first, began) = (cluster[0], cluster[0].Options, cluster[0].Gateway.Status.ClusterId);
         await node.LoseDiskAsync();
         await node.StartAsync();
         await node.Gateway.WriteAsync("elsewhere", "1");
@@ -30,7 +30,7 @@ public sealed class FirstNodeTests
         node.Options = first with { InitialCluster = [], Join = cluster[1].Rpc };
         await node.StartAsync();
         Assert.Equal("without it", await node.Gateway.ReadAsync("k0"));
-        await Claim.ThroughoutAsync(3, () => node.Gateway.View.Local is [], "it has no replica");
+        await Claim.ThroughoutAsync(3, () => node.Gateway.Status.Local is [], "it has no replica");
         await cluster[1].RemoveAsync(node).IsDoneAsync();
         await cluster.VotesAsync(Placement, node);
 
@@ -40,7 +40,7 @@ public sealed class FirstNodeTests
             await node.KillAsync();
             node.Options = options;
             await node.StartAsync();
-            Assert.Equal(began, node.Gateway.View.ClusterId);
+            Assert.Equal(began, node.Gateway.Status.ClusterId);
             await cluster.VotesAsync(0.1, node);
         }
 
@@ -69,7 +69,7 @@ public sealed class FirstNodeTests
         {
             Assert.Equal((null, "v"), (await node.ReadAsync($"other{k}"), await cluster[0].Gateway.ReadAsync($"other{k}")));
             Assert.Equal(k == 0 ? "after" : "v", await node.ReadAsync($"k{k}", stale));
-            Assert.Equal(10, node.View.Local.Sum(static replica => replica.Keys));
+            Assert.Equal(10, node.Status.Local.Sum(static replica => replica.Keys));
         }
 
         Assert.All(cluster.Running, i => Assert.False(cluster[i].Failed.IsCompleted));

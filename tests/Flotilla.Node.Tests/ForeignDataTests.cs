@@ -15,7 +15,7 @@ public sealed class ForeignDataTests
     {
         var cluster = await MixAsync(token: null, elections);
         var node = cluster[1];
-        await Claim.WithinAsync(0.1, () => node.Gateway.View.Local is [{ Admitted: false, MembershipIsTaken: true }], "it is no member");
+        await Claim.WithinAsync(0.1, () => node.Gateway.Status.Local is [{ Admitted: false, MembershipIsTaken: true }], "it is no member");
         Assert.Equal(("one", "one"), (await node.Gateway.ReadAsync("who"), await node.Gateway.ReadAsync("who", Stale)));
         await Claim.WithinAsync(2, () => cluster.Log.Has(2108, "Node n2 runs on another data directory"), "the others say so");
 
@@ -25,7 +25,7 @@ public sealed class ForeignDataTests
         await node.KillAsync();
         await node.StartAsync();
         await cluster.VotesAsync(Placement, node);
-        Assert.Equal(("one", 1), (await node.Gateway.ReadAsync("who", Stale), node.Gateway.View.Local[0].Keys));
+        Assert.Equal(("one", 1), (await node.Gateway.ReadAsync("who", Stale), node.Gateway.Status.Local[0].Keys));
         var aside = Assert.Single(
             cluster.Log.Lines.SelectMany(static line => line.Text.Split(' ', ';', '/')).Distinct(StringComparer.Ordinal),
             static word => word.StartsWith("replaced-", StringComparison.Ordinal));
@@ -38,7 +38,7 @@ public sealed class ForeignDataTests
         var cluster = await MixAsync(token: "green");
         Assert.True(cluster.Log.Has(2103, "node n2 belongs to cluster") || cluster.Log.Has(2102, "node n2 belongs to cluster"));
         Assert.True(cluster.Log.Has(3000, "--initial-cluster-token has no effect"));
-        await Claim.ThroughoutAsync(3, () => cluster[0].Gateway.View.Silent.SequenceEqual([SimulatedCluster.Id(1)]), "n2 stays out");
+        await Claim.ThroughoutAsync(3, () => cluster[0].Gateway.Status.Silent.SequenceEqual([SimulatedCluster.Id(1)]), "n2 stays out");
     }
 
     [SimulatedFact]
@@ -49,7 +49,7 @@ public sealed class ForeignDataTests
         await cluster.AreConnectedAsync();
         await joined.StopAsync();
         await joined.StartAsync();
-        Assert.Equal(cluster[0].Gateway.View.ClusterId, joined.Gateway.View.ClusterId);
+        Assert.Equal(cluster[0].Gateway.Status.ClusterId, joined.Gateway.Status.ClusterId);
     }
 
     /// <summary>Begins two clusters that differ only in their token. Then the first runs again, but n2 has the second's disk.</summary>

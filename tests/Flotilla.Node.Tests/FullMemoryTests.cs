@@ -16,12 +16,12 @@ public sealed class FullMemoryTests
         node.Host.HeapBytes = MemoryBudget.Least.HeapBytes;
         await node.StartAsync();
         await Claim.PassAsync(2);
-        var before = node.Gateway.View.Memory!.Accounts;
+        var before = node.Gateway.Status.Memory!.Accounts;
 
         node.Host.OtherBytes = 72 << 20;
         await Claim.PassAsync(1);
         await node.Gateway.WriteAsync("key", "value");
-        var after = node.Gateway.View.Memory!.Accounts;
+        var after = node.Gateway.Status.Memory!.Accounts;
         Assert.Equal(before.Total, after.Total);
         Assert.InRange(after.Cache, 1, before.Cache / 2);
     }
@@ -30,7 +30,7 @@ public sealed class FullMemoryTests
     public async Task A_process_that_stays_above_its_total_says_so_once()
     {
         var cluster = await SimulatedCluster.StartAsync(1);
-        cluster[0].Host.OtherBytes = cluster[0].Gateway.View.Memory!.Accounts.Total + 1;
+        cluster[0].Host.OtherBytes = cluster[0].Gateway.Status.Memory!.Accounts.Total + 1;
         await Claim.ThroughoutAsync(9, () => cluster.Log.Count(2030) == 0, "a burst is no reason to warn");
         await Claim.PassAsync(15);
         Assert.Equal(1, cluster.Log.Count(2030));

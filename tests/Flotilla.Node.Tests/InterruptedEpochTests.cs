@@ -51,8 +51,8 @@ public sealed class InterruptedEpochTests
         // The open epoch of each shard that has one, in the order of the shards.
         ulong[] Epochs() =>
         [
-            .. cluster[0].Gateway.View.Shards.Where(shard => shard.IsOpen && cluster.LeaderOf(shard.Shard) >= 0)
-                .Select(shard => cluster[cluster.LeaderOf(shard.Shard)].Gateway.View.Local.First(r => r.Shard == shard.Shard).Epoch)
+            .. cluster[0].Gateway.Status.Shards.Where(shard => shard.IsOpen && cluster.LeaderOf(shard.Shard) >= 0)
+                .Select(shard => cluster[cluster.LeaderOf(shard.Shard)].Gateway.Status.Local.First(r => r.Shard == shard.Shard).Epoch)
                 .Where(epoch => epoch?.Phase == EpochPhase.Open && epoch.Mode == mode).Select(static epoch => epoch!.Epoch.Value),
         ];
 

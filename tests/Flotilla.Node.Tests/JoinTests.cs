@@ -13,10 +13,10 @@ public sealed class JoinTests
         await cluster[0].Gateway.WriteAsync("k", "v");
         var joined = await cluster.JoinThroughAsync(1);
         await cluster.AreConnectedAsync();
-        Assert.Equal((cluster[0].Gateway.View.ClusterId, "v"), (joined.Gateway.View.ClusterId, await joined.Gateway.ReadAsync("k")));
+        Assert.Equal((cluster[0].Gateway.Status.ClusterId, "v"), (joined.Gateway.Status.ClusterId, await joined.Gateway.ReadAsync("k")));
         await joined.Gateway.WriteAsync("k", "w");
         Assert.Equal("w", await cluster[2].Gateway.ReadAsync("k"));
-        await Claim.ThroughoutAsync(3, () => joined.Gateway.View.Local is [], "it hosts nothing");
+        await Claim.ThroughoutAsync(3, () => joined.Gateway.Status.Local is [], "it hosts nothing");
         Assert.Equal("w", await joined.Gateway.ReadAsync("k", CallOptions.Default with { Stale = true }));
 
         // The node remembers the cluster: it asks nobody again, and the address in --join leads nowhere.

@@ -84,7 +84,7 @@ public sealed class LargeMoveTests
 
         await cluster[2].RemoveShardAsync(1);
         await Claim.ThroughoutAsync(16, () => cluster.LeaderOf(source) == 2, "the leader stays away from its preferred node");
-        Assert.True(cluster[2].Gateway.View.Local.Single(replica => replica.Shard == source).RunsTransfer);
+        Assert.True(cluster[2].Gateway.Status.Local.Single(replica => replica.Shard == source).RunsTransfer);
         await cluster.HaveSharesAsync(60, 2);
     }
 

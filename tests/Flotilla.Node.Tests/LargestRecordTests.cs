@@ -39,7 +39,8 @@ public sealed class LargestRecordTests
         var shard = (await cluster[0].Gateway.GetAsync(GatewayText.Bytes(Key), CallOptions.Default)).Shard;
         Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.RemoveShardAsync(shard, TimeSpan.FromSeconds(1))).Code);
         await Claim.WithinAsync(
-            2, () => cluster.Nodes().All(node => node.Gateway.View.Shards.All(s => s.Shard != shard || s.Ranges is [])), "they have moved");
+            2, () => cluster.Nodes().All(node => node.Gateway.Status.Shards.All(s => s.Shard != shard || s.Ranges is [])),
+            "they have moved");
         await ReadAsync();
 
         async Task PutAsync(int node)

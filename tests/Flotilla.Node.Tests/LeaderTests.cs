@@ -63,7 +63,7 @@ public sealed class LeaderTests
     public async Task A_node_that_comes_back_leads_again_what_it_is_meant_to_lead_first_and_not_before_its_disk_has_room()
     {
         var cluster = await StartAsync(3);
-        var (disk, firsts) = (cluster[0].Host.Disk, cluster[0].Gateway.View.Shards.Select(static shard => shard.Voters[0]).ToList());
+        var (disk, firsts) = (cluster[0].Host.Disk, cluster[0].Gateway.Status.Shards.Select(static shard => shard.Voters[0]).ToList());
         await cluster[0].StopAsync();
         disk.CapacityBytes = disk.UsedBytes + 1000;
         await cluster[0].StartAsync();
@@ -72,11 +72,12 @@ public sealed class LeaderTests
         disk.CapacityBytes = 100L << 30;
         await MovesInDueTimeAsync(cluster, Shard, 0);
         await Claim.WithinAsync(
-            0.01, () => cluster[0].Gateway.View.Shards.Select(static shard => shard.Leader).SequenceEqual(firsts), "the first voters lead");
+            0.01, () =>
+                cluster[0].Gateway.Status.Shards.Select(static shard => shard.Leader).SequenceEqual(firsts), "the first voters lead");
         Assert.Equal("v", await cluster[0].Gateway.ReadAsync("k"));
     }
 
-    private static bool IsSpread(WholeNode node) => node.Gateway.View.Shards.All(static shard => shard.Leader == shard.Voters[0]);
+    private static bool IsSpread(WholeNode node) => node.Gateway.Status.Shards.All(static shard => shard.Leader == shard.Voters[0]);
 
     private static async Task MovesInDueTimeAsync(SimulatedCluster cluster, ShardId shard, int to)
     {
@@ -90,7 +91,7 @@ public sealed class LeaderTests
         var cluster = await StartAsync(3, change: static options => options with { SpreadsLeaders = false });
         await Claim.WithinAsync(
             2.5,
-            () => cluster.Running.Any(node => cluster[node].Gateway.View.Local.All(static replica => replica.Role == Role.Leader)),
+            () => cluster.Running.Any(node => cluster[node].Gateway.Status.Local.All(static replica => replica.Role == Role.Leader)),
             "one node leads all shards");
         return (cluster, cluster.LeaderOf(Shard));
     }

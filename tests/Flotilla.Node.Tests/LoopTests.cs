@@ -21,7 +21,7 @@ public sealed class LoopTests
         await node.Gateway.WriteAsync("k", "meanwhile").TakesAtMost(0.05);
         Assert.Equal("meanwhile", await node.Gateway.ReadAsync("k"));
         await Claim.WithinAsync(
-            1.5, () => node.Gateway.View.Shards[0].Leader is { IsNone: false } next && next != node.Options.NodeId, "it hands over");
+            1.5, () => node.Gateway.Status.Shards[0].Leader is { IsNone: false } next && next != node.Options.NodeId, "it hands over");
         await node.Gateway.WriteAsync("k", "after").TakesAtMost(0.05);
         Assert.Equal("after", await node.Gateway.ReadAsync("k"));
 

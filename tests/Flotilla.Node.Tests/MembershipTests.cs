@@ -26,7 +26,7 @@ public sealed class MembershipTests
         Assert.Empty(load.Failures);
         await ItsVoteCountsAsync(load, cluster[1]);
 
-        static IEnumerable<long> KeysOf(WholeNode node) => node.Gateway.View.Local.Select(static replica => replica.Keys);
+        static IEnumerable<long> KeysOf(WholeNode node) => node.Gateway.Status.Local.Select(static replica => replica.Keys);
     }
 
     [SimulatedFact, Trait("Hazard", "19"), Trait("Hazard", "28")]
@@ -42,7 +42,8 @@ public sealed class MembershipTests
             await cluster[0].Gateway.WriteAsync($"k{k}", value);
         }
 
-        await cluster.AllSeeAsync(0.1, static view => view.Local.All(static r => r.LogBase > LogIndex.Zero), "no log has its beginning");
+        await cluster.AllSeeAsync(
+            0.1, static status => status.Local.All(static r => r.LogBase > LogIndex.Zero), "no log has its beginning");
         var joined = await cluster.JoinThroughAsync(0, Small);
         await cluster.VotesAsync(Placement, joined);
         Assert.True(cluster.Log.Has(2304, ""), "it has installed a snapshot");
@@ -50,7 +51,7 @@ public sealed class MembershipTests
         await joined.KillAsync(losesPower: true);
         await cluster[0].Gateway.WriteAsync("k0", "meanwhile");
         await joined.StartAsync();
-        Assert.Equal(2, joined.Gateway.View.Local.Count);
+        Assert.Equal(2, joined.Gateway.Status.Local.Count);
         await cluster.VotesAsync(0.1, joined);
 
         // Three of four voters are needed.
@@ -70,7 +71,7 @@ public sealed class MembershipTests
         var joined = joinsFirst ? await cluster.JoinThroughAsync(1) : null;
         await cluster[1].RemoveAsync(cluster[0]).IsDoneAsync();
         await cluster.VotesAsync(Placement, joined ?? await cluster.JoinThroughAsync(1));
-        Assert.All(cluster[2].Gateway.View.Shards, static shard => Assert.Equal([Id(1), Id(2), Id(3)], shard.Voters));
+        Assert.All(cluster[2].Gateway.Status.Shards, static shard => Assert.Equal([Id(1), Id(2), Id(3)], shard.Voters));
         await load.GoesOnAsync(0.4);
         Assert.Empty(load.Failures);
         await ItsVoteCountsAsync(load, cluster[1]);
@@ -84,14 +85,15 @@ public sealed class MembershipTests
         await wiped.LoseDiskAsync();
         await wiped.StartAsync();
         await cluster.AreConnectedAsync();
-        await Claim.WithinAsync(0.7, () => wiped.Gateway.View.Local.All(static r => r.MembershipIsTaken), "it knows that it is no member");
+        await Claim.WithinAsync(
+            0.7, () => wiped.Gateway.Status.Local.All(static r => r.MembershipIsTaken), "it knows that it is no member");
         Assert.Contains(cluster.Log.Lines, static l => l.Text.Contains("this node with another data directory", StringComparison.Ordinal));
         await cluster[1].Changes.AddNodeAsync(Id(0), null, ShardChoice.All, ChangeTimeout)
             .EndsAsync(ChangeCode.MembershipIsTaken, "flotilla remove-node n1");
 
         await cluster[1].RemoveAsync(wiped).IsDoneAsync();
         await cluster.VotesAsync(Placement, wiped);
-        Assert.DoesNotContain(wiped.Gateway.View.Local, static replica => replica.MembershipIsTaken);
+        Assert.DoesNotContain(wiped.Gateway.Status.Local, static replica => replica.MembershipIsTaken);
         await ItsVoteCountsAsync(load, cluster[2]);
     }
 
@@ -117,9 +119,10 @@ public sealed class MembershipTests
 
         // If its disk does not show that the removal is committed, it asks once more. Nobody replaces it or brings it back.
         await Claim.PassAsync(0.7);
-        await Claim.ThroughoutAsync(3, () => gone.Gateway.View.Local.All(static r => r.Role is Role.Follower or Role.Learner), "it rests");
+        await Claim.ThroughoutAsync(
+            3, () => gone.Gateway.Status.Local.All(static r => r.Role is Role.Follower or Role.Learner), "it rests");
         Assert.Equal((terms, candidacies), (Terms(), Candidacies()));
-        Assert.All(cluster[0].Gateway.View.Shards, static shard => Assert.DoesNotContain(Id(1), shard.Voters.Concat(shard.Learners)));
+        Assert.All(cluster[0].Gateway.Status.Shards, static shard => Assert.DoesNotContain(Id(1), shard.Voters.Concat(shard.Learners)));
 
         // The removed node forwards requests, and never answers from its old records.
         await cluster[0].Gateway.WriteAsync("k", "v");
@@ -130,8 +133,8 @@ public sealed class MembershipTests
         await cluster.VotesAsync(0.1, gone);
         await load.CheckAsync();
 
-        bool KnowsIt() => gone.Gateway.View.Local.All(static replica => replica.Standing == Standing.Removed);
-        string Terms() => string.Join(' ', cluster[0].Gateway.View.Shards.Select(static shard => shard.Term));
+        bool KnowsIt() => gone.Gateway.Status.Local.All(static replica => replica.Standing == Standing.Removed);
+        string Terms() => string.Join(' ', cluster[0].Gateway.Status.Shards.Select(static shard => shard.Term));
         int Candidacies() => cluster.Log.Lines.Count(static line => line.Text.Contains("this node is Candidate", StringComparison.Ordinal));
     }
 
@@ -156,7 +159,7 @@ public sealed class MembershipTests
         await load.GoesOnAsync(1);
         await leader.StartAsync();
         await cluster.AllSeeAsync(
-            0.05, static view => view.Shards.All(static shard => string.Join(' ', shard.Voters.Order()) == "n1 n2 n3 n4"), "four vote");
+            0.05, static status => status.Shards.All(static shard => string.Join(' ', shard.Voters.Order()) == "n1 n2 n3 n4"), "four vote");
         await load.GoesOnAsync(1);
         await load.CheckAsync();
     }
@@ -168,7 +171,7 @@ public sealed class MembershipTests
         var (joined, changes, nobody) = (await cluster.JoinThroughAsync(0), cluster[0].Changes, new NodeId("nobody"));
         await cluster.InTurnAsync(
             node => node.Changes.AddNodeAsync(Id(2), joined.Rpc, ShardChoice.One(Shard), ChangeTimeout).IsDoneAsync());
-        Assert.Equal([3, 2], cluster[0].Gateway.View.Shards.Select(static shard => shard.Voters.Count));
+        Assert.Equal([3, 2], cluster[0].Gateway.Status.Shards.Select(static shard => shard.Voters.Count));
 
         await changes.RemoveNodeAsync(nobody, ShardChoice.All, ChangeTimeout).EndsAsync(ChangeCode.Unknown);
         await changes.AddNodeAsync(nobody, null, ShardChoice.All, ChangeTimeout).EndsAsync(ChangeCode.Unknown);
@@ -188,7 +191,7 @@ public sealed class MembershipTests
     {
         var (node, born) = ((await StartAsync(3, shards: 1))[2], new ShardId(2));
         Assert.Equal(ChangeCode.Done, (await node.Changes.AddShardAsync(born, node.Http)).Code);
-        await Claim.WithinAsync(0.005, () => node.Gateway.View.Shards.Count == 2, "the node knows its new shard");
+        await Claim.WithinAsync(0.005, () => node.Gateway.Status.Shards.Count == 2, "the node knows its new shard");
         await node.Changes.RemoveNodeAsync(Id(2), ShardChoice.One(born), 2 * ChangeTimeout).IsDoneAsync();
     }
 
@@ -200,7 +203,7 @@ public sealed class MembershipTests
         await cluster[0].Changes.RemoveNodeAsync(Id(1), ShardChoice.All, 2 * ChangeTimeout)
             .EndsAsync(ChangeCode.WouldStop, "n3 can't be reached");
         await cluster[0].Gateway.WriteAsync("k", "v");
-        Assert.Equal(3, cluster[0].Gateway.View.Shards[0].Voters.Count);
+        Assert.Equal(3, cluster[0].Gateway.Status.Shards[0].Voters.Count);
     }
 
     [SimulatedFact]
@@ -231,7 +234,7 @@ public sealed class MembershipTests
         var cluster = await StartAsync(3, shards: 1);
         var leader = cluster[cluster.LeaderOf(Shard)];
         await leader.RemoveAsync(leader).IsDoneAsync();
-        Assert.Equal(Standing.Removed, leader.Gateway.View.Local[0].Standing);
+        Assert.Equal(Standing.Removed, leader.Gateway.Status.Local[0].Standing);
         await Claim.WithinAsync(0.01, () => cluster.LeaderOf(Shard) is >= 0 and var now && cluster[now] != leader, "another one leads");
         await leader.Gateway.WriteAsync("k", "v");
     }
@@ -252,7 +255,7 @@ public sealed class MembershipTests
         var taken = await cluster[0].Changes.SnapshotAsync(ShardChoice.All, ChangeTimeout).IsDoneAsync();
         Assert.Equal(2, taken.Shards.Count);
         Assert.All(taken.Shards, done => Assert.Contains(
-            cluster[cluster.LeaderOf(done.Shard)].Gateway.View.Local, r => r.Shard == done.Shard && r.SnapshotIndex > LogIndex.Zero));
+            cluster[cluster.LeaderOf(done.Shard)].Gateway.Status.Local, r => r.Shard == done.Shard && r.SnapshotIndex > LogIndex.Zero));
     }
 
     /// <summary>Kills another voter, so that nothing is committed without the new one.</summary>

@@ -52,7 +52,7 @@ public sealed class ModeTests
         var outsider = cluster[3].Gateway;
         await cluster[3].SwitchAsync(mode);
         Assert.Equal(ChangeCode.Done, (await cluster[3].Changes.TransferAsync(new ShardId(1), SimulatedCluster.Id(0), Second)).Code);
-        Assert.DoesNotContain(SimulatedCluster.Id(3), outsider.View.Shards[0].Voters);
+        Assert.DoesNotContain(SimulatedCluster.Id(3), outsider.Status.Shards[0].Voters);
         await InSyncAsync(0.1, 3);
         foreach (var node in cluster.Running)
         {
@@ -87,7 +87,7 @@ public sealed class ModeTests
 
         Task InSyncAsync(double seconds, int replicas) => Claim.WithinAsync(
             seconds,
-            () => outsider.View.Shards is [{ Voters.Count: 3 } shard] && shard.InSync.Count == replicas
+            () => outsider.Status.Shards is [{ Voters.Count: 3 } shard] && shard.InSync.Count == replicas
                 && shard.Mode.Equals($"{mode}", StringComparison.OrdinalIgnoreCase),
             $"{replicas} of the three voters are in sync");
     }
@@ -128,7 +128,8 @@ public sealed class ModeTests
         await fourth.StartAsync();
         var added = await fourth.Changes.AddShardAsync(new ShardId(3), null);
         Assert.Equal((ChangeCode.Done, "joining"), (added.Code, added.State));
-        await Claim.WithinAsync(5, () => cluster[0].Gateway.View.Shards is [_, _, { State: "active", Ranges.Count: > 0 }], "it has slots");
+        await Claim.WithinAsync(
+            5, () => cluster[0].Gateway.Status.Shards is [_, _, { State: "active", Ranges.Count: > 0 }], "it has slots");
 
         // The flag has no effect at a later start.
         await cluster[1].StopAsync();
@@ -169,7 +170,7 @@ public sealed class ModeTests
         Assert.Equal((ChangeCode.Unknown, 0, "raft"), (mixed.Code, mixed.Shards.Count, ModesOf(node)));
         await node.SwitchAsync(ShardMode.Sync);
         await cluster[2].KillAsync();
-        await Claim.WithinAsync(HealAfter + 0.5, () => node.Gateway.View.Shards[0].InSync.Count == 2, "n3 is out of sync");
+        await Claim.WithinAsync(HealAfter + 0.5, () => node.Gateway.Status.Shards[0].InSync.Count == 2, "n3 is out of sync");
         var refused = await node.Changes.RemoveNodeAsync(SimulatedCluster.Id(1), ShardChoice.All, 3 * Second);
         Assert.Equal(ChangeCode.WouldStop, refused.Code);
         await node.Gateway.WriteAsync("k", "v");
@@ -178,5 +179,5 @@ public sealed class ModeTests
     private static Task<SimulatedCluster> StartAsync(ShardMode mode, int nodes = 3) =>
         SimulatedCluster.StartAsync(nodes, shards: 1, change: options => options with { Mode = mode, HealAfter = HealAfter * Second });
 
-    private static string ModesOf(WholeNode node) => string.Join(' ', node.Gateway.View.Shards.Select(static shard => shard.Mode));
+    private static string ModesOf(WholeNode node) => string.Join(' ', node.Gateway.Status.Shards.Select(static shard => shard.Mode));
 }

@@ -35,6 +35,6 @@ public sealed class MoveDetourTests
         Assert.False(Hears(source, target));
         await third.HasKeysAsync(200);
 
-        bool Hears(int node, int other) => !cluster[node].Gateway.View.Silent.Contains(SimulatedCluster.Id(other));
+        bool Hears(int node, int other) => !cluster[node].Gateway.Status.Silent.Contains(SimulatedCluster.Id(other));
     }
 }

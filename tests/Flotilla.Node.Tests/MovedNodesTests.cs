@@ -64,7 +64,7 @@ public sealed class MovedNodesTests
         other.Change(0, static options => options with { NodeId = Id(1), InitialCluster = [new(Id(1), $"{options.Rpc}")] });
         await other[0].StartAsync();
         await ComeBackAsync();
-        await Claim.ThroughoutAsync(3, () => other[0].Gateway.View.Nodes is [_], "the other cluster knows only itself");
+        await Claim.ThroughoutAsync(3, () => other[0].Gateway.Status.Nodes is [_], "the other cluster knows only itself");
     }
 
     /// <summary>Three first nodes and one that joined later, with a record.</summary>
@@ -89,7 +89,7 @@ public sealed class MovedNodesTests
         await _cluster.InTurnAsync(static node => node.StartAsync());
         await _cluster.AllSeeAsync(
             3, // A connect to an old address may get no answer for two seconds.
-            view => view.Nodes.Select(static node => (node.Node, node.Rpc, node.Alive))
+            status => status.Nodes.Select(static node => (node.Node, node.Rpc, node.Alive))
                 .SequenceEqual(All.Select(i => (Id(i), $"{_cluster[i].Rpc}", true))),
             "all four are connected at their new addresses");
         await _cluster.InTurnAsync(static async node => Assert.Equal("v", await node.Gateway.ReadAsync("k")));

@@ -31,6 +31,6 @@ public sealed class NewShardTests
         var answer = await cluster[0].Changes.AddShardAsync(new ShardId(2), address: null);
         Assert.Equal(ChangeCode.NotReady, answer.Code);
         Assert.Contains("no majority", answer.Detail, StringComparison.Ordinal);
-        Assert.Single(cluster[0].Gateway.View.Shards);
+        Assert.Single(cluster[0].Gateway.Status.Shards);
     }
 }

@@ -85,7 +85,7 @@ public sealed class OkToStopTests
         var cluster = await SimulatedCluster.StartAsync(5, shards: 1, replicas: 5);
         Assert.Empty((await RequestAsync(cluster[0], cluster[3], cluster[4])).Warnings);
         await cluster[0].SwitchAsync(ShardMode.Sync);
-        await cluster.AllSeeAsync(1, static view => view.Shards[0].Mode == "sync", "all know the mode");
+        await cluster.AllSeeAsync(1, static status => status.Shards[0].Mode == "sync", "all know the mode");
         var answer = await RequestAsync(cluster[0], cluster[3], cluster[4]);
         Assert.True(answer.OkToStop);
         Assert.Contains("--heal-after", Assert.Single(answer.Warnings), StringComparison.Ordinal);

@@ -55,5 +55,5 @@ public sealed class OverlayBoundTests
         return cluster;
     }
 
-    private static long OverlaysOf(WholeNode node) => node.Gateway.View.Local.Sum(static replica => replica.Epoch?.Bytes ?? 0);
+    private static long OverlaysOf(WholeNode node) => node.Gateway.Status.Local.Sum(static replica => replica.Epoch?.Bytes ?? 0);
 }

@@ -64,7 +64,7 @@ public sealed class PeerProtocolTests
             frame.Requests.Add(CallRequest.Write(7, Shard, 0, 1000, Put));
         });
         Assert.Equal(ResultCode.Ok, (await stream.ReplyAsync(7))?.Code);
-        var group = Shards.Genesis.GroupOf(cluster[0].Gateway.View.ClusterId, Shard);
+        var group = Shards.Genesis.GroupOf(cluster[0].Gateway.Status.ClusterId, Shard);
         await stream.SendAsync(frame => frame.Registers.Add(new RegisterEnvelope(group, new byte[] { 0xff })));
         await Claim.WithinAsync(0.01, () => cluster.Log.Has(2101, "a message of a register can't be read"), "the stream is cut");
     }

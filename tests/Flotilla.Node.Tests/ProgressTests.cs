@@ -124,7 +124,7 @@ public sealed class ProgressTests
         node.Host.Disk.FreeBytes = isFull ? 0 : 1L << 30;
         await Claim.PassAsync(1.1);
         Assert.Equal(ResultCode.Overloaded, (await WriteUntilRefusedAsync(node)).Result.Code);
-        await Claim.ThroughoutAsync(40, () => node.Gateway.View.StalledBecause is null, "it stays ready");
+        await Claim.ThroughoutAsync(40, () => node.Gateway.Status.StalledBecause is null, "it stays ready");
     }
 
     private static void Inject(WholeNode node, Fault fault)
@@ -167,7 +167,7 @@ public sealed class ProgressTests
 
     private static async Task IsStalledAsync(WholeNode node, int seconds, string cause)
     {
-        await Claim.WithinAsync(seconds, () => node.Gateway.View.Problems!.Any(IsCause), $"its status says: {cause}");
+        await Claim.WithinAsync(seconds, () => node.Gateway.Status.Problems!.Any(IsCause), $"its status says: {cause}");
         var (status, text) = await node.HttpGetAsync("/readyz");
         Assert.Equal(HttpStatusCode.ServiceUnavailable, status);
         Assert.Matches($"progress failed: node {node.Options.NodeId} makes no progress: .*{cause}", text);
@@ -177,7 +177,7 @@ public sealed class ProgressTests
 
     private static async Task RecoversAsync(WholeNode node, int seconds = 2)
     {
-        await Claim.WithinAsync(seconds, () => node.Gateway.View.StalledBecause is null, "the stall ends");
+        await Claim.WithinAsync(seconds, () => node.Gateway.Status.StalledBecause is null, "the stall ends");
         Assert.Equal(HttpStatusCode.OK, (await node.HttpGetAsync("/readyz")).Status);
     }
 

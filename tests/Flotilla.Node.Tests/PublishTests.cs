@@ -165,7 +165,7 @@ public sealed class PublishTests
             {
                 await cluster[1].StopAsync();
                 await cluster[1].StartAsync();
-                await Claim.WithinAsync(0.1, () => cluster.Running.All(n => !cluster[n].Gateway.View.Silent.Any()), "all are connected");
+                await Claim.WithinAsync(0.1, () => cluster.Running.All(n => !cluster[n].Gateway.Status.Silent.Any()), "all are connected");
             }
         }
 

@@ -52,8 +52,8 @@ public sealed class QuietTests
         await (isQuiet ? Task.CompletedTask : other.Gateway.WriteKeysAsync(Keys, "before"));
         var stop = stopped.StopAsync();
         await Claim.PassAsync(0.01);
-        Assert.DoesNotContain(stopped.Gateway.View.Local, static replica => replica.Role == Role.Leader);
-        Assert.All(cluster.Nodes().SelectMany(static node => node.Gateway.View.Local), replica =>
+        Assert.DoesNotContain(stopped.Gateway.Status.Local, static replica => replica.Role == Role.Leader);
+        Assert.All(cluster.Nodes().SelectMany(static node => node.Gateway.Status.Local), replica =>
             Assert.True(!replica.Leader.IsNone && replica.Leader != stopped.Options.NodeId, "all know the successor"));
         await other.Gateway.WriteKeysAsync(Keys, "meanwhile").TakesAtMost(0.02);
         await stop;
@@ -68,5 +68,5 @@ public sealed class QuietTests
     }
 
     private static Task AllAreQuietAsync(SimulatedCluster cluster) => Claim.WithinAsync(
-        2, () => cluster.Nodes().All(static node => node.Gateway.View.Local.All(static replica => replica.IsQuiet)), "all are quiet");
+        2, () => cluster.Nodes().All(static node => node.Gateway.Status.Local.All(static replica => replica.IsQuiet)), "all are quiet");
 }

@@ -72,7 +72,7 @@ public sealed class ReadinessTests
         await cluster[0].Gateway.WriteKeysAsync(10, "v");
         await cluster.InTurnAsync(async node =>
         {
-            await cluster.AllSeeAsync(5, static view => view.Local.All(static replica => replica.IsQuiet), "all shards are quiet");
+            await cluster.AllSeeAsync(5, static status => status.Local.All(static replica => replica.IsQuiet), "all shards are quiet");
             await node.StopAsync();
             await node.StartAsync();
             await Claim.WithinAsync(0.5, () => IsReadyAsync(node), "the node is ready");
@@ -104,7 +104,7 @@ public sealed class ReadinessTests
         Array.ForEach(nodes, static node => node.Host.Disk.FreeBytes = node.Options.DiskReserveBytes / 4);
         await Task.WhenAll(nodes.Select(static node => node.StartAsync()));
         await cluster.InTurnAsync(static node => Claim.WithinAsync(3, () => IsReadyAsync(node), "the node is ready"));
-        await cluster.AllSeeAsync(1, static view => view.Local.All(static replica => replica.IsDiskFull), "all disks are full");
+        await cluster.AllSeeAsync(1, static status => status.Local.All(static replica => replica.IsDiskFull), "all disks are full");
     }
 
     [SimulatedFact(Seeds = "1")]

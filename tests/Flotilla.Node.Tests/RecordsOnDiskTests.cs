@@ -206,13 +206,13 @@ public sealed class RecordsOnDiskTests
         await node.Gateway.WriteKeysAsync(20, Long, "long");
         await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         using var http = cluster.HttpTo(0);
-        _ = await http.CreateViewAsync(); // A view that nobody reads ends after 30 s.
+        _ = await http.CreateSnapshotAsync(); // A view that nobody reads ends after 30 s.
         Command[] deletes = [.. Enumerable.Range(0, 20).Select(static key => Command.Delete(GatewayText.Bytes($"long{key}")))];
         _ = await node.Gateway.ExecuteManyAsync(deletes, CallOptions.Default);
         await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         var freed = node.Host.Records!.Bytes - (19L * Long.Length);
         await Claim.ThroughoutAsync(28, () => node.Host.Records.Bytes > freed, "the older view keeps the records");
-        _ = await http.CreateViewAsync();
+        _ = await http.CreateSnapshotAsync();
         await Claim.WithinAsync(10, () => node.Host.Records.Bytes < freed, "the space is free, although a newer view is open");
     }
 
@@ -224,9 +224,9 @@ public sealed class RecordsOnDiskTests
         var small = cluster[cluster.Add(contact: 0)];
         small.Host.Disk.CapacityBytes = 4 << 20;
         await small.StartAsync();
-        await Claim.ThroughoutAsync(5, () => small.Gateway.View.Local.Count == 0, "it gets no replica");
+        await Claim.ThroughoutAsync(5, () => small.Gateway.Status.Local.Count == 0, "it gets no replica");
         small.Host.Disk.CapacityBytes = 1 << 30;
-        await Claim.WithinAsync(5, () => small.Gateway.View.Local is [{ Standing: Standing.Voter }], "it votes");
+        await Claim.WithinAsync(5, () => small.Gateway.Status.Local is [{ Standing: Standing.Voter }], "it votes");
         await Claim.WithinAsync(0.1, () => !cluster.Nodes().Any(HasSnapshot), "both delete the file");
         await Claim.WithinAsync(0.2, () => cluster[0].Replica().Voters.Count == 2, "its promotion is on both disks");
         await small.KillAsync(losesPower: true);
@@ -274,7 +274,7 @@ public sealed class RecordsOnDiskTests
             await Claim.PassAsync(0.005);
         }
 
-        Assert.All(cluster[0].Gateway.View.Local, static replica => Assert.InRange(replica.Keys, 1, Keys - 1));
+        Assert.All(cluster[0].Gateway.Status.Local, static replica => Assert.InRange(replica.Keys, 1, Keys - 1));
         Assert.InRange(MemoryOf(cluster[0]).Lookups.Misses, 0, 10); // The node probes its shards with a scan.
     }
 
@@ -391,7 +391,7 @@ public sealed class RecordsOnDiskTests
         node.Host.Disk.FreeBytes = 1 << 30;
         await Claim.WithinAsync(5, HaveArrived, "the move goes on");
 
-        bool HaveArrived() => node.Gateway.View.Local.All(static replica => replica.Keys > 0);
+        bool HaveArrived() => node.Gateway.Status.Local.All(static replica => replica.Keys > 0);
     }
 
     private static async Task LeaveBehindAsync(SimulatedCluster cluster, WholeNode away)
@@ -403,7 +403,7 @@ public sealed class RecordsOnDiskTests
         await away.StartAsync();
     }
 
-    private static MemoryView MemoryOf(WholeNode node) => node.Gateway.View.Memory!;
+    private static MemoryStatus MemoryOf(WholeNode node) => node.Gateway.Status.Memory!;
 
     private static bool HasSnapshot(WholeNode node) => node.Host.Disk.Folder("snapshots").List().Count > 0;
 

@@ -22,7 +22,7 @@ public sealed class RecoverTests
         await survivor.Changes.RecoverAsync(Shard, confirmed: false, ChangeTimeout).EndsAsync(ChangeCode.Refused);
         await LoseTwoAsync(cluster);
         Assert.NotEqual(ResultCode.Ok, (await survivor.Gateway.PutAsync("in vain", "v")).Result.Code);
-        foreach (var shard in survivor.Gateway.View.Shards.Select(static shard => shard.Shard))
+        foreach (var shard in survivor.Gateway.Status.Shards.Select(static shard => shard.Shard))
         {
             var plan = await survivor.Changes.RecoverAsync(shard, confirmed: false, ChangeTimeout);
             Assert.Equal((ChangeCode.UnderWay, -1), (plan.Code, cluster.LeaderOf(shard)));
@@ -44,7 +44,7 @@ public sealed class RecoverTests
         {
             await cluster.InTurnAsync(static node => node.StartAsync(), 0, 1);
             await Claim.WithinAsync(
-                0.1, () => !cluster[0].Gateway.View.Local.Concat(cluster[1].Gateway.View.Local).Any(r => r.Admitted), "both are told");
+                0.1, () => !cluster[0].Gateway.Status.Local.Concat(cluster[1].Gateway.Status.Local).Any(r => r.Admitted), "both are told");
             Assert.Contains("seat taken", (await cluster[0].HttpGetAsync("/readyz?verbose")).Text, StringComparison.Ordinal);
             await ReplaceAllAsync(cluster[0], "w", "x");
         }
@@ -53,7 +53,7 @@ public sealed class RecoverTests
         {
             await cluster.VotesAsync(Placement, await cluster.JoinThroughAsync(2));
             await cluster.VotesAsync(Placement, await cluster.JoinThroughAsync(2));
-            Assert.All(survivor.Gateway.View.Shards, static shard => Assert.Equal("n3 n4 n5", string.Join(' ', shard.Voters.Order())));
+            Assert.All(survivor.Gateway.Status.Shards, static shard => Assert.Equal("n3 n4 n5", string.Join(' ', shard.Voters.Order())));
         }
 
         Task ReplaceAllAsync(WholeNode node, string old, string value) => Task.WhenAll(keys.Select(async key =>
@@ -70,7 +70,7 @@ public sealed class RecoverTests
         await cluster[2].Gateway.WriteAsync("k", "v");
         cluster[1].Process.IsFrozen = true;
         await cluster[0].KillAsync();
-        await Claim.WithinAsync(3, () => cluster[2].Gateway.View.Silent.Count() == 2, "n2 counts as down");
+        await Claim.WithinAsync(3, () => cluster[2].Gateway.Status.Silent.Count() == 2, "n2 counts as down");
         await IsRefusedAsync();
 
         await cluster[1].KillAsync();
@@ -164,7 +164,7 @@ public sealed class RecoverTests
     {
         await Claim.PassAsync(0.1);
         await cluster.InTurnAsync(static node => node.KillAsync(), 0, 1);
-        await Claim.WithinAsync(1, () => cluster[2].Gateway.View.Local.All(static replica => replica.Leader.IsNone), "nobody leads");
+        await Claim.WithinAsync(1, () => cluster[2].Gateway.Status.Local.All(static replica => replica.Leader.IsNone), "nobody leads");
     }
 
     private static async Task<List<Data.Version>> PutAsync(WholeNode node, string key, int times)

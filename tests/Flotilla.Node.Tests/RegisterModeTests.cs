@@ -164,7 +164,7 @@ public sealed class RegisterModeTests
             static shard => shard with { Version = new(5, 5), Mode = ShardMode.Quorum, Leader = "n2", EpochVoters = ["n2", "n3"] }));
         var gateway = cluster[0].Gateway;
         await Claim.WithinAsync(
-            0.2, () => gateway.View is { Shards: [{ Mode: "quorum" }], Nodes: [_, { Alive: true }, { Alive: true }] }, "it knows both");
+            0.2, () => gateway.Status is { Shards: [{ Mode: "quorum" }], Nodes: [_, { Alive: true }, { Alive: true }] }, "it knows both");
 
         // The first voter never issues a name. The write with the name of the second one gets no answer.
         var write = gateway.PutAsync("k", "v").AsTask();

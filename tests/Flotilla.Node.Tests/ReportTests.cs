@@ -85,13 +85,13 @@ public sealed class ReportTests
         lab.Take("cut");
         await Claim.WithinAsync(
             0.1,
-            () => cluster[0].Gateway.View.Nodes.Count(static node => node.Alive) == 1
-                && cluster[1].Gateway.View.Nodes.Count(static node => node.Alive) == 2,
+            () => cluster[0].Gateway.Status.Nodes.Count(static node => node.Alive) == 1
+                && cluster[1].Gateway.Status.Nodes.Count(static node => node.Alive) == 2,
             "it is alone");
         await cluster[1].Gateway.WriteAsync("a", "1");
-        await Claim.ThroughoutAsync(3, () => cluster[0].Gateway.View.Silent.Count() == 2, "it stays alone");
+        await Claim.ThroughoutAsync(3, () => cluster[0].Gateway.Status.Silent.Count() == 2, "it stays alone");
         lab.Take("heal");
-        await Claim.WithinAsync(1.5, () => cluster[0].Gateway.View.Nodes.All(static node => node.Alive), "it is back");
+        await Claim.WithinAsync(1.5, () => cluster[0].Gateway.Status.Nodes.All(static node => node.Alive), "it is back");
         Assert.Equal("1", await cluster[0].Gateway.ReadAsync("a"));
     }
 

@@ -60,7 +60,8 @@ public sealed class RetiredShardTests
         node.Host.DiskTime = TimeSpan.FromMilliseconds(1);
         await node.StartAsync();
         await Claim.WithinAsync(
-            1, () => node.Gateway.View.Local is [{ Shard.Value: 1, Role: Role.Leader, Slots: Slot.Count }], "the other one has everything");
+            1, () => node.Gateway.Status.Local is [{ Shard.Value: 1, Role: Role.Leader, Slots: Slot.Count }],
+            "the other one has everything");
         await node.HasKeysAsync(50);
         await node.Gateway.WriteAsync("k", "w");
         await IsGoneAsync(node, Forgotten(node)!.Value);

@@ -21,7 +21,8 @@ public sealed class RingUpgradeTests
         // The moves are paused first, so the new ring alone moves nothing.
         var before = Ranges();
         await cluster[1].Changes.SetRingAsync(Ring.Newest, isPaused: true, ChangeTimeout).IsDoneAsync();
-        await cluster.AllSeeAsync(0.05, static view => view.Shards.All(static s => s is { Ring: Ring.Newest, IsPaused: true }), "all know");
+        await cluster.AllSeeAsync(
+            0.05, static status => status.Shards.All(static s => s is { Ring: Ring.Newest, IsPaused: true }), "all know");
         var waits = await changes.SetRingAsync(Ring.Newest, isPaused: null, ChangeTimeout);
         Assert.Equal(ChangeCode.UnderWay, waits.Code);
         Assert.All(waits.Shards, static shard => Assert.EndsWith("; moves are paused", shard.Detail, StringComparison.Ordinal));
@@ -37,6 +38,6 @@ public sealed class RingUpgradeTests
         Assert.Equal(ChangeCode.Done, (await changes.AddShardAsync(new ShardId(4), null)).Code);
         await cluster.HaveSharesAsync(6, 1, 2, 3, 4);
 
-        (int, int)[] Ranges() => [.. cluster[0].Gateway.View.Shards.SelectMany(static shard => shard.Ranges)];
+        (int, int)[] Ranges() => [.. cluster[0].Gateway.Status.Shards.SelectMany(static shard => shard.Ranges)];
     }
 }

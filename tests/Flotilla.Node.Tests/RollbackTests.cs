@@ -32,7 +32,7 @@ public sealed class RollbackTests
         await node.StartAsync();
         await Claim.WithinAsync(
             5,
-            () => node.Gateway.View is { Local: [{ Admitted: true, Standing: Standing.Voter }], Problems: null or [] },
+            () => node.Gateway.Status is { Local: [{ Admitted: true, Standing: Standing.Voter }], Problems: null or [] },
             "it votes again");
         var setAside = cluster.Log.Lines.SelectMany(static line => line.Text.Split(' ', ';'))
             .First(static word => word.StartsWith("/data/replaced-", StringComparison.Ordinal));
@@ -73,7 +73,7 @@ public sealed class RollbackTests
 
         // The first one finds nobody, and must look again when the second one appears.
         await cluster[first].StartAsync();
-        await Claim.WithinAsync(0.1, () => cluster[first].Gateway.View.Local is [{ AwaitedWitnesses: [] }], "both ports have refused");
+        await Claim.WithinAsync(0.1, () => cluster[first].Gateway.Status.Local is [{ AwaitedWitnesses: [] }], "both ports have refused");
         cluster[2].Host.DiskHangs = true;
         var start = cluster[2].StartAsync();
         await cluster[second].StartAsync();
@@ -143,7 +143,7 @@ public sealed class RollbackTests
             node.Options = node.Options with { AcceptRollback = accept };
             await node.StartAsync();
             await Claim.WithinAsync(3, async () => await node.Gateway.ReadAsync("k", Stale) == "new", "it has what it had forgotten");
-            await Claim.ThroughoutAsync(3, () => node.Gateway.View.Local is [{ IsRolledBack: false }], "its leader does not accuse it");
+            await Claim.ThroughoutAsync(3, () => node.Gateway.Status.Local is [{ IsRolledBack: false }], "its leader does not accuse it");
             await node.StopAsync();
         }
     }
@@ -203,8 +203,8 @@ public sealed class RollbackTests
     }));
 
     private static Task BothKnowAsync(double seconds, WholeNode[] nodes) => Claim.WithinAsync(
-        seconds, () => nodes.All(static node => node.Gateway.View.Local is [{ IsRolledBack: true }]), "both know of their rollback");
+        seconds, () => nodes.All(static node => node.Gateway.Status.Local is [{ IsRolledBack: true }]), "both know of their rollback");
 
     private static bool AsksOperator(WholeNode node) =>
-        node.Gateway.View.Problems?.Any(static problem => problem.Text.Contains("--accept-rollback", StringComparison.Ordinal)) == true;
+        node.Gateway.Status.Problems?.Any(static problem => problem.Text.Contains("--accept-rollback", StringComparison.Ordinal)) == true;
 }

@@ -33,8 +33,8 @@ public sealed class SecondBootstrapTests
 
         await StartAsync(wiped).TakesAtMost(1.1);
         await Claim.ThroughoutAsync(
-            2, () => !wiped.SelectMany(static node => node.Gateway.View.Local).Any(static replica => replica.Admitted), "none votes");
-        Assert.All(wiped, node => Assert.Equal(survivor.Gateway.View.ClusterId, node.Gateway.View.ClusterId));
+            2, () => !wiped.SelectMany(static node => node.Gateway.Status.Local).Any(static replica => replica.Admitted), "none votes");
+        Assert.All(wiped, node => Assert.Equal(survivor.Gateway.Status.ClusterId, node.Gateway.Status.ClusterId));
         await AllHaveKeysAsync(cluster.Nodes(), "old");
 
         // As the manual says.
@@ -66,7 +66,7 @@ public sealed class SecondBootstrapTests
         await Claim.WithinAsync(3, () => cluster.Nodes().All(static node => node.Warns(Contact)), "both sides report the contact");
         await Claim.ThroughoutAsync(12, () => cluster.Nodes().All(static node => !node.Failed.IsCompleted), "all nodes keep running");
         Assert.Contains(Contact, (await wiped[0].HttpGetAsync("/status")).Text, StringComparison.Ordinal);
-        Assert.Contains(routed.View.Problems!, static problem => problem.Text.Contains(Contact, StringComparison.Ordinal));
+        Assert.Contains(routed.Status.Problems!, static problem => problem.Text.Contains(Contact, StringComparison.Ordinal));
         Assert.All(cluster.Nodes(), node => Assert.Contains(
             cluster.Log.Lines, line => line.Host == node.Host && line.Text.Contains("bootstrapped separately", StringComparison.Ordinal)));
         await AllHaveKeysAsync(survivors, "old");
@@ -152,14 +152,14 @@ public sealed class SecondBootstrapTests
         var answers = await Task.WhenAll(
             Enumerable.Range(0, Keys).Select(k => node.Gateway.GetAsync(GatewayText.Bytes($"k{k}"), CallOptions.Default).AsTask()));
         Assert.Equal([ResultCode.Ok, ResultCode.NoQuorum], answers.Select(static answer => answer.Result.Code).Distinct().Order());
-        Assert.Empty(node.Gateway.View.Local);
+        Assert.Empty(node.Gateway.Status.Local);
     }
 
     [SimulatedFact(Seeds = "1")]
     public async Task Two_clusters_of_an_earlier_release_with_one_id_are_told_apart_once_their_upgrades_are_finished()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with { Level = EarlierLevel });
-        var clusterId = cluster[0].Gateway.View.ClusterId;
+        var clusterId = cluster[0].Gateway.Status.ClusterId;
         await UpgradeAndStopAsync("one");
         var firstDisk = cluster[0].Host.Disk;
         var thirdDisk = cluster[2].Host.Disk;
@@ -181,7 +181,7 @@ public sealed class SecondBootstrapTests
             await cluster[0].Gateway.WriteAsync("who", who);
             await cluster[0].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
             await Claim.PassAsync(2.1);
-            Assert.All(cluster.Nodes(), node => Assert.Equal(clusterId, node.Gateway.View.ClusterId));
+            Assert.All(cluster.Nodes(), node => Assert.Equal(clusterId, node.Gateway.Status.ClusterId));
             await cluster.InTurnAsync(static node => node.StopAsync());
         }
     }
@@ -220,8 +220,8 @@ public sealed class SecondBootstrapTests
         foreach (var gateway in new[] { early, late, joined.Gateway })
         {
             Assert.Equal("old", await gateway.ReadAsync("k0"));
-            Assert.Contains(gateway.View.Problems!, static problem => problem.Text.Contains(Contact, StringComparison.Ordinal));
-            Assert.DoesNotContain(gateway.View.Nodes, static node => node is { Alive: true, Node.Value: "n1" or "n2" or "n3" });
+            Assert.Contains(gateway.Status.Problems!, static problem => problem.Text.Contains(Contact, StringComparison.Ordinal));
+            Assert.DoesNotContain(gateway.Status.Nodes, static node => node is { Alive: true, Node.Value: "n1" or "n2" or "n3" });
         }
 
         async Task<IGateway> StartRouterAsync()
@@ -254,7 +254,7 @@ public sealed class SecondBootstrapTests
         Partition(cluster, twins, survivors);
         await StartAsync(twins);
         await twins[0].Gateway.WriteKeysAsync(Keys, "second");
-        Assert.Equal(survivors[0].Gateway.View.ClusterId, twins[0].Gateway.View.ClusterId);
+        Assert.Equal(survivors[0].Gateway.Status.ClusterId, twins[0].Gateway.Status.ClusterId);
         return twins;
     }
 

@@ -37,7 +37,7 @@ public sealed class SecondProcessTests
         await copy.StartAsync();
 
         // For longer than any stream may be silent.
-        await Claim.ThroughoutAsync(15, () => copy.Gateway.View.Silent.Count() == 2, "the copy is kept out");
+        await Claim.ThroughoutAsync(15, () => copy.Gateway.Status.Silent.Count() == 2, "the copy is kept out");
         Assert.Contains(cluster.Log.Lines, static line => line.Text.Contains("may still run at", StringComparison.Ordinal));
         cluster[1].Process.IsFrozen = false;
         await copy.Failed.Within(TimeSpan.FromSeconds(2));

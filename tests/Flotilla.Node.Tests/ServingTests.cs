@@ -68,13 +68,13 @@ public sealed class ServingTests
         Assert.Equal("yes", await cluster[0].Gateway.ReadAsync("through the router"));
         Assert.Equal("yes", await gateway.ReadAsync("through the router"));
         await Claim.WithinAsync(
-            0.1, () => gateway.View.Nodes.Count(n => n.Alive) == 3 && cluster[0].Gateway.View.Routers is [_], "all are connected");
-        Assert.Equal([$"{router.Http}"], cluster[0].Gateway.View.Routers);
-        var view = gateway.View;
-        Assert.True(view.IsRouter);
-        Assert.Equal(cluster[0].Gateway.View.ClusterId, view.ClusterId);
-        Assert.Equal(3, view.Shards.Count);
-        Assert.Equal(16384, view.Shards.Sum(s => s.SlotCount()));
+            0.1, () => gateway.Status.Nodes.Count(n => n.Alive) == 3 && cluster[0].Gateway.Status.Routers is [_], "all are connected");
+        Assert.Equal([$"{router.Http}"], cluster[0].Gateway.Status.Routers);
+        var status = gateway.Status;
+        Assert.True(status.IsRouter);
+        Assert.Equal(cluster[0].Gateway.Status.ClusterId, status.ClusterId);
+        Assert.Equal(3, status.Shards.Count);
+        Assert.Equal(16384, status.Shards.Sum(s => s.SlotCount()));
     }
 
     [SimulatedTheory(Seeds = "1")]
@@ -95,14 +95,14 @@ public sealed class ServingTests
     public async Task The_view_tells_nodes_shards_and_replicas()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
-        var view = cluster[0].Gateway.View;
-        Assert.All(view.Nodes, n => Assert.True(n is { Alive: true, Http: not null }));
-        Assert.Equal([new NodeId("n1"), new NodeId("n2"), new NodeId("n3")], view.Nodes.Select(n => n.Node));
-        Assert.Equal(3, view.Local.Count);
-        Assert.All(view.Local, r => Assert.True(r.Admitted));
-        Assert.All(view.Shards, s => Assert.Equal(3, s.Voters.Count));
-        Assert.All(view.Shards, s => Assert.True(s.Term > Term.Zero));
-        Assert.Equal(0, view.AgeMs);
+        var status = cluster[0].Gateway.Status;
+        Assert.All(status.Nodes, n => Assert.True(n is { Alive: true, Http: not null }));
+        Assert.Equal([new NodeId("n1"), new NodeId("n2"), new NodeId("n3")], status.Nodes.Select(n => n.Node));
+        Assert.Equal(3, status.Local.Count);
+        Assert.All(status.Local, r => Assert.True(r.Admitted));
+        Assert.All(status.Shards, s => Assert.Equal(3, s.Voters.Count));
+        Assert.All(status.Shards, s => Assert.True(s.Term > Term.Zero));
+        Assert.Equal(0, status.AgeMs);
     }
 
     [SimulatedFact(Seeds = "1")]

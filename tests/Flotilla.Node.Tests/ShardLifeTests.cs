@@ -31,9 +31,9 @@ public sealed class ShardLifeTests
         await using var writers = new Writers(cluster[0].Gateway, cluster[1].Gateway, cluster[2].Gateway) { Pause = Timeout / 10 };
         var added = await cluster[1].Changes.AddShardAsync(Fourth, cluster[2].Http);
         Assert.Equal((ChangeCode.Done, "joining", SimulatedCluster.Id(2)), (added.Code, added.State, added.Node));
-        await Claim.WithinAsync(0.02, () => cluster.Running.All(i => cluster[i].ViewOf(4) is not null), "all hear of it with one sync");
+        await Claim.WithinAsync(0.02, () => cluster.Running.All(i => cluster[i].StatusOf(4) is not null), "all hear of it with one sync");
         await cluster.HaveSharesAsync(Growing, 1, 2, 3, 4);
-        Assert.Equal(3, cluster[0].ViewOf(4)!.Voters.Count);
+        Assert.Equal(3, cluster[0].StatusOf(4)!.Voters.Count);
         await IsRefusedAsync("exists already");
         await cluster[2].HasKeysAsync(300);
 
@@ -66,12 +66,12 @@ public sealed class ShardLifeTests
         await using var writers = new Writers(gateway) { Pause = Timeout / 10 };
         foreach (var shard in new[] { 4, 5, 6, 6, 5, 4, 3 })
         {
-            var (slots, leaves) = (cluster[0].ViewOf(shard).SlotCount(), shards.Remove(shard));
+            var (slots, leaves) = (cluster[0].StatusOf(shard).SlotCount(), shards.Remove(shard));
             await (leaves ? cluster[0].RemoveShardAsync(shard) : cluster[0].AddShardAsync(shard));
             shards.AddRange(leaves ? [] : [shard]);
             if (kills && shard is (4 or 5))
             {
-                await Claim.WithinAsync(Growing, () => cluster[0].ViewOf(shard).SlotCount() != slots, "some slots have moved");
+                await Claim.WithinAsync(Growing, () => cluster[0].StatusOf(shard).SlotCount() != slots, "some slots have moved");
                 var leader = cluster[cluster.LeaderOf(new ShardId(shard == 4 ? shard : 1))];
                 await leader.KillAsync();
                 await writers.MoreAsync(80, stall: 1);
@@ -88,7 +88,7 @@ public sealed class ShardLifeTests
         await cluster[1].HasKeysAsync(300);
         await Claim.WithinAsync(
             0.06,
-            () => cluster.Running.SelectMany(i => cluster[i].Gateway.View.Local).Where(static replica => replica.Shard.Value <= 2)
+            () => cluster.Running.SelectMany(i => cluster[i].Gateway.Status.Local).Where(static replica => replica.Shard.Value <= 2)
                 .CountBy(static replica => (replica.Shard, replica.LastApplied, replica.Keys, replica.Bytes)).All(static n => n.Value == 3),
             "all replicas have applied the same");
     }
@@ -129,8 +129,8 @@ public sealed class ShardLifeTests
         // The two nodes may choose the same numbers at first. Then one of each two shards retires, and another one replaces it.
         var added = Enumerable.Range(0, 2).Select(_ => cluster[cluster.Add(contact: 0, o => o with { ShardsPerNode = 2 })]).ToArray();
         await Task.WhenAll(added.Select(static node => node.StartAsync()));
-        await Claim.WithinAsync(12, () => cluster[0].Gateway.View.Shards.Count(static s => s.SlotCount() > 0) == 6, "six have slots");
-        int[] shards = [.. cluster[0].Gateway.View.Shards.Where(static s => s.SlotCount() > 0).Select(static s => s.Shard.Value)];
+        await Claim.WithinAsync(12, () => cluster[0].Gateway.Status.Shards.Count(static s => s.SlotCount() > 0) == 6, "six have slots");
+        int[] shards = [.. cluster[0].Gateway.Status.Shards.Where(static s => s.SlotCount() > 0).Select(static s => s.Shard.Value)];
         await cluster.HaveSharesAsync(Shrinking, shards);
         await added[0].HasKeysAsync(100);
 

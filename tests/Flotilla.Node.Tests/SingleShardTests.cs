@@ -51,7 +51,7 @@ public sealed class SingleShardTests
         whole = second.Options;
         second.Options = whole with { Single = null, Join = first.Rpc };
         await second.StartAsync();
-        Assert.Empty(second.Gateway.View.Local);
+        Assert.Empty(second.Gateway.Status.Local);
         second.Options = whole;
 
         // After another restart the existing shard is not created again.
@@ -63,7 +63,7 @@ public sealed class SingleShardTests
         }
 
         await Claim.ThroughoutAsync(3, () => _cluster.Log.Count(2406) == 1, "the shard is created once");
-        Assert.Equal(first.Gateway.View.ClusterId, second.Gateway.View.ClusterId);
+        Assert.Equal(first.Gateway.Status.ClusterId, second.Gateway.Status.ClusterId);
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "17")]
@@ -92,7 +92,7 @@ public sealed class SingleShardTests
             await node.StartAsync();
             await Claim.WithinAsync(
                 0.2, () => _cluster.Log.Has(2408, $"{who} has no replica of it yet: the shard exists already"), "it says what to do");
-            Assert.Equal((third.Gateway.View.ClusterId, 0), (node.Gateway.View.ClusterId, node.Gateway.View.Local.Count));
+            Assert.Equal((third.Gateway.Status.ClusterId, 0), (node.Gateway.Status.ClusterId, node.Gateway.Status.Local.Count));
         }
     }
 
@@ -102,7 +102,7 @@ public sealed class SingleShardTests
         MakeFirst(2);
         await _cluster.InTurnAsync(static node => node.StartAsync());
         await _cluster.HaveSharesAsync(5, 1, 2);
-        var began = _cluster[1].Gateway.View.ClusterId;
+        var began = _cluster[1].Gateway.Status.ClusterId;
         await _cluster[0].LoseDiskAsync();
         await _cluster[1].KillAsync();
         _cluster[1].Host.DiskHangs = true;
@@ -112,7 +112,7 @@ public sealed class SingleShardTests
         await Claim.ThroughoutAsync(15, () => !start.IsCompleted, "it waits longer than for a silent peer");
         _cluster[1].Host.DiskHangs = false;
         await start.Within(TimeSpan.FromSeconds(0.25));
-        Assert.Equal(began, _cluster[0].Gateway.View.ClusterId);
+        Assert.Equal(began, _cluster[0].Gateway.Status.ClusterId);
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -166,10 +166,11 @@ public sealed class SingleShardTests
         await first.RemoveAsync(second).IsDoneAsync();
         await second.StopAsync();
         await second.StartAsync();
-        await Claim.WithinAsync(0.02, () => second.Gateway.View.Local is [{ Standing: Standing.Removed }], "it knows that it was removed");
+        await Claim.WithinAsync(
+            0.02, () => second.Gateway.Status.Local is [{ Standing: Standing.Removed }], "it knows that it was removed");
         await Claim.ThroughoutAsync(6, () => Voters() == "1-1, n3", "it stays out");
 
-        string Voters() => string.Join(", ", first.Gateway.View.Shards.Select(static shard => string.Join(' ', shard.Voters)));
+        string Voters() => string.Join(", ", first.Gateway.Status.Shards.Select(static shard => string.Join(' ', shard.Voters)));
     }
 
     /// <summary>Makes a node, which does not run yet.</summary>

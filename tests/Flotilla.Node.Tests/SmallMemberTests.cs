@@ -92,7 +92,7 @@ public sealed class SmallMemberTests
         await Claim.WithinAsync(3, () => small.Applied().SequenceEqual(cluster[0].Applied()), "it gets past the entry");
         await small.StopAsync();
         await RestartAsync(small, SmallHeapBytes);
-        await Claim.ThroughoutAsync(3, () => small.Gateway.View.StalledBecause is null, "the little memory is enough again");
+        await Claim.ThroughoutAsync(3, () => small.Gateway.Status.StalledBecause is null, "the little memory is enough again");
     }
 
     [SimulatedFact(Seeds = "1"), Slow]

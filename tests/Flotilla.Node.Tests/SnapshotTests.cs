@@ -69,7 +69,7 @@ public sealed class SnapshotTests
         }
 
         await WriteSteadilyAsync(node, 400, static key => $"{{busy}}{key % 5}", large);
-        Assert.Single(node.Gateway.View.Local, static replica => replica.SnapshotIndex.Value > 0);
+        Assert.Single(node.Gateway.Status.Local, static replica => replica.SnapshotIndex.Value > 0);
         await node.KillAsync(losesPower: true);
         await node.StartAsync();
         Assert.True(await node.Gateway.HasKeysAsync(27, Value));
@@ -152,5 +152,5 @@ public sealed class SnapshotTests
         }
     }
 
-    private static bool HasSnapshots(WholeNode node) => node.Gateway.View.Local.All(static replica => replica.SnapshotIndex.Value > 0);
+    private static bool HasSnapshots(WholeNode node) => node.Gateway.Status.Local.All(static replica => replica.SnapshotIndex.Value > 0);
 }

@@ -69,7 +69,8 @@ public sealed class StartTests
         Assert.True(Warns());
         await Claim.WithinAsync(7.1, () => !Warns(), "the warning ends");
 
-        bool Warns() => node.Gateway.View.Problems?.Any(static one => one.Text.Contains("which shards", StringComparison.Ordinal)) == true;
+        bool Warns() =>
+            node.Gateway.Status.Problems?.Any(static one => one.Text.Contains("which shards", StringComparison.Ordinal)) == true;
     }
 
     [SimulatedFact]

@@ -78,7 +78,7 @@ public sealed class StrainTests
         }
     }
 
-    private static IReadOnlyList<StatusProblem> WarningsOf(WholeNode node) => node.Gateway.View.Problems ?? [];
+    private static IReadOnlyList<StatusProblem> WarningsOf(WholeNode node) => node.Gateway.Status.Problems ?? [];
 
     private static Task WriteAsync(SimulatedCluster cluster, int node, int seconds)
     {

@@ -183,11 +183,11 @@ public sealed class StreamTests
         var other = _cluster.Nodes().Single(node => node != _leader);
         await _away.StartAsync();
         var slowing = SlowDownAsync();
-        await Claim.WithinAsync(3, () => other.Gateway.View.Shards[0].Transfers.Count > 0, "another node shows it");
-        var shown = Assert.Single(other.Gateway.View.Shards[0].Transfers);
+        await Claim.WithinAsync(3, () => other.Gateway.Status.Shards[0].Transfers.Count > 0, "another node shows it");
+        var shown = Assert.Single(other.Gateway.Status.Shards[0].Transfers);
         Assert.Matches($@"^node {_away.Options.NodeId} has [1-4]\.\d of 5\.7 MiB, [01]\.\d MiB/s, \d s left$", $"{shown}");
         await slowing.TakesAtMost(2 * shown.SecondsLeft!.Value);
-        await Claim.WithinAsync(2, () => other.Gateway.View.Shards[0].Transfers.Count == 0, "it is shown no more");
+        await Claim.WithinAsync(2, () => other.Gateway.Status.Shards[0].Transfers.Count == 0, "it is shown no more");
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -14,7 +14,7 @@ public sealed class StuckTransactionTests
         string[] pair = [cluster[0].AccountIn(1), cluster[0].AccountIn(2)];
         await Task.WhenAll(Enumerable.Range(0, 6).Select(i => cluster[i % 3].Gateway.TransferAsync(pair[i % 2], pair[1 - (i % 2)], 1)));
         await Claim.PassAsync(0.3);
-        var counts = cluster.Nodes().SelectMany(static node => node.Gateway.View.Local).Select(static r => r.Transactions).ToList();
+        var counts = cluster.Nodes().SelectMany(static node => node.Gateway.Status.Local).Select(static r => r.Transactions).ToList();
         Assert.Equal((6, 0), (counts.Sum(static count => count?.Committed), counts.Sum(static count => count?.Open)));
         Assert.Contains(counts, static count => count?.Conflicts > 0);
     }
@@ -44,10 +44,11 @@ public sealed class StuckTransactionTests
         await cluster[2].Changes.SnapshotAsync(ShardChoice.One(new ShardId(2)), ChangeTimeout).IsDoneAsync();
         var added = await cluster.JoinThroughAsync(2);
         await Claim.WithinAsync(
-            10, () => added.Gateway.View.Local.Any(static r => r is { Standing: Standing.Voter, Transactions.Open: 1 }), "n4 has the part");
+            10, () => added.Gateway.Status.Local.Any(static r => r is { Standing: Standing.Voter, Transactions.Open: 1 }),
+            "n4 has the part");
         await RecoverAsync(cluster[2], 1);
         await added.TouchAllAsync().TakesAtMost(3);
-        await Claim.WithinAsync(1, () => !added.Gateway.View.Local.Any(static r => r.Transactions?.Open > 0), "n4 has no part");
+        await Claim.WithinAsync(1, () => !added.Gateway.Status.Local.Any(static r => r.Transactions?.Open > 0), "n4 has no part");
     }
 
     // Shard 2 has a part, and shard 1 is its anchor.

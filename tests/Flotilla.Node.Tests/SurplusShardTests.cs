@@ -21,7 +21,7 @@ public sealed class SurplusShardTests
         await Claim.WithinAsync(4, () => cluster.Log.Has(2409, "Shard 2:"), "one says that it goes");
         await Claim.WithinAsync(2, () => cluster.Log.Has(2410, "Shard 2 was removed"), "its replica is taken away");
         await cluster.HaveSharesAsync(SlotShares.Growing, 1, 2);
-        Assert.All(cluster.Running, i => Assert.Empty(cluster[i].Gateway.View.Problems ?? []));
+        Assert.All(cluster.Running, i => Assert.Empty(cluster[i].Gateway.Status.Problems ?? []));
         await cluster[2].HasKeysAsync(50);
     }
 
@@ -32,12 +32,12 @@ public sealed class SurplusShardTests
         await AddAndCutOffAsync(cluster, 3);
         await Claim.PassAsync(3); // Now it counts as down, and gets no replica.
         Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(new ShardId(2), cluster[0].Http)).Code);
-        await Claim.WithinAsync(SlotShares.Growing, () => cluster[0].ViewOf(2).SlotCount() > 0, "it gets slots");
+        await Claim.WithinAsync(SlotShares.Growing, () => cluster[0].StatusOf(2).SlotCount() > 0, "it gets slots");
         await cluster[0].RemoveShardAsync(2);
-        await Claim.WithinAsync(SlotShares.Shrinking, () => cluster[0].ViewOf(2) is null, "it retires");
+        await Claim.WithinAsync(SlotShares.Shrinking, () => cluster[0].StatusOf(2) is null, "it retires");
 
         cluster.World.Network.MendAll();
-        await Claim.ThroughoutAsync(6, () => cluster[0].ViewOf(2) is null or { State: "joining" }, "the second group gets no slots");
+        await Claim.ThroughoutAsync(6, () => cluster[0].StatusOf(2) is null or { State: "joining" }, "the second group gets no slots");
         await cluster.HaveSharesAsync(0, 1);
     }
 

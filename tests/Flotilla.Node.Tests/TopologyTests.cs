@@ -16,14 +16,14 @@ public sealed class TopologyTests
         var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
         var (process, host) = await cluster.StartRouterAsync(options => options with { Nodes = [cluster[3].Http] });
         var router = WholeNode.In(process, host.Gateway);
-        await Claim.WithinAsync(0.05, () => router.View.Shards is [{ Leader.IsNone: false }], "the router knows the shard");
-        var before = router.View.Shards[0];
+        await Claim.WithinAsync(0.05, () => router.Status.Shards is [{ Leader.IsNone: false }], "the router knows the shard");
+        var before = router.Status.Shards[0];
         Assert.True(before is { State: "active", Ranges: [(0, 16383)] });
         Assert.StartsWith($"{before.Term.Value}.", before.Version, StringComparison.Ordinal);
 
         await cluster[cluster.LeaderOf(Shard)].StopAsync();
         Assert.All(
-            [cluster[3].Gateway.View.Shards[0], router.View.Shards[0]],
+            [cluster[3].Gateway.Status.Shards[0], router.Status.Shards[0]],
             now => Assert.Equal((SimulatedCluster.Id(cluster.LeaderOf(Shard)), true), (now.Leader, now.Term > before.Term)));
         await router.WriteAsync("k", "v");
         Assert.Equal("v", await cluster[3].Gateway.ReadAsync("k"));
@@ -31,7 +31,7 @@ public sealed class TopologyTests
         // An exchange with a node that has no replica does not count, so that node must go.
         await cluster[3].StopAsync();
         await Claim.PassAsync(1.25);
-        await Claim.ThroughoutAsync(3, () => router.View.AgeMs < 1300, "the router compares what it knows each second");
+        await Claim.ThroughoutAsync(3, () => router.Status.AgeMs < 1300, "the router compares what it knows each second");
     }
 
     [SimulatedFact]
@@ -46,7 +46,8 @@ public sealed class TopologyTests
         // The peer changes its descriptor, and tells nobody. In the same exchange the node sends what the peer lacks: its own record.
         peer.Describe(static shard => shard with { Version = new DescriptorVersion(9, 40), Leader = "n2", State = ShardState.Leaving });
         await Claim.WithinAsync(
-            1.5, () => cluster[0].Gateway.View.Shards is [{ State: "leaving", Version: "9.40", Leader.Value: "n2" }], "the node pulls it");
+            1.5, () =>
+                cluster[0].Gateway.Status.Shards is [{ State: "leaving", Version: "9.40", Leader.Value: "n2" }], "the node pulls it");
         var pushed = peer.Heard.OfType<GossipMessage.News>().SelectMany(static news => news.Items);
         await Claim.WithinAsync(0.01, () => pushed.Any(static item => item is NodeItem { Record.Node: "n1" }), "the node pushes its own");
     }
@@ -56,9 +57,9 @@ public sealed class TopologyTests
     {
         var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
         await cluster.InTurnAsync(static node => node.StopAsync(), 3, cluster.LeaderOf(Shard));
-        var now = cluster[cluster.LeaderOf(Shard)].Gateway.View.Shards[0];
+        var now = cluster[cluster.LeaderOf(Shard)].Gateway.Status.Shards[0];
         await cluster[3].StartAsync();
-        await cluster.AllSeeAsync(0.02, view => (view.Shards[0].Leader, view.Shards[0].Term) == (now.Leader, now.Term), "it knows");
+        await cluster.AllSeeAsync(0.02, status => (status.Shards[0].Leader, status.Shards[0].Term) == (now.Leader, now.Term), "it knows");
     }
 
     [SimulatedFact, Trait("Hazard", "53")]
@@ -67,10 +68,10 @@ public sealed class TopologyTests
         var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
         var node = cluster[3];
         await Claim.PassAsync(1.5); // It saves once a second.
-        var version = node.Gateway.View.Shards[0].Version;
+        var version = node.Gateway.Status.Shards[0].Version;
         await cluster.InTurnAsync(static one => one.KillAsync(), 3, 2, 1, 0);
         await node.StartAsync();
-        Assert.Equal((version, true), (node.Gateway.View.Shards[0].Version, version != "0.0"));
+        Assert.Equal((version, true), (node.Gateway.Status.Shards[0].Version, version != "0.0"));
 
         await node.StopAsync();
         var bytes = node.Host.Disk.Content("topology");
@@ -78,7 +79,7 @@ public sealed class TopologyTests
         node.Host.Disk.SetContent("topology", bytes);
         await node.StartAsync();
         Assert.True(cluster.Log.Has(2405, "was ignored"));
-        Assert.True(node.Gateway.View.Shards is [{ Version: "0.0", Ranges: [(0, 16383)] }]);
+        Assert.True(node.Gateway.Status.Shards is [{ Version: "0.0", Ranges: [(0, 16383)] }]);
         await cluster.InTurnAsync(static one => one.StartAsync(), 0, 1, 2);
         await node.Gateway.WriteAsync("k", "v");
     }

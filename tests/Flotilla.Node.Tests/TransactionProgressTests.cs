@@ -58,6 +58,6 @@ public sealed class TransactionProgressTests
     private static string[] KeysOf(WholeNode node, int shard) =>
     [
         .. Enumerable.Range(0, 100).Select(static i => $"k{i}").Where(key =>
-            Slot.Of(Bytes(key).Span).Value is var slot && node.ViewOf(shard)!.Ranges.Any(one => one.First <= slot && slot <= one.Last)),
+            Slot.Of(Bytes(key).Span).Value is var slot && node.StatusOf(shard)!.Ranges.Any(one => one.First <= slot && slot <= one.Last)),
     ];
 }

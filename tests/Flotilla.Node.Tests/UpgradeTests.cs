@@ -25,15 +25,15 @@ public sealed class UpgradeTests
         await cluster[2].StopAsync();
         await IsInTheWayAsync("node n3 is down");
         await cluster[2].StartAsync();
-        await cluster.AllSeeAsync(0.1, static view => view.Upgrade is { InTheWay: [] }, "nobody is in the way");
+        await cluster.AllSeeAsync(0.1, static status => status.Upgrade is { InTheWay: [] }, "nobody is in the way");
 
         await cluster[1].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
-        Assert.All(cluster[1].Gateway.View.Shards, static shard => Assert.Equal(FormatLevel.Newest, shard.Level));
+        Assert.All(cluster[1].Gateway.Status.Shards, static shard => Assert.Equal(FormatLevel.Newest, shard.Level));
         await cluster[2].Changes.FinishUpgradeAsync(ChangeTimeout).IsDoneAsync();
 
         // A new shard begins at the first level, and then follows the others.
         Assert.Equal(ChangeCode.Done, (await node.Changes.AddShardAsync(new ShardId(4), null)).Code);
-        await cluster.AllSeeAsync(4, static view => view is { Upgrade.IsFinished: true, Shards.Count: 4 }, "all shards have the level");
+        await cluster.AllSeeAsync(4, static status => status is { Upgrade.IsFinished: true, Shards.Count: 4 }, "all shards have the level");
 
         Assert.Contains(
             $"node old runs release 1.0.0, which reads format levels up to 1; the cluster is at level {FormatLevel.Newest}",
@@ -58,7 +58,7 @@ public sealed class UpgradeTests
         async Task IsInTheWayAsync(string who)
         {
             await Claim.PassAsync(0.002); // The news crosses the network.
-            Assert.StartsWith(who, Assert.Single(node.Gateway.View.Upgrade!.InTheWay), StringComparison.Ordinal);
+            Assert.StartsWith(who, Assert.Single(node.Gateway.Status.Upgrade!.InTheWay), StringComparison.Ordinal);
             await node.Changes.FinishUpgradeAsync(TimeSpan.FromMilliseconds(1)).EndsAsync(ChangeCode.Refused, who);
         }
     }

@@ -44,7 +44,7 @@ public sealed class ClusterProblemsTests
         "n1 n2 n3", "quorum! -:n1n2n3",
         "warning: Shard 1: no leader is known to n1, so members and mode can't change; reads and writes need none.")]
     public void Problems_name_what_is_down_and_what_to_do(string nodes, string shards, params string[] expected) =>
-        Assert.Equal(expected, Shown(Views.Of(nodes, shards)));
+        Assert.Equal(expected, Shown(Statuses.Of(nodes, shards)));
 
     [Theory]
     [InlineData("n1 n2 n3", "raft n1:n1n2n3")]
@@ -58,44 +58,44 @@ public sealed class ClusterProblemsTests
     public void A_shard_that_lacks_a_copy_is_a_problem_with_the_command_that_makes_one(
         string nodes, string shards, string? has = null, string? survives = null, string? remedy = null)
     {
-        var view = Views.Of(nodes, shards);
-        view = view with
+        var status = Statuses.Of(nodes, shards);
+        status = status with
         {
             Replicas = 3,
-            Nodes = [.. view.Nodes.Select(static node => node with { Rpc = $"10.0.0.{node.Node.Value![1..]}:50051" })],
+            Nodes = [.. status.Nodes.Select(static node => node with { Rpc = $"10.0.0.{node.Node.Value![1..]}:50051" })],
         };
         Assert.Equal(
             has is null ? [] : [$"warning: {has} fewer than 3 copies (--replicas), and so {survives} fewer failures. {remedy}"],
-            Shown(view));
+            Shown(status));
     }
 
     [Fact]
     public void A_copy_that_is_being_made_needs_no_command()
     {
-        var view = Views.Of("n1 n2 n3", "raft n1:n1n2");
+        var status = Statuses.Of("n1 n2 n3", "raft n1:n1n2");
         Assert.Equal(
             ["warning: Shard 1 has fewer than 3 copies (--replicas), and so survives fewer failures. A copy is being made now."],
-            Shown(view with { Replicas = 3, Shards = [view.Shards[0] with { Learners = [new("n3")] }] }));
+            Shown(status with { Replicas = 3, Shards = [status.Shards[0] with { Learners = [new("n3")] }] }));
     }
 
     [Fact]
     public void A_shard_that_has_just_been_added_lacks_nothing_yet()
     {
-        var view = Views.Of("n1 n2 n3", "raft n1:n1");
-        Assert.Empty(Shown(view with { Replicas = 3, Shards = [view.Shards[0] with { State = "joining" }] }));
+        var status = Statuses.Of("n1 n2 n3", "raft n1:n1");
+        Assert.Empty(Shown(status with { Replicas = 3, Shards = [status.Shards[0] with { State = "joining" }] }));
     }
 
     [Fact]
     public void Outages_come_first_then_what_the_process_says_of_itself_and_the_upgrade()
     {
-        var view = Views.Of("n1 n2 -n3", "raft n1:n1n2n3");
-        view = view with
+        var status = Statuses.Of("n1 n2 -n3", "raft n1:n1n2n3");
+        status = status with
         {
             Problems = [new(StatusProblem.Warning, "the disk is nearly full")],
-            Nodes = [.. view.Nodes.Select(static (node, i) => node with { Release = Release.Own with { Name = $"1.{i}" } })],
+            Nodes = [.. status.Nodes.Select(static (node, i) => node with { Release = Release.Own with { Name = $"1.{i}" } })],
         };
         Assert.Collection(
-            Shown(view),
+            Shown(status),
             static text => Assert.StartsWith("bad: n3 does not answer.", text, StringComparison.Ordinal),
             static text => Assert.Equal("warning: The disk is nearly full.", text),
             static text => Assert.StartsWith("warning: The nodes run different releases.", text, StringComparison.Ordinal));
@@ -104,33 +104,34 @@ public sealed class ClusterProblemsTests
     [Fact]
     public void What_a_node_knows_of_its_own_outage_comes_before_the_advice_to_recover()
     {
-        var view = Views.Of("n1 -n2 -n3", "raft -:n1n2n3") with { Problems = [new(StatusProblem.Bad, "its certificate expired")] };
-        Assert.Equal("bad: Its certificate expired.", Shown(view).First());
+        var status = Statuses.Of("n1 -n2 -n3", "raft -:n1n2n3") with { Problems = [new(StatusProblem.Bad, "its certificate expired")] };
+        Assert.Equal("bad: Its certificate expired.", Shown(status).First());
     }
 
     [Fact]
     public void A_wrong_clock_is_named()
     {
-        var view = Views.Of("n1 n2 n3", "raft n1:n1n2n3");
-        view = view with { Nodes = [.. view.Nodes.Select(static (node, i) => node with { ClockAheadMs = i == 1 ? 3_600_004 : i })] };
+        var status = Statuses.Of("n1 n2 n3", "raft n1:n1n2n3");
+        status = status with { Nodes = [.. status.Nodes.Select(static (node, i) => node with { ClockAheadMs = i == 1 ? 3_600_004 : i })] };
         Assert.StartsWith(
-            "warning: The clock of n2 is 60 minutes ahead of the others", Assert.Single(Shown(view)), StringComparison.Ordinal);
+            "warning: The clock of n2 is 60 minutes ahead of the others", Assert.Single(Shown(status)), StringComparison.Ordinal);
 
         // A router has a clock of its own. Here it is the one that is wrong.
-        view = view with
+        status = status with
         {
             Node = new("router"),
             IsRouter = true,
-            Nodes = [.. view.Nodes.Select(static node => node with { ClockAheadMs = 5000 })],
+            Nodes = [.. status.Nodes.Select(static node => node with { ClockAheadMs = 5000 })],
         };
-        Assert.StartsWith("warning: The clock of router is 5.0 s behind the others", Assert.Single(Shown(view)), StringComparison.Ordinal);
+        Assert.StartsWith(
+            "warning: The clock of router is 5.0 s behind the others", Assert.Single(Shown(status)), StringComparison.Ordinal);
     }
 
     [Fact]
     public void Nodes_that_lost_sight_of_each_other_are_a_problem_though_this_process_hears_both()
     {
-        var view = Views.Of("n1 n2 n3 n4 -n5", "raft n1:n1n2n3");
-        var cut = ClusterDocuments.Problems(view, unheard: [("n3", "n2"), ("n2", "n3"), ("n2", "n5"), ("n5", "n2")])
+        var status = Statuses.Of("n1 n2 n3 n4 -n5", "raft n1:n1n2n3");
+        var cut = ClusterDocuments.Problems(status, unheard: [("n3", "n2"), ("n2", "n3"), ("n2", "n5"), ("n5", "n2")])
             .Where(static problem => problem.Text.Contains("each other", StringComparison.Ordinal));
         Assert.Equal("n2 and n3 do not hear each other. Mend the network between the two.", Assert.Single(cut).Text);
     }
@@ -142,7 +143,7 @@ public sealed class ClusterProblemsTests
     [InlineData(null, "any words", false)]
     public void Full_disks_of_a_majority_are_found_by_kind_and_only_without_one_by_the_text(string? kind, string text, bool isOutage)
     {
-        var problems = ClusterDocuments.Problems(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [Of("n2"), Of("n3")]);
+        var problems = ClusterDocuments.Problems(Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [Of("n2"), Of("n3")]);
         Assert.Equal(isOutage, problems.Any(static one => one is { Kind: StatusKinds.MajorityDisksFull, Shard: 1 }));
 
         StatusProblem Of(string node) => new(StatusProblem.Warning, text.Replace("NAME", node, StringComparison.Ordinal))
@@ -157,7 +158,7 @@ public sealed class ClusterProblemsTests
     {
         var earlier = new StatusProblem(StatusProblem.Bad, "Shard 1 takes no writes, since its replicas differ: the data on n1 are not…");
         var current = earlier with { Kind = StatusKinds.ReplicasDiffer, Shard = 1 };
-        var problems = ClusterDocuments.Problems(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [earlier, current]);
+        var problems = ClusterDocuments.Problems(Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [earlier, current]);
         Assert.Equal(StatusKinds.ReplicasDiffer, Assert.Single(problems).Kind);
     }
 
@@ -165,13 +166,13 @@ public sealed class ClusterProblemsTests
     public void The_plain_warnings_of_a_status_get_their_kinds_from_its_problems()
     {
         var own = new StatusProblem(StatusProblem.Warning, "any words", "a command") { Kind = StatusKinds.Certificate, Node = "n1" };
-        var status = ClusterDocuments.Status(Views.Of("n1 n2 -n3", "raft n1:n1n2n3") with { Problems = [own] });
+        var status = ClusterDocuments.Status(Statuses.Of("n1 n2 -n3", "raft n1:n1n2n3") with { Problems = [own] });
         Assert.Equal(own with { Text = "any words: a command", Command = null }, Assert.Single(ClusterProblems.WarningsOf(status)));
     }
 
-    private static string[] Shown(ClusterView view) =>
+    private static string[] Shown(ClusterStatus status) =>
     [
-        .. ClusterDocuments.Problems(view).Select(static problem =>
+        .. ClusterDocuments.Problems(status).Select(static problem =>
             $"{problem.Level}: {problem.Text}{(problem.Command is null ? "" : $" $ {problem.Command}")}"),
     ];
 }

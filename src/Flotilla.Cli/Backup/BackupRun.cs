@@ -110,7 +110,7 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
             }
         }
 
-        using var fetcher = new ViewFetcher(client, source, backup, only);
+        using var fetcher = new SnapshotFetcher(client, source, backup, only);
         return await fetcher.FetchAsync(_clusterId, shell.Stop);
     }
 }

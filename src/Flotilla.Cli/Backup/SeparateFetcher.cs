@@ -12,8 +12,8 @@ namespace Flotilla.Cli.Backup;
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
 /// <param name="only">The node whose shards are read only from it; null for none.</param>
-/// <param name="view">The parameter <c>view</c>; null for nodes that may not know it.</param>
-internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only, string? view)
+/// <param name="snapshotId">The parameter <c>view</c>; null for nodes that may not know it.</param>
+internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only, string? snapshotId)
 {
     /// <summary>How often shards are read again at most, while slots keep moving.</summary>
     private const int MaxRounds = 8;
@@ -79,7 +79,7 @@ internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source,
 
             foreach (var node in status.Document is { } document ? Candidates(document, shard.Shard, only) : [])
             {
-                reason = await source.TryFetchAsync(node.Id, node.Http, shard, view, backup, stop);
+                reason = await source.TryFetchAsync(node.Id, node.Http, shard, snapshotId, backup, stop);
                 if (reason is null)
                 {
                     return null;

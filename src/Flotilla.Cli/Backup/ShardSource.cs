@@ -46,7 +46,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     public int Level { get; private set; }
 
     /// <summary>The node that was asked last has answered that it does not keep the view.</summary>
-    public bool IsViewGone { get; private set; }
+    public bool IsSnapshotGone { get; private set; }
 
     /// <summary>When data last arrived, in milliseconds of the client's clock.</summary>
     public long LastNews { get; private set; } = options.TimeProvider.MonotonicMs();
@@ -57,10 +57,10 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// </summary>
     /// <exception cref="RefusedException">No retry helps.</exception>
     public async Task<string?> TryFetchAsync(
-        string node, HostPort http, BackupShard shard, string? view, BackupWriter into, CancellationToken cancel)
+        string node, HostPort http, BackupShard shard, string? snapshotId, BackupWriter into, CancellationToken cancel)
     {
-        IsViewGone = false;
-        var path = $"/backup?shard={shard.Shard}{(view is null ? "" : $"&view={view}")}";
+        IsSnapshotGone = false;
+        var path = $"/backup?shard={shard.Shard}{(snapshotId is null ? "" : $"&view={snapshotId}")}";
         var endpoints = options.Endpoints.Prepend(http).Distinct().ToList();
         if (_unreached.IsSupersetOf(endpoints))
         {
@@ -71,7 +71,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         var errors = new List<CallError>();
         foreach (var endpoint in endpoints.Where(endpoint => !_unreached.Contains(endpoint)).ToList())
         {
-            var by = endpoint == http && view is null ? "" : $"&node={Uri.EscapeDataString(node)}";
+            var by = endpoint == http && snapshotId is null ? "" : $"&node={Uri.EscapeDataString(node)}";
             if (await TryFetchAsync(endpoint, path + by, shard, into, cancel) is not { } failure)
             {
                 return null;
@@ -83,7 +83,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
                 errors.Add(error);
             }
 
-            if (failure.IsSilent || IsViewGone)
+            if (failure.IsSilent || IsSnapshotGone)
             {
                 break; // A silent node answers no more if others ask it. Another node may have the shard.
             }
@@ -234,7 +234,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
         using (answer)
         {
-            IsViewGone = answer.StatusCode == HttpStatusCode.NotFound;
+            IsSnapshotGone = answer.StatusCode == HttpStatusCode.NotFound;
             var error = await OfTheNode(RefusedException.ErrorOfAsync(answer, silence.Token), cancel);
             throw new NodeFailure($"{error.Message} ({error.Code})") { Error = error };
         }

@@ -398,5 +398,5 @@ public sealed record ShardLifeDocument(int Shard, string State, string? Node, st
 [JsonSerializable(typeof(RingRequest))]
 [JsonSerializable(typeof(ChangeDocument))]
 [JsonSerializable(typeof(ShardLifeDocument))]
-[JsonSerializable(typeof(BackupViewDocument))]
+[JsonSerializable(typeof(BackupSnapshotDocument))]
 public sealed partial class DocumentsJson : JsonSerializerContext;

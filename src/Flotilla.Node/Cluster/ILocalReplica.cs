@@ -6,7 +6,7 @@ namespace Flotilla.Node.Cluster;
 internal interface ILocalReplica
 {
     /// <summary>A recent view of it.</summary>
-    ReplicaView View { get; }
+    ReplicaStatus Status { get; }
 
     /// <summary>Has the shard published again with a newer version than this one, if the replica still leads in that term.</summary>
     /// <param name="version">The version.</param>

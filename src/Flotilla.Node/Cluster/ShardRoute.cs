@@ -25,7 +25,8 @@ internal sealed record LeaderInfo(Term Term, NodeId Leader)
 /// <param name="Version">The descriptor's version.</param>
 /// <param name="Slots">The slots that it owns.</param>
 /// <param name="Moves">Its moves, as its leader last published them.</param>
-internal sealed record ShardFacts(ShardState State, ShardMode Mode, DescriptorVersion Version, SlotSet Slots, IReadOnlyList<MoveView> Moves)
+internal sealed record ShardFacts(
+    ShardState State, ShardMode Mode, DescriptorVersion Version, SlotSet Slots, IReadOnlyList<MoveSummary> Moves)
 {
     /// <summary>The version of the ring that it uses, and whether its moves are paused.</summary>
     public (int Version, bool IsPaused) Ring { get; init; } = (Flotilla.Topology.Ring.First, false);
@@ -101,10 +102,10 @@ internal sealed class ShardRoute : IRoute
     /// <summary>
     /// The replica on this node may serve reads, which only voters may. A learner may be far behind, and a removed replica stays behind.
     /// </summary>
-    public bool ReadsHere => Local is { View: { Admitted: true, Standing: Standing.Voter } };
+    public bool ReadsHere => Local is { Status: { Admitted: true, Standing: Standing.Voter } };
 
     /// <inheritdoc/>
-    public bool IsCatchingUpHere => Local is { View.IsCatchingUp: true };
+    public bool IsCatchingUpHere => Local is { Status.IsCatchingUp: true };
 
     /// <summary>Its leader.</summary>
     public LeaderInfo Leader => Volatile.Read(ref _leader);
@@ -120,7 +121,7 @@ internal sealed class ShardRoute : IRoute
     bool IRoute.IsHere => Local is not null;
 
     IReadOnlyList<NodeId> IRoute.Awaited =>
-        Local?.View is { Admitted: false, MembershipIsTaken: false, Awaited: { } awaited } ? awaited : [];
+        Local?.Status is { Admitted: false, MembershipIsTaken: false, Awaited: { } awaited } ? awaited : [];
 
     /// <summary>
     /// Merges what a replica knows about the leader. A higher term wins. Within a term a known leader beats none, except that

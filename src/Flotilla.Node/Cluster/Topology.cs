@@ -128,7 +128,7 @@ internal sealed class Topology(ClusterState cluster)
         // A replica may have reported its leader before the table had its route.
         foreach (var route in shards)
         {
-            if (route.Local is { View: var own } && !own.MembershipIsTaken)
+            if (route.Local is { Status: var own } && !own.MembershipIsTaken)
             {
                 route.Merge(own.Term, own.Leader, cluster.Self, cluster.Self);
             }
@@ -169,7 +169,7 @@ internal sealed class Topology(ClusterState cluster)
         route.Merge(ShardMembers.Of(descriptor));
         var wasOpen = route.Facts.IsOpen;
         route.Facts = new ShardFacts(
-            descriptor.State, descriptor.Mode, descriptor.Version, slots, MoveView.Of(descriptor.Outgoing, descriptor.Incoming))
+            descriptor.State, descriptor.Mode, descriptor.Version, slots, MoveSummary.Of(descriptor.Outgoing, descriptor.Incoming))
         {
             InSync = descriptor.InSync.Length == descriptor.Voters.Length
                 ? null

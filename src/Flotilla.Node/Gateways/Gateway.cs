@@ -31,7 +31,7 @@ internal sealed class Gateway : IGateway, IDisposable
     private const int MaxTogether = 1024;
 
     private readonly ClusterState _cluster;
-    private readonly ClusterViews _views;
+    private readonly ClusterStatusSource _statusSource;
     private readonly Targets _targets;
     private readonly SessionBook _book;
     private readonly CallRunner _runner;
@@ -41,10 +41,10 @@ internal sealed class Gateway : IGateway, IDisposable
     private int _inFlight;
 
     /// <summary>Creates a gateway without sessions.</summary>
-    public Gateway(ClusterState cluster, PeerTransport transport, ClusterViews views, TimeSpan defaultTimeout, ILogger log)
+    public Gateway(ClusterState cluster, PeerTransport transport, ClusterStatusSource statusSource, TimeSpan defaultTimeout, ILogger log)
     {
         _log = log;
-        _views = views;
+        _statusSource = statusSource;
         _cluster = cluster;
         _defaultTimeout = defaultTimeout;
         _targets = new Targets(new KnownCluster(cluster, transport));
@@ -70,7 +70,7 @@ internal sealed class Gateway : IGateway, IDisposable
     public CallMeter Meter { get; } = new();
 
     /// <inheritdoc/>
-    public ClusterView View => _views.Now;
+    public ClusterStatus Status => _statusSource.Now;
 
     /// <inheritdoc/>
     public async ValueTask<Answer> ExecuteAsync(Command command, CallOptions options)

@@ -14,7 +14,7 @@ internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTa
 
     /// <summary>One problem for each such shard with a replica here. Nodes that know the same sides use the same words.</summary>
     public IEnumerable<StatusProblem> Problems =>
-        from view in host.Replicas.Select(static replica => replica.View)
+        from view in host.Replicas.Select(static replica => replica.Status)
         where view.ReportsDivergence
         select new StatusProblem(
             StatusProblem.Bad,

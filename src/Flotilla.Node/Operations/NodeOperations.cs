@@ -25,19 +25,19 @@ internal sealed class NodeOperations : IAsyncDisposable
     /// <summary>Creates the tasks. None runs before <see cref="Start"/>.</summary>
     public NodeOperations(
         NodeOptions options, NodeState state, PeerTransport transport, ClusterState cluster, Gossip gossip, LocalReplicas replicas,
-        ClusterViews views, Gateway gateway, ILogger log)
+        ClusterStatusSource statusSource, Gateway gateway, ILogger log)
     {
         JoinResponder = new JoinResponder(options, state, cluster, transport);
         var inviter = new Inviter(options.NodeId, () => JoinResponder.Introduction, options.Credentials);
-        Changes = new ChangeServer(cluster, transport, gossip, replicas, inviter, views.Survey, options.Single?.Shard);
+        Changes = new ChangeServer(cluster, transport, gossip, replicas, inviter, statusSource.Survey, options.Single?.Shard);
         var sender = new ChangeSender(cluster, transport, Changes);
         var access = new ClusterAccess(cluster, sender);
-        var changes = new ClusterChanges(cluster, transport, gossip.Comparisons, views, access, Changes);
+        var changes = new ClusterChanges(cluster, transport, gossip.Comparisons, statusSource, access, Changes);
         (ClusterChanges, Access) = (changes, access);
         _rollback = new RollbackWatch(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
         var directory = new DirectorySize(state.UsedBytes);
         var meters = new NodeMeters(new MeterSources(
-            () => views.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
+            () => statusSource.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
             () => (directory.Bytes, replicas.Disk.FreeBytes))
         {
             LongestSync = replicas.SyncTimes.TakeLongestUs,
@@ -48,7 +48,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         });
         Reports = new Reports(options.NodeId, isRouter: false, meters, () => transport.Links);
         var diverged = new DivergedShards(replicas.Host, log);
-        var removed = new RemovedReplicas(cluster, views.Survey, replicas, sender, state.Deleted, state.Flags.Replicas, log);
+        var removed = new RemovedReplicas(cluster, statusSource.Survey, replicas, sender, state.Deleted, state.Flags.Replicas, log);
         var disk = new DiskReport(cluster, replicas, removed, directory, log);
         var isSingle = options.Single is not null;
         _tasks =
@@ -66,12 +66,12 @@ internal sealed class NodeOperations : IAsyncDisposable
             new ShardController(cluster, gossip, replicas, state.Flags.Replicas, isSingle, log),
             new LevelKeeper(cluster, replicas.Host, Changes),
             new RetiredShards(cluster, replicas, options.RetiredTimeout),
-            views.Survey.Silences,
+            statusSource.Survey.Silences,
             disk,
         ];
         if (!isSingle)
         {
-            _tasks.Add(new Placer(cluster, gossip, views.Survey, sender, options.ReplaceAfter, log));
+            _tasks.Add(new Placer(cluster, gossip, statusSource.Survey, sender, options.ReplaceAfter, log));
             _tasks.Add(removed);
         }
 
@@ -82,7 +82,7 @@ internal sealed class NodeOperations : IAsyncDisposable
 
         if (options.ShardsPerNode is { } perNode)
         {
-            _tasks.Add(new NodeShards(perNode, cluster, gossip, views, replicas.Host, Changes, log));
+            _tasks.Add(new NodeShards(perNode, cluster, gossip, statusSource, replicas.Host, Changes, log));
         }
 
         cluster.SetAvoidsLeadership(AvoidanceReason.IsUnfit, state.Rollback.Reason is not null);
@@ -95,8 +95,8 @@ internal sealed class NodeOperations : IAsyncDisposable
             .. SecurityWarnings.Of(process, options.Credentials, options.Auth, access),
             .. diverged.Problems,
             .. meters.Problems, .. disk.Problems, .. removed.Problems,
-            .. TransactionsView.Problems(replicas.Host.Replicas.Select(static replica => replica.View)),
-            .. QuotaWarnings.Of(replicas.Host.Replicas.Select(static replica => replica.View), cluster.Quotas()),
+            .. TransactionsStatus.Problems(replicas.Host.Replicas.Select(static replica => replica.Status)),
+            .. QuotaWarnings.Of(replicas.Host.Replicas.Select(static replica => replica.Status), cluster.Quotas()),
             .. OtherDirectories.Warnings(replicas.Host.Replicas, transport.Links),
         ]);
     }

@@ -18,7 +18,7 @@ internal static class OtherDirectories
     {
         // A replica without a leader may lack the entries with the newest members.
         var strangers = Strangers(
-            replicas.Where(static replica => replica.View is { MembershipIsTaken: false, Admitted: true, Leader.IsNone: false }), links);
+            replicas.Where(static replica => replica.Status is { MembershipIsTaken: false, Admitted: true, Leader.IsNone: false }), links);
         return
         [
             .. strangers.Select(static node => new StatusProblem(
@@ -37,7 +37,7 @@ internal static class OtherDirectories
     /// </summary>
     public static string? Refusal(IEnumerable<HostedReplica> replicas, IEnumerable<PeerLink> links)
     {
-        var strangers = Strangers(replicas.Where(static replica => replica.View.MembershipIsTaken), links);
+        var strangers = Strangers(replicas.Where(static replica => replica.Status.MembershipIsTaken), links);
         return strangers.Count == 0
             ? null
             : $"is of another cluster: it knows {string.Join(" and ", strangers)}, but not with the data that they have";

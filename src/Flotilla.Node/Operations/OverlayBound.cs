@@ -35,7 +35,7 @@ internal sealed class OverlayBound(
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var overlays = replicas.Host.Replicas
-            .Select(static hosted => (hosted.Genesis.Shard, hosted.View.Epoch))
+            .Select(static hosted => (hosted.Genesis.Shard, hosted.Status.Epoch))
             .Where(static overlay => overlay.Epoch is { Keys: > 0 })
             .Select(static overlay => (
                 overlay.Shard,

@@ -84,7 +84,7 @@ internal sealed class RollbackWatch(
         }
 
         _reason ??= host.Replicas
-            .Select(static hosted => hosted.View.Rollback?.ToString())
+            .Select(static hosted => hosted.Status.Rollback?.ToString())
             .FirstOrDefault(static reason => reason is not null) ?? Foreign();
         if (_reason is { } found)
         {
@@ -111,10 +111,10 @@ internal sealed class RollbackWatch(
     private void Request(HostedReplica hosted)
     {
         var group = hosted.Genesis.Group;
-        var now = (hosted.View.Term, hosted.View.CommitIndex);
+        var now = (hosted.Status.Term, hosted.Status.CommitIndex);
         if (!_requested.TryGetValue(group, out var before)
             || before != now
-            || hosted.View.Epoch is not null
+            || hosted.Status.Epoch is not null
             || _promises.GetValueOrDefault(group) is null)
         {
             _requested[group] = now;

@@ -108,5 +108,5 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         LoopInput.ForAct(route.Hosted!, static (replica, clock) => replica.TransferLeadership(default, clock)));
 
     private bool CanHandOver(ShardRoute route) =>
-        route.Local is { View.Role: Role.Leader } && route.Voters.Any(voter => voter != cluster.Self && transport.IsAlive(voter));
+        route.Local is { Status.Role: Role.Leader } && route.Voters.Any(voter => voter != cluster.Self && transport.IsAlive(voter));
 }

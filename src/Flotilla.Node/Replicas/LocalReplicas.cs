@@ -258,7 +258,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>There is news of whether a node's process runs. It matters to replicas that check for a rollback.</summary>
     public void NotePresence(NodeId node, Presence presence)
     {
-        foreach (var hosted in Host.Replicas.Where(static hosted => !hosted.View.IsChecked))
+        foreach (var hosted in Host.Replicas.Where(static hosted => !hosted.Status.IsChecked))
         {
             hosted.Loop.Inbox.Post(LoopInput.ForAct(hosted, (replica, clock) => replica.Raft.NotePresence(node, presence, clock.Now)));
         }
@@ -289,31 +289,31 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 
     void ILoopHost.RoleChanged(HostedReplica hosted)
     {
-        var view = hosted.View;
-        var key = new ShardKey(view.Shard, hosted.Genesis.Group.Value);
-        if (view.MembershipIsTaken || !view.Leader.IsNone || view.Epoch is not null)
+        var status = hosted.Status;
+        var key = new ShardKey(status.Shard, hosted.Genesis.Group.Value);
+        if (status.MembershipIsTaken || !status.Leader.IsNone || status.Epoch is not null)
         {
-            _gossip.NoteMembership(key, !view.MembershipIsTaken);
+            _gossip.NoteMembership(key, !status.MembershipIsTaken);
         }
 
-        if (view.MembershipIsTaken)
+        if (status.MembershipIsTaken)
         {
-            _log.MembershipIsTaken(view.Shard);
+            _log.MembershipIsTaken(status.Shard);
             return;
         }
 
         if (hosted.Output.Effects.OfType<Effect.RoleChanged>().FirstOrDefault() is { StepDown: var cause and not StepDownCause.None })
         {
-            _log.SteppedDown(view.Shard, cause == StepDownCause.DiskStalls ? "its disk does not answer" : "no majority answers it");
+            _log.SteppedDown(status.Shard, cause == StepDownCause.DiskStalls ? "its disk does not answer" : "no majority answers it");
         }
 
-        _log.RoleChanged(view.Shard, view.Role, view.Term.Value, view.Leader);
-        if (view.Role == Role.Leader)
+        _log.RoleChanged(status.Shard, status.Role, status.Term.Value, status.Leader);
+        if (status.Role == Role.Leader)
         {
             NodeMetrics.LeaderElections.Add(1);
         }
 
-        _cluster.LearnLeader(key, view.Term, view.Leader, source: _options.NodeId);
+        _cluster.LearnLeader(key, status.Term, status.Leader, source: _options.NodeId);
     }
 
     void ILoopHost.ShardChanged(AppliedShard shard)

@@ -45,7 +45,7 @@ internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWor
 
         var deleted = new DeletedReplica(hosted.Genesis.Shard, hosted.Genesis.Group, tombstone!.Value, IsErased: false);
         await RepeatAsync(() => Task.FromResult(host.Record.TryDelete(deleted)), stop);
-        log.RemovedReplicaIsDeleted(deleted.Shard, hosted.View.Bytes);
+        log.RemovedReplicaIsDeleted(deleted.Shard, hosted.Status.Bytes);
         await FinishAsync(deleted, hosted, stop);
     }
 

@@ -13,7 +13,7 @@ internal static class ClusterHealth
     private const string Good = "good";
 
     /// <summary>The number of further nodes that may fail before the shard accepts no writes; -1 if it accepts none now.</summary>
-    public static int SpareOf(ShardView shard, Func<NodeId, bool> isAlive)
+    public static int SpareOf(ShardStatus shard, Func<NodeId, bool> isAlive)
     {
         var living = shard.Voters.Count(isAlive);
         if (shard is { Mode: "async", IsOpen: true })
@@ -28,13 +28,13 @@ internal static class ClusterHealth
     }
 
     /// <summary>The sentence at the top of the console.</summary>
-    /// <param name="view">The cluster.</param>
+    /// <param name="status">The cluster.</param>
     /// <param name="problems">The problems that are listed below.</param>
-    public static HealthPart Of(ClusterView view, IReadOnlyList<StatusProblem> problems)
+    public static HealthPart Of(ClusterStatus status, IReadOnlyList<StatusProblem> problems)
     {
-        var alive = view.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
-        var down = ClusterProblems.Names(view.Nodes.Where(static node => !node.Alive).Select(static node => node.Node.ToString()));
-        var shards = view.Shards.Select(shard => (shard.Shard, shard.Voters, Spare: SpareOf(shard, alive.Contains))).ToArray();
+        var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
+        var down = ClusterProblems.Names(status.Nodes.Where(static node => !node.Alive).Select(static node => node.Node.ToString()));
+        var shards = status.Shards.Select(shard => (shard.Shard, shard.Voters, Spare: SpareOf(shard, alive.Contains))).ToArray();
         if (shards.Length == 0)
         {
             return new HealthPart(StatusProblem.Bad, "No shard is known yet: no node has answered.");
@@ -46,7 +46,7 @@ internal static class ClusterHealth
         var missing = weakest.SelectMany(static shard => shard.Voters).Where(voter => !alive.Contains(voter)).Distinct().Order()
             .Select(static voter => voter.ToString())
             .ToArray();
-        var async = view.Shards.Where(static shard => shard is { Mode: "async", IsOpen: true })
+        var async = status.Shards.Where(static shard => shard is { Mode: "async", IsOpen: true })
             .Select(static shard => shard.Shard)
             .ToArray();
         var nodes = spare == 1 ? "1 node" : $"{spare} nodes";
@@ -58,7 +58,7 @@ internal static class ClusterHealth
             // Others may take writes, if it is this process that is cut off.
             < 0 => (
                 StatusProblem.Bad,
-                $"{view.Node} takes no writes for {which}: "
+                $"{status.Node} takes no writes for {which}: "
                     + $"{ClusterProblems.Names(missing)} {(missing.Length == 1 ? "does" : "do")} not answer."),
             0 when down.Length > 0 => (StatusProblem.Warning, $"Works without {down}, but one more loss would stop writes in {which}."),
             0 => (StatusProblem.Warning, $"Works, but the loss of one node may stop writes in {which}: too few replicas."),

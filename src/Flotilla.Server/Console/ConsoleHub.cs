@@ -74,7 +74,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
                     Write(
                         output, "past",
                         JsonSerializer.SerializeToUtf8Bytes(
-                            ConsoleSections.Past(gateway.View, reported, Now), ConsoleJson.Default.PastSection));
+                            ConsoleSections.Past(gateway.Status, reported, Now), ConsoleJson.Default.PastSection));
                 }
 
                 if ((await output.FlushAsync(CancellationToken.None)).IsCompleted)
@@ -140,13 +140,13 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
 
     private void Make()
     {
-        var (view, reported, now) = (gateway.View, reports.All, Now);
+        var (status, reported, now) = (gateway.Status, reports.All, Now);
         Section[] sections =
         [
-            Of("cluster", ConsoleSections.Cluster(view, reported), ConsoleJson.Default.ClusterSection),
-            Of("ring", ConsoleSections.Ring(view), ConsoleJson.Default.RingSection),
+            Of("cluster", ConsoleSections.Cluster(status, reported), ConsoleJson.Default.ClusterSection),
+            Of("ring", ConsoleSections.Ring(status), ConsoleJson.Default.RingSection),
             Of("replicas", ConsoleSections.Replicas(reported), ConsoleJson.Default.IReadOnlyListReplicaPart),
-            Of("numbers", ConsoleSections.Numbers(view, reported, now), ConsoleJson.Default.NumbersSection),
+            Of("numbers", ConsoleSections.Numbers(status, reported, now), ConsoleJson.Default.NumbersSection),
             Of("timeline", ConsoleSections.Timeline(reported), ConsoleJson.Default.IReadOnlyListIncidentPart),
         ];
         lock (_gate)

@@ -54,7 +54,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
             case "/console/scale":
                 return _reports.Scale(exchange, target.Query.ToString());
             case "/console/modes":
-                return exchange.Send(200, ModeGuide.Of(served.Gateway.View), ConsoleJson.Default.IReadOnlyListModeChoice);
+                return exchange.Send(200, ModeGuide.Of(served.Gateway.Status), ConsoleJson.Default.IReadOnlyListModeChoice);
             case "/console/preview":
                 return Preview(exchange, target);
             case "/console/key":
@@ -104,10 +104,10 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
                 : "This node does not check who signs in, so the console allows changes only from this machine. Use the command line.";
         }
 
-        var view = served.Gateway.View;
+        var status = served.Gateway.Status;
         return new HelloSection(
-            view.Node.ToString(), view.IsRouter, view.ClusterId.ToString("x16"), Wire.Peers.Release.Own.Name, ShellLine.Program,
-            [.. Addresses(view)],
+            status.Node.ToString(), status.IsRouter, status.ClusterId.ToString("x16"), Wire.Peers.Release.Own.Name, ShellLine.Program,
+            [.. Addresses(status)],
             obstacle, user, options.Lab.Address, obstacle is null ? options.Lab.Key : null);
     }
 
@@ -119,17 +119,17 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
             out var named, out _) && named.IsLoopback
         && !exchange.Headers.ContainsKey("Forwarded") && !exchange.Headers.ContainsKey("X-Forwarded-For");
 
-    private IEnumerable<string> Addresses(ClusterView view)
+    private IEnumerable<string> Addresses(ClusterStatus status)
     {
         var own = options.Listen.ToString();
-        return view.Nodes.Select(static node => node.Http).OfType<string>().Where(http => http != own).Prepend(own);
+        return status.Nodes.Select(static node => node.Http).OfType<string>().Where(http => http != own).Prepend(own);
     }
 
     private string Policy()
     {
         // When this node dies, the page continues with another one. So it may connect to all nodes of the cluster, and to nothing else.
         var sources = new StringBuilder("connect-src 'self'");
-        foreach (var address in Addresses(served.Gateway.View))
+        foreach (var address in Addresses(served.Gateway.Status))
         {
             // The grammar of these policies has no IPv6 addresses. A star stands for any host, and only the port is checked then.
             sources.Append(options.Credentials is null ? " http://" : " https://")
@@ -147,17 +147,17 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
 
     private Task Preview(HttpExchange exchange, RequestTarget target)
     {
-        var (view, reported) = (served.Gateway.View, served.Reports?.All ?? []);
+        var (status, reported) = (served.Gateway.Status, served.Reports?.All ?? []);
         if (target.Query.StartsWith("remove=") && int.TryParse(
             target.Query["remove=".Length..], NumberStyles.None, CultureInfo.InvariantCulture, out var shard))
         {
-            return ShardPreview.OfRemoving(view, reported, new ShardId(shard)) is { } preview
+            return ShardPreview.OfRemoving(status, reported, new ShardId(shard)) is { } preview
                 ? exchange.Send(200, preview, ConsoleJson.Default.PreviewPart)
                 : exchange.Fail(Problems.BadRequest, $"Shard {shard} can't be removed: there is no such shard, or no other one.");
         }
 
         return target.Query.StartsWith("add=")
-            ? exchange.Send(200, ShardPreview.OfAdding(view, reported), ConsoleJson.Default.PreviewPart)
+            ? exchange.Send(200, ShardPreview.OfAdding(status, reported), ConsoleJson.Default.PreviewPart)
             : exchange.Fail(Problems.BadRequest, "Ask for /console/preview?add=1 or /console/preview?remove=SHARD.");
     }
 
@@ -174,7 +174,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
         }
 
         var slot = Slot.Of(key);
-        var owner = served.Gateway.View.Shards.FirstOrDefault(
+        var owner = served.Gateway.Status.Shards.FirstOrDefault(
             shard => shard.Ranges.Any(range => range.First <= slot.Value && slot.Value <= range.Last));
         return exchange.Send(200, new KeyLocation(
             Encoding.UTF8.GetString(key), Encoding.UTF8.GetString(Slot.Hashed(key)), slot.Value, owner?.Shard.Value, owner?.Leader.Value,

@@ -58,51 +58,51 @@ internal static class ConsoleSections
     ];
 
     /// <summary>Health, problems, nodes, shards and moves.</summary>
-    public static ClusterSection Cluster(ClusterView view, IReadOnlyList<ProcessReport> reports)
+    public static ClusterSection Cluster(ClusterStatus status, IReadOnlyList<ProcessReport> reports)
     {
-        var alive = view.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
+        var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
         var others = reports.Where(process =>
-            process.Name != view.Node && process.AgeMs < (alive.Contains(process.Name) ? WarningsLastMs : FreshMs)).ToArray();
+            process.Name != status.Node && process.AgeMs < (alive.Contains(process.Name) ? WarningsLastMs : FreshMs)).ToArray();
         var expiries = reports.Where(static process => process.Report.CertificateExpiresMs > 0)
             .ToLookup(static process => process.Name, static process => (long?)process.Report.CertificateExpiresMs);
         var problems = ClusterDocuments.Problems(
-            view,
+            status,
             others.SelectMany(static process => process.Report.Problems),
             others.SelectMany(static process => process.Report.Silent.Select(node => (process.Name.ToString(), node.ToString()))));
         return new ClusterSection(
-            ClusterHealth.Of(view, problems),
+            ClusterHealth.Of(status, problems),
             problems,
-            [.. view.Nodes.Select(node => new NodePart(
+            [.. status.Nodes.Select(node => new NodePart(
                 node.Node.ToString(), node.Http, node.Rpc.Length == 0 ? null : node.Rpc, node.Alive, node.Release?.Name,
-                view.Shards.Count(shard => shard.Leader == node.Node),
-                view.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node)),
-                view.Nodes.First(other => string.Equals(other.Zone, node.Zone, StringComparison.OrdinalIgnoreCase)).Zone,
+                status.Shards.Count(shard => shard.Leader == node.Node),
+                status.Shards.Count(shard => shard.Voters.Contains(node.Node) || shard.Learners.Contains(node.Node)),
+                status.Nodes.First(other => string.Equals(other.Zone, node.Zone, StringComparison.OrdinalIgnoreCase)).Zone,
                 expiries[node.Node].FirstOrDefault()))],
-            [.. view.Shards.Select(shard => new ShardPart(
+            [.. status.Shards.Select(shard => new ShardPart(
                 shard.Shard.Value, shard.State, shard.Mode, shard.IsOpen, shard.Leader.Value, shard.Term.Value,
                 Ids(shard.Voters), Ids(shard.Learners), Ids(shard.InSync),
                 shard.Ranges.Sum(static range => range.Last - range.First + 1), ClusterHealth.SpareOf(shard, alive.Contains))
             {
                 Transfers = shard.Transfers,
             })],
-            [.. view.Shards.SelectMany(static shard => (shard.Moves ?? []).Where(static move => !move.IsIncoming && move.Slots > 0)
+            [.. status.Shards.SelectMany(static shard => (shard.Moves ?? []).Where(static move => !move.IsIncoming && move.Slots > 0)
                 .Select(
                     move => new MovePart(
                         shard.Shard.Value, move.Other.Value, move.Stage, move.Slots, move.Records, move.RecordsTotal, move.BeganMs)))])
         {
-            Placement = view.Placement(),
-            HasQuotas = view.Quotas.All.Count > 0,
-            LastBackup = view.LastBackup is { } backup ? new BackupPart(backup.AtMs, backup.Bytes) : null,
+            Placement = status.Placement(),
+            HasQuotas = status.Quotas.All.Count > 0,
+            LastBackup = status.LastBackup is { } backup ? new BackupPart(backup.AtMs, backup.Bytes) : null,
         };
     }
 
     /// <summary>The owner of each slot.</summary>
-    public static RingSection Ring(ClusterView view) => new(
-        view.Shards.Select(static shard => shard.Ring).DefaultIfEmpty(Topology.Ring.Newest).Max(),
-        [.. view.Shards.Select(shard => new RingPart(
+    public static RingSection Ring(ClusterStatus status) => new(
+        status.Shards.Select(static shard => shard.Ring).DefaultIfEmpty(Topology.Ring.Newest).Max(),
+        [.. status.Shards.Select(shard => new RingPart(
             shard.Shard.Value,
             [.. shard.Ranges.SelectMany(static range => new[] { range.First, range.Last })],
-            view.Shards.Count <= MaxShardsWithTicks && shard is { State: "active", Ring: Topology.Ring.Newest }
+            status.Shards.Count <= MaxShardsWithTicks && shard is { State: "active", Ring: Topology.Ring.Newest }
                 ? Topology.Ring.VirtualNodesOf(shard.Shard)
                 : []))]);
 
@@ -117,19 +117,19 @@ internal static class ConsoleSections
             .OrderBy(static replica => replica.Shard).ThenBy(static replica => replica.Node, StringComparer.Ordinal)];
 
     /// <summary>The last second of each node, and of the cluster.</summary>
-    public static NumbersSection Numbers(ClusterView view, IReadOnlyList<ProcessReport> reports, long timeMs)
+    public static NumbersSection Numbers(ClusterStatus status, IReadOnlyList<ProcessReport> reports, long timeMs)
     {
         var fresh = reports.Where(static process => process.AgeMs < FreshMs).ToArray();
         return new NumbersSection(
             timeMs,
-            Total([.. fresh.Select(static process => process.Report.Latest)], new Holdings(view, fresh).Now),
+            Total([.. fresh.Select(static process => process.Report.Latest)], new Holdings(status, fresh).Now),
             fresh.Where(static process => !process.IsRouter)
                 .ToDictionary(
                     static process => process.Name.ToString(), static process => Of(process.Report.Latest), StringComparer.Ordinal));
     }
 
     /// <summary>The last hour.</summary>
-    public static PastSection Past(ClusterView view, IReadOnlyList<ProcessReport> reports, long timeMs)
+    public static PastSection Past(ClusterStatus status, IReadOnlyList<ProcessReport> reports, long timeMs)
     {
         var step = NodeSample.PastSeconds;
         var end = timeMs / 1000 / step * step;
@@ -140,7 +140,7 @@ internal static class ConsoleSections
         begin = Math.Max(begin, end - NodeReport.MemorySeconds);
         var count = (int)((end - begin) / step);
         var times = reports.ToDictionary(static process => process, process => ByTime(process.Report.Past, begin, count));
-        var holdings = new Holdings(view, reports);
+        var holdings = new Holdings(status, reports);
         var copiesOn = new Dictionary<string, double?>(StringComparer.Ordinal); // By the nodes that were there: few sets differ.
         var total = new SamplePart?[count];
         for (var i = 0; i < count; i++)

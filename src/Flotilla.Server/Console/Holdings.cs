@@ -10,13 +10,13 @@ namespace Flotilla.Server.Console;
 /// Counts the records of the cluster, each once, by the reports of the nodes that answer. The number is unknown, not smaller,
 /// while all replicas of a shard are silent.
 /// </summary>
-/// <param name="view">The cluster as this process knows it, which tells the shards.</param>
+/// <param name="status">The cluster as this process knows it, which tells the shards.</param>
 /// <param name="reports">The reports.</param>
-internal sealed class Holdings(ClusterView view, IReadOnlyList<ProcessReport> reports)
+internal sealed class Holdings(ClusterStatus status, IReadOnlyList<ProcessReport> reports)
 {
     // A shard without slots has no records.
     private readonly ShardId[] _shards =
-        [.. view.Shards.Where(static shard => shard.Ranges.Count > 0).Select(static shard => shard.Shard)];
+        [.. status.Shards.Where(static shard => shard.Ranges.Count > 0).Select(static shard => shard.Shard)];
 
     private readonly ILookup<ShardId, (NodeId Node, ReplicaSample Replica)> _replicas = reports
         .SelectMany(static process => process.Report.Replicas.Select(replica => (process.Name, replica)))

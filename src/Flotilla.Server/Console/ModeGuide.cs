@@ -8,11 +8,11 @@ namespace Flotilla.Server.Console;
 internal static class ModeGuide
 {
     /// <summary>All modes, the default first.</summary>
-    public static IReadOnlyList<ModeChoice> Of(ClusterView view)
+    public static IReadOnlyList<ModeChoice> Of(ClusterStatus status)
     {
         // Shards may differ, so the smallest one decides how many failures are survived.
-        var voters = view.Shards.Select(static shard => shard.Voters.Count).DefaultIfEmpty(0).Min();
-        var config = ClusterDocuments.Config(view);
+        var voters = status.Shards.Select(static shard => shard.Voters.Count).DefaultIfEmpty(0).Min();
+        var config = ClusterDocuments.Config(status);
         var minority = Math.Max(0, (voters - 1) / 2);
         var survived = minority == 0
             ? "Writes stop when a node fails: there are too few replicas."
@@ -42,7 +42,7 @@ internal static class ModeGuide
 
         ModeChoice Choice(string mode, string cap, string promise, string risk, string expect) =>
             new(
-                mode, cap, promise, risk, expect, ModeOutlook.Of(config, mode), view.Shards.Any(shard => shard.Mode == mode),
+                mode, cap, promise, risk, expect, ModeOutlook.Of(config, mode), status.Shards.Any(shard => shard.Mode == mode),
                 ShellLine.Flotilla($"mode {mode}"));
     }
 }

@@ -30,17 +30,17 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
             await Machine.Current.Delay(PollIntervalMs);
         }
 
-        var (view, all, now) = (gateway.View, reported.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
+        var (status, all, now) = (gateway.Status, reported.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
         exchange.ResponseHeaders.CacheControl = "no-store";
         var report = new ReportSection(
             now,
-            ConsoleSections.Cluster(view, all),
-            view.HighestShard.Value + 1,
-            view.Shards.Any(static shard => shard.IsPaused),
-            ConsoleSections.Ring(view),
+            ConsoleSections.Cluster(status, all),
+            status.HighestShard.Value + 1,
+            status.Shards.Any(static shard => shard.IsPaused),
+            ConsoleSections.Ring(status),
             ConsoleSections.Replicas(all),
-            ConsoleSections.Numbers(view, all, now),
-            ConsoleSections.Past(view, all, now),
+            ConsoleSections.Numbers(status, all, now),
+            ConsoleSections.Past(status, all, now),
             ConsoleSections.Timeline(all));
         await exchange.Send(200, report, ConsoleJson.Default.ReportSection);
     }
@@ -69,6 +69,6 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
     }
 
     private bool HaveAnswered(IReadOnlyList<ProcessReport> all, double sinceMs) =>
-        gateway.View.Nodes.Where(static node => node.Alive)
+        gateway.Status.Nodes.Where(static node => node.Alive)
             .All(node => all.Any(process => process.Name == node.Node && process.AgeMs <= sinceMs));
 }

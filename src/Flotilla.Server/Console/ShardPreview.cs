@@ -11,28 +11,28 @@ namespace Flotilla.Server.Console;
 internal static class ShardPreview
 {
     /// <summary>The slots and records that a new shard would get.</summary>
-    public static PreviewPart OfAdding(ClusterView view, IReadOnlyList<ProcessReport> reports)
+    public static PreviewPart OfAdding(ClusterStatus status, IReadOnlyList<ProcessReport> reports)
     {
         // Numbers are never reused, even if their shard was removed.
-        var next = new ShardId(view.Shards.Select(static shard => shard.Shard.Value).Append(view.HighestShard.Value).Max() + 1);
-        return Of(view, reports, new RingEdit.Add(next), next, $"Shard {next} would take", ShellLine.Flotilla($"add-shard {next}"));
+        var next = new ShardId(status.Shards.Select(static shard => shard.Shard.Value).Append(status.HighestShard.Value).Max() + 1);
+        return Of(status, reports, new RingEdit.Add(next), next, $"Shard {next} would take", ShellLine.Flotilla($"add-shard {next}"));
     }
 
     /// <summary>The shards that would get the slots of a removed shard; null if there is no such shard, or no other one.</summary>
-    public static PreviewPart? OfRemoving(ClusterView view, IReadOnlyList<ProcessReport> reports, ShardId shard) =>
-        view.Shards.Any(known => known.Shard == shard) && view.Shards.Count(static known => known.State == "active") > 1
+    public static PreviewPart? OfRemoving(ClusterStatus status, IReadOnlyList<ProcessReport> reports, ShardId shard) =>
+        status.Shards.Any(known => known.Shard == shard) && status.Shards.Count(static known => known.State == "active") > 1
             ? Of(
-                view, reports, new RingEdit.Remove(shard), shard, $"Shard {shard} would give away",
+                status, reports, new RingEdit.Remove(shard), shard, $"Shard {shard} would give away",
                 ShellLine.Flotilla($"remove-shard {shard}"))
             : null;
 
     private static PreviewPart Of(
-        ClusterView view, IReadOnlyList<ProcessReport> reports, RingEdit edit, ShardId subject, string begin, string command)
+        ClusterStatus status, IReadOnlyList<ProcessReport> reports, RingEdit edit, ShardId subject, string begin, string command)
     {
-        var shares = view.Shards.Select(shard => ShareOf(shard, reports)).ToArray();
-        var flows = RingPreview.Of(shares, view.Shards.Select(static shard => shard.Ring).DefaultIfEmpty(Ring.Newest).Max(), edit);
+        var shares = status.Shards.Select(shard => ShareOf(shard, reports)).ToArray();
+        var flows = RingPreview.Of(shares, status.Shards.Select(static shard => shard.Ring).DefaultIfEmpty(Ring.Newest).Max(), edit);
         var moving = flows.Aggregate(default(Flow), static (sum, flow) => sum + flow.Out);
-        var tightest = TightestOf(view, reports, flows);
+        var tightest = TightestOf(status, reports, flows);
         var amount = string.Create(
             CultureInfo.InvariantCulture,
             $"{begin} {moving.Slots:N0} slots with about {moving.Records:N0} records ({Size(moving.Bytes)}).");
@@ -47,7 +47,7 @@ internal static class ShardPreview
             command);
     }
 
-    private static RingShare ShareOf(ShardView shard, IReadOnlyList<ProcessReport> reports)
+    private static RingShare ShareOf(ShardStatus shard, IReadOnlyList<ProcessReport> reports)
     {
         var replicas = reports.SelectMany(static process => process.Report.Replicas)
             .Where(replica => replica.Shard == shard.Shard && !replica.IsRemoved)
@@ -64,7 +64,7 @@ internal static class ShardPreview
     /// <summary>
     /// The node that would run out of room; null if none would. The nodes of a new shard are not known yet, so it must fit on any node.
     /// </summary>
-    private static string? TightestOf(ClusterView view, IReadOnlyList<ProcessReport> reports, IReadOnlyList<ShardFlow> flows)
+    private static string? TightestOf(ClusterStatus status, IReadOnlyList<ProcessReport> reports, IReadOnlyList<ShardFlow> flows)
     {
         foreach (var process in reports.Where(static process => !process.IsRouter && process.Report.Latest.MemoryBudget > 0))
         {
@@ -72,7 +72,8 @@ internal static class ShardPreview
             var space = latest.UsableSpace > 0 ? latest.UsableSpace : (latest.MemoryBudget * 95 / 100) - latest.MemoryUsed;
             var comes = flows.Where(
                 flow =>
-                    view.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known || known.Voters.Contains(process.Name))
+                    status.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known
+                        || known.Voters.Contains(process.Name))
                 .Sum(static flow => flow.In.Bytes);
             if (comes > space)
             {

@@ -20,18 +20,18 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
         using var timer = new PeriodicTimer(PollInterval, time);
         MonitorEvent? sent = null;
         var sentAt = 0L;
-        ClusterView? seen = null;
+        ClusterStatus? seen = null;
         do
         {
-            var view = gateway.View;
+            var status = gateway.Status;
             var due = sent is null || time.GetElapsedTime(sentAt) >= interval;
-            if (!due && ReferenceEquals(view, seen))
+            if (!due && ReferenceEquals(status, seen))
             {
                 continue;
             }
 
-            seen = view;
-            var next = ToProto(view);
+            seen = status;
+            var next = ToProto(status);
             if (due || !Shape(next).Equals(sent))
             {
                 await writer.WriteAsync(next);
@@ -43,16 +43,16 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
     }
 
     /// <summary>Converts the view to an event.</summary>
-    internal static MonitorEvent ToProto(ClusterView view)
+    internal static MonitorEvent ToProto(ClusterStatus status)
     {
         var proto = new MonitorEvent
         {
-            Node = view.Node.ToString(),
-            Router = view.IsRouter,
-            ClusterId = view.ClusterId.ToString("x16"),
-            AgeMs = (ulong)Math.Max(0, view.AgeMs),
+            Node = status.Node.ToString(),
+            Router = status.IsRouter,
+            ClusterId = status.ClusterId.ToString("x16"),
+            AgeMs = (ulong)Math.Max(0, status.AgeMs),
         };
-        foreach (var node in view.Nodes)
+        foreach (var node in status.Nodes)
         {
             proto.Nodes.Add(
                 new Contracts.Protos.Node
@@ -65,7 +65,7 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
                 });
         }
 
-        foreach (var shard in view.Shards)
+        foreach (var shard in status.Shards)
         {
             var part = new Shard
             {
@@ -92,7 +92,7 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
             proto.Shards.Add(part);
         }
 
-        foreach (var replica in view.Local)
+        foreach (var replica in status.Local)
         {
             proto.Replicas.Add(new Contracts.Protos.Replica
             {

@@ -40,20 +40,20 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
             return exchange.Fail(Problems.BadRequest, "\"shard\" must be the number of a shard: /config lists them.");
         }
 
-        var view = query.Has(Parameters.View) ? query.View.ToString() : null;
-        if (view is not (null or "none") && BackupViewRoute.Parse(view) is null)
+        var snapshotId = query.Has(Parameters.View) ? query.View.ToString() : null;
+        if (snapshotId is not (null or "none") && BackupSnapshotRoute.Parse(snapshotId) is null)
         {
-            return exchange.Fail(Problems.BadRequest, BackupViewRoute.BadName);
+            return exchange.Fail(Problems.BadRequest, BackupSnapshotRoute.BadName);
         }
 
-        var salt = BackupViewRoute.Parse(query.Salt);
+        var salt = BackupSnapshotRoute.Parse(query.Salt);
         if (query.Has(Parameters.Salt) && salt is null)
         {
             return exchange.Fail(Problems.BadRequest, "\"salt\" must be 16 hexadecimal digits.");
         }
 
         exchange.Act = $"shard {number}";
-        var request = new Request(new ShardId(number), query.Node.ToString(), view, salt);
+        var request = new Request(new ShardId(number), query.Node.ToString(), snapshotId, salt);
         return exchange.Verb == Verbs.Get ? Answer(exchange, request) : AnswerValues(exchange, request);
     }
 
@@ -88,13 +88,13 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
     /// <summary>A router has no replicas, but it can name a node that has one.</summary>
     private Task Elsewhere(HttpExchange exchange, ShardId shard)
     {
-        var view = gateway.View;
-        if (view.Shards.FirstOrDefault(s => s.Shard == shard) is not { } known)
+        var status = gateway.Status;
+        if (status.Shards.FirstOrDefault(s => s.Shard == shard) is not { } known)
         {
             return exchange.Fail(Problems.BadRequest, $"There is no shard {shard} that this process knows of.");
         }
 
-        var leader = view.Nodes.FirstOrDefault(n => n.Node == known.Leader);
+        var leader = status.Nodes.FirstOrDefault(n => n.Node == known.Leader);
         return exchange.Fail(
             Problems.NotLeader,
             Problems.Document(
@@ -105,7 +105,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
 
     private async Task Stream(HttpExchange exchange, IBackups from, Request request)
     {
-        var (shard, _, view, salt) = request;
+        var (shard, _, snapshotId, salt) = request;
         if (Interlocked.Increment(ref _underWay) > MaxAtOnce)
         {
             Interlocked.Decrement(ref _underWay);
@@ -116,9 +116,9 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
 
         try
         {
-            var answer = BackupViewRoute.Parse(view) is { } id
+            var answer = BackupSnapshotRoute.Parse(snapshotId) is { } id
                 ? from.Open(shard, id)
-                : await from.TakeAsync(shard, awaitsTransactions: view is null);
+                : await from.TakeAsync(shard, awaitsTransactions: snapshotId is null);
             using var disk = answer.View;
             if (answer.Image is null)
             {
@@ -130,9 +130,9 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
                 return;
             }
 
-            if (view is null && gateway.View.Local.Any(replica => replica.Shard == shard && replica.Transactions is not null))
+            if (snapshotId is null && gateway.Status.Local.Any(replica => replica.Shard == shard && replica.Transactions is not null))
             {
-                LogWithoutView(logger, shard);
+                LogWithoutSnapshot(logger, shard);
             }
 
             using var writer = new BackupAnswerWriter(exchange, await exchange.Begin(200, ContentType), from, answer.Image);
@@ -160,7 +160,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         1043, LogLevel.Warning,
         "Shard {Shard} takes part in transactions, and is backed up without a view, as by flotilla backup before 1.8.0. "
         + "That backup may hold half a transaction: use the command of this release.")]
-    private static partial void LogWithoutView(ILogger logger, ShardId shard);
+    private static partial void LogWithoutSnapshot(ILogger logger, ShardId shard);
 
     [LoggerMessage(
         1013, LogLevel.Error,
@@ -168,12 +168,13 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         + "Unless the disk is the cause, please report it with this line.")]
     private static partial void LogBroken(ILogger logger, Exception exception, ShardId shard);
 
-    private sealed record Request(ShardId Shard, string Node, string? View, ulong? Salt)
+    private sealed record Request(ShardId Shard, string Node, string? SnapshotId, ulong? Salt)
     {
         /// <summary>The <see cref="ValueRequest"/> of a POST.</summary>
         public byte[]? Keys { get; init; }
 
         /// <summary>The path and query for the node that answers.</summary>
-        public string Target => $"/backup?shard={Shard}{(View is null ? "" : $"&view={View}")}{(Salt is null ? "" : $"&salt={Salt:x16}")}";
+        public string Target =>
+            $"/backup?shard={Shard}{(SnapshotId is null ? "" : $"&view={SnapshotId}")}{(Salt is null ? "" : $"&salt={Salt:x16}")}";
     }
 }

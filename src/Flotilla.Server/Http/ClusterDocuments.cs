@@ -11,50 +11,51 @@ namespace Flotilla.Server.Http;
 internal static class ClusterDocuments
 {
     /// <summary>Answer to <c>/status</c>.</summary>
-    /// <param name="view">The cluster as this process knows it.</param>
+    /// <param name="current">The cluster as this process knows it.</param>
     /// <param name="others">What other processes say about themselves; null if they were not asked.</param>
     /// <param name="unheard">Who does not hear whom, as other processes say; null if they were not asked.</param>
     public static StatusDocument Status(
-        ClusterView view, IEnumerable<StatusProblem>? others = null, IEnumerable<(string Node, string Silent)>? unheard = null)
+        ClusterStatus current, IEnumerable<StatusProblem>? others = null, IEnumerable<(string Node, string Silent)>? unheard = null)
     {
         var status = new StatusDocument(
-            view.Node.ToString(), view.IsRouter, view.ClusterId.ToString("x16"), Nodes(view), Shards(view), view.AgeMs, Warnings(view))
+            current.Node.ToString(), current.IsRouter, current.ClusterId.ToString("x16"), Nodes(current), Shards(current), current.AgeMs,
+            Warnings(current))
         {
-            Replicas = view.Replicas,
-            LastBackup = view.LastBackup,
-            Placement = view.Placement(),
-            Quotas = view.Quotas.All.Count > 0 ? view.Quotas.All.Count : null,
-            Memory = Memory(view),
-            Upgrade = view.Upgrade is { IsFinished: false } upgrade
+            Replicas = current.Replicas,
+            LastBackup = current.LastBackup,
+            Placement = current.Placement(),
+            Quotas = current.Quotas.All.Count > 0 ? current.Quotas.All.Count : null,
+            Memory = Memory(current),
+            Upgrade = current.Upgrade is { IsFinished: false } upgrade
                 ? new UpgradeDocument(upgrade.Level, upgrade.Newest, upgrade.InTheWay)
                 : null,
         };
-        var problems = ClusterProblems.Of(status, Map(view.Local, Replica), [.. view.Problems ?? [], .. others ?? []], unheard ?? []);
+        var problems = ClusterProblems.Of(status, Map(current.Local, Replica), [.. current.Problems ?? [], .. others ?? []], unheard ?? []);
         return status with { Problems = problems.Count > 0 ? problems : null };
     }
 
     /// <summary>The problems of this process and, as far as it knows, of the cluster.</summary>
     /// <inheritdoc cref="Status"/>
     public static IReadOnlyList<StatusProblem> Problems(
-        ClusterView view, IEnumerable<StatusProblem>? others = null, IEnumerable<(string Node, string Silent)>? unheard = null) =>
-        Status(view, others, unheard).Problems ?? [];
+        ClusterStatus status, IEnumerable<StatusProblem>? others = null, IEnumerable<(string Node, string Silent)>? unheard = null) =>
+        Status(status, others, unheard).Problems ?? [];
 
     /// <summary>Answer to <c>/config</c>.</summary>
-    public static ConfigDocument Config(ClusterView view) => new(Nodes(view), Shards(view));
+    public static ConfigDocument Config(ClusterStatus status) => new(Nodes(status), Shards(status));
 
     /// <summary>Answer to <c>/raft/status</c>.</summary>
-    public static RaftStatusDocument RaftStatus(ClusterView view) =>
-        new(view.Node.ToString(), Map(view.Local, Replica), Warnings(view))
+    public static RaftStatusDocument RaftStatus(ClusterStatus status) =>
+        new(status.Node.ToString(), Map(status.Local, Replica), Warnings(status))
         {
-            Silent = view.Silent.Any() ? [.. view.Silent.Select(static node => node.ToString())] : null,
-            Stalled = view.StalledBecause is null ? null : true,
-            DiskFull = view.Local.Any(static replica => replica.IsDiskFull) ? true : null,
-            Memory = Memory(view),
-            Problems = view.Problems is { Count: > 0 } problems ? problems : null,
+            Silent = status.Silent.Any() ? [.. status.Silent.Select(static node => node.ToString())] : null,
+            Stalled = status.StalledBecause is null ? null : true,
+            DiskFull = status.Local.Any(static replica => replica.IsDiskFull) ? true : null,
+            Memory = Memory(status),
+            Problems = status.Problems is { Count: > 0 } problems ? problems : null,
         };
 
     /// <summary>The role as shown to clients. A node that asks for pre-votes is shown as a candidate.</summary>
-    public static string RoleName(ReplicaView replica) => RoleName(replica.Role, replica.Standing == Standing.Removed);
+    public static string RoleName(ReplicaStatus replica) => RoleName(replica.Role, replica.Standing == Standing.Removed);
 
     /// <summary>The role as shown to clients.</summary>
     public static string RoleName(Role role, bool isRemoved) => role switch
@@ -70,18 +71,18 @@ internal static class ClusterDocuments
     public static DatabaseDocument[] Databases(IReadOnlyList<DatabaseSize> databases) =>
         Map(databases, static one => new DatabaseDocument(one.Name, one.Count.Keys, one.Count.Bytes));
 
-    private static MemoryDocument? Memory(ClusterView view) =>
-        view.Memory is not { } memory ? null : new MemoryDocument(memory.Used, memory.Budget)
+    private static MemoryDocument? Memory(ClusterStatus status) =>
+        status.Memory is not { } memory ? null : new MemoryDocument(memory.Used, memory.Budget)
         {
             Storage = new(memory.OnDisk, memory.UsableSpace, memory.Cache, memory.Unwritten, memory.Lookups.Hits, memory.Lookups.Misses),
         };
 
     // Earlier releases of `flotilla status` read these, and find the problems of the cluster by themselves.
-    private static IReadOnlyList<string>? Warnings(ClusterView view) =>
-        view.Problems is { Count: > 0 } problems ? Map(problems, static problem => problem.ToString()) : null;
+    private static IReadOnlyList<string>? Warnings(ClusterStatus status) =>
+        status.Problems is { Count: > 0 } problems ? Map(problems, static problem => problem.ToString()) : null;
 
-    private static NodeDocument[] Nodes(ClusterView view) =>
-        Map(view.Nodes, node => new NodeDocument(node.Node.ToString(), node.Http, node.Rpc, node.Resp, node.Alive)
+    private static NodeDocument[] Nodes(ClusterStatus status) =>
+        Map(status.Nodes, node => new NodeDocument(node.Node.ToString(), node.Http, node.Rpc, node.Resp, node.Alive)
         {
             RespCluster = node.RespCluster,
             RespSentinel = node.RespSentinel,
@@ -91,7 +92,7 @@ internal static class ClusterDocuments
             FormatLevels = node.Release is { } release ? [release.Oldest, release.Newest] : null,
         });
 
-    private static ShardDocument[] Shards(ClusterView view) => Map(view.Shards, shard => new ShardDocument(
+    private static ShardDocument[] Shards(ClusterStatus status) => Map(status.Shards, shard => new ShardDocument(
         shard.Shard.Value,
         shard.State,
         shard.Mode,
@@ -112,7 +113,7 @@ internal static class ClusterDocuments
         Transfers = shard.Transfers.Count > 0 ? shard.Transfers : null,
     });
 
-    private static MoveDocument Move(MoveView move) => new(
+    private static MoveDocument Move(MoveSummary move) => new(
         move.Other.Value,
         move.IsIncoming ? "in" : "out",
         move.Stage,
@@ -124,7 +125,7 @@ internal static class ClusterDocuments
 
     private static long? Known(long number) => number == 0 ? null : number;
 
-    private static ReplicaDocument Replica(ReplicaView replica) => new(
+    private static ReplicaDocument Replica(ReplicaStatus replica) => new(
         replica.Shard.Value,
         RoleName(replica),
         replica.Term.Value,
@@ -146,7 +147,7 @@ internal static class ClusterDocuments
     };
 
     // After sealing, the switch waits for no more replicas. A missing one was not read.
-    private static EpochDocument Epoch(EpochView epoch) => new(
+    private static EpochDocument Epoch(EpochStatus epoch) => new(
         epoch.Epoch.Value, epoch.Phase.ToString().ToLowerInvariant(), epoch.Keys, epoch.Bytes,
         epoch is { Phase: EpochPhase.Sealing, Missing.Count: > 0 } ? Ids(epoch.Missing) : null);
 

@@ -171,9 +171,9 @@ public sealed class HttpServer : IAsyncDisposable
     /// <summary>The addresses of this cluster's pages, as far as this process knows them.</summary>
     private IEnumerable<HostPort> KnownAddresses()
     {
-        if (_served?.Gateway.View is { } view)
+        if (_served?.Gateway.Status is { } status)
         {
-            foreach (var text in view.Nodes.Select(static node => node.Http).Concat(view.Routers))
+            foreach (var text in status.Nodes.Select(static node => node.Http).Concat(status.Routers))
             {
                 if (HostPort.TryParse(text, out var address, out _))
                 {

@@ -19,7 +19,7 @@ internal static class LastBackupRoute
     public static async Task AnswerAsync(HttpExchange exchange, string query, UserChanges keeper)
     {
         var (fields, problem) = await FormFields.ReadAsync(exchange, query);
-        if (Array.Find(HexFields, name => fields[name] is { } text && BackupViewRoute.Parse(text) is null) is { } wrong)
+        if (Array.Find(HexFields, name => fields[name] is { } text && BackupSnapshotRoute.Parse(text) is null) is { } wrong)
         {
             problem ??= $"\"{wrong}\" must be 16 hexadecimal digits.";
         }

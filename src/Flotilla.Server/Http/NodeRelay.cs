@@ -28,7 +28,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     private readonly HttpClient _nodes = Machine.Current.HttpClient(TimeSpan.FromSeconds(1), credentials);
 
     /// <summary>The value of <see cref="ClusterHeader"/> for a process.</summary>
-    public static string ClusterOf(ClusterView view) => view.ClusterId.ToString("x16", CultureInfo.InvariantCulture);
+    public static string ClusterOf(ClusterStatus status) => status.ClusterId.ToString("x16", CultureInfo.InvariantCulture);
 
     /// <summary>
     /// Forwards the request if the query names another node, and refuses one from another cluster. False if this process must answer.
@@ -41,7 +41,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     public bool Passes(HttpExchange exchange, ReadOnlySpan<char> node, string target, out Task answered, byte[]? content = null)
     {
         answered = Task.CompletedTask;
-        if (exchange.Headers[ClusterHeader] is [{ } requester] && ClusterOf(gateway.View) is var own && requester != own)
+        if (exchange.Headers[ClusterHeader] is [{ } requester] && ClusterOf(gateway.Status) is var own && requester != own)
         {
             answered = exchange.Fail(Problems.OtherCluster, $"The process at this address belongs to another cluster, {own}.");
             return true;
@@ -53,13 +53,13 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
         }
 
         var name = Uri.UnescapeDataString(node);
-        var view = gateway.View;
-        if (name == view.Node.ToString() && !view.IsRouter)
+        var current = gateway.Status;
+        if (name == current.Node.ToString() && !current.IsRouter)
         {
             return false;
         }
 
-        var known = view.Nodes.FirstOrDefault(one => one.Node.ToString() == name);
+        var known = current.Nodes.FirstOrDefault(one => one.Node.ToString() == name);
         answered = known is null ? exchange.Fail(Problems.BadRequest, $"There is no node {name} in this cluster: /status lists them.")
             : known.Http is null ? exchange.Fail(Problems.ReplicaUnavailable, $"Where node {name} serves HTTP is not known here.")
             : PassOnAsync(exchange, name, new Uri($"http://{known.Http}{target}"), content);
@@ -75,7 +75,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     private async Task PassOnAsync(HttpExchange exchange, string node, Uri target, byte[]? content)
     {
         using var request = new HttpRequestMessage(content is null ? HttpMethod.Get : HttpMethod.Post, target);
-        request.Headers.Add(ClusterHeader, ClusterOf(gateway.View));
+        request.Headers.Add(ClusterHeader, ClusterOf(gateway.Status));
         request.Content = content is null ? null : new ByteArrayContent(content);
         using var timeout = new TimeLimit(WaitTimeout, Machine.Current, exchange.Gone);
         try

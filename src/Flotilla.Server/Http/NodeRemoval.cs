@@ -25,7 +25,7 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
         }
 
         var removal = await changes.RemoveNodeAsync(node, ShardChoice.All, timeout, atOnce: true);
-        if (removal.Code != ChangeCode.Done && IsNeeded(gateway.View, node))
+        if (removal.Code != ChangeCode.Done && IsNeeded(gateway.Status, node))
         {
             return removal.Code == ChangeCode.UnderWay ? removal : removal with
             {
@@ -51,10 +51,10 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
     }
 
     /// <summary>Whether a shard has a majority only with this node.</summary>
-    private static bool IsNeeded(ClusterView view, NodeId node)
+    private static bool IsNeeded(ClusterStatus status, NodeId node)
     {
-        var alive = view.Nodes.Where(static one => one.Alive).Select(static one => one.Node).ToHashSet();
+        var alive = status.Nodes.Where(static one => one.Alive).Select(static one => one.Node).ToHashSet();
         return alive.Remove(node)
-            && view.Shards.Any(shard => shard.Voters.Contains(node) && shard.Voters.Count(alive.Contains) * 2 <= shard.Voters.Count);
+            && status.Shards.Any(shard => shard.Voters.Contains(node) && shard.Voters.Count(alive.Contains) * 2 <= shard.Voters.Count);
     }
 }

@@ -27,7 +27,7 @@ internal sealed class OkToStopRoute(IGateway gateway, Credentials? credentials)
             return exchange.Fail(Problems.BadRequest, "Name the node that would stop: ?node=n1, or several with commas.");
         }
 
-        var config = ClusterDocuments.Config(gateway.View);
+        var config = ClusterDocuments.Config(gateway.Status);
         if (!StopCheck.KnowsAllShards(config))
         {
             return exchange.Fail(Problems.NoQuorum, "This process has not learned yet which shards there are.");

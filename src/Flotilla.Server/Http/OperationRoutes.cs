@@ -31,9 +31,9 @@ internal sealed class OperationRoutes(
             case Route.OpenApi:
                 return exchange.Send(200, "application/json", OpenApi);
             case Route.Status:
-                return Fresh(exchange).Send(200, ClusterDocuments.Status(gateway.View), DocumentsJson.Default.StatusDocument);
+                return Fresh(exchange).Send(200, ClusterDocuments.Status(gateway.Status), DocumentsJson.Default.StatusDocument);
             case Route.Config:
-                var config = ClusterDocuments.Config(gateway.View) with { WritablePrefixes = WritablePrefixesOf(exchange) };
+                var config = ClusterDocuments.Config(gateway.Status) with { WritablePrefixes = WritablePrefixesOf(exchange) };
                 return Fresh(exchange).Send(200, config, DocumentsJson.Default.ConfigDocument);
             case Route.RaftStatus:
                 return Replicas(Fresh(exchange), target);
@@ -79,7 +79,7 @@ internal sealed class OperationRoutes(
             : null;
 
     private RaftStatusDocument RaftStatus() =>
-        ClusterDocuments.RaftStatus(gateway.View) with { MaxKeyBytes = options.MaxKeyBytes, MaxValueBytes = options.MaxValueBytes };
+        ClusterDocuments.RaftStatus(gateway.Status) with { MaxKeyBytes = options.MaxKeyBytes, MaxValueBytes = options.MaxValueBytes };
 
     private Task Replicas(HttpExchange exchange, RequestTarget target) =>
         !QueryParameters.TryParse(target.Query, Parameters.Node, strict: false, out var query, out var problem)
@@ -90,10 +90,10 @@ internal sealed class OperationRoutes(
     private Task Ready(HttpExchange exchange, bool verbose)
     {
         // Without `verbose`, list the checks only if one has failed or this process has a problem, not for others of the cluster.
-        var view = gateway.View;
-        var problems = verbose ? ClusterDocuments.Problems(view) : view.Problems ?? [];
+        var status = gateway.Status;
+        var problems = verbose ? ClusterDocuments.Problems(status) : status.Problems ?? [];
         var ready = Readiness.Check(
-            view, problems, stopping.IsCancellationRequested, _wasReady, out var report);
+            status, problems, stopping.IsCancellationRequested, _wasReady, out var report);
         _wasReady |= ready;
         var isPlain = ready && !verbose && !report.Contains("[!]", StringComparison.Ordinal);
         return exchange.Send(ready ? 200 : 503, Text, isPlain ? "ok\n"u8 : Encoding.UTF8.GetBytes(report));

@@ -21,32 +21,32 @@ namespace Flotilla.Server.Http;
 /// </remarks>
 internal static class Readiness
 {
-    private static int SlotsOf(ClusterView view) =>
-        view.Shards.Sum(static shard => shard.Ranges.Sum(static range => range.Last - range.First + 1));
+    private static int SlotsOf(ClusterStatus status) =>
+        status.Shards.Sum(static shard => shard.Ranges.Sum(static range => range.Last - range.First + 1));
 
-    private static bool IsCutOff(ClusterView view, ReplicaView[] members)
+    private static bool IsCutOff(ClusterStatus status, ReplicaStatus[] members)
     {
-        var others = view.Nodes.Where(node => node.Node != view.Node).ToArray();
+        var others = status.Nodes.Where(node => node.Node != status.Node).ToArray();
         var leaders = members.Length > 0
             ? members.Select(static replica => replica.Leader)
-            : view.Shards.Select(static shard => shard.Leader);
+            : status.Shards.Select(static shard => shard.Leader);
         var isMinority = 2 * (others.Count(static node => node.Alive) + 1) <= others.Length + 1;
         return others.Length > 0 && isMinority && leaders.All(static leader => leader.IsNone);
     }
 
     /// <summary>Returns why a shard's majority can't rely on this node yet; null if it can, or if the node does not vote there.</summary>
-    private static string? NotCaughtUp(ClusterView view, ShardView shard)
+    private static string? NotCaughtUp(ClusterStatus status, ShardStatus shard)
     {
-        if (view.Local.FirstOrDefault(local => local.Shard == shard.Shard) is not { } replica)
+        if (status.Local.FirstOrDefault(local => local.Shard == shard.Shard) is not { } replica)
         {
-            return view.MissingReplicas.Contains(shard.Shard)
+            return status.MissingReplicas.Contains(shard.Shard)
                 ? "this node is a voter of the shard, but has no replica of it. If the node has lost its disk, remove it and add it again: "
-                    + ShellLine.Of("flotilla remove-node", view.Node.Value)
+                    + ShellLine.Of("flotilla remove-node", status.Node.Value)
                 : null;
         }
 
         // A replica that is behind may not know its own role yet, so the shard's newest known members count too.
-        var votes = shard.Voters.Contains(view.Node) || (replica.Standing == Standing.Voter && !shard.Learners.Contains(view.Node));
+        var votes = shard.Voters.Contains(status.Node) || (replica.Standing == Standing.Voter && !shard.Learners.Contains(status.Node));
         if (!votes || !replica.IsCatchingUp || !replica.Admitted || replica.Standing == Standing.Removed)
         {
             return null;
@@ -57,7 +57,7 @@ internal static class Readiness
             : "the replica waits for the first committed entry of a leader";
     }
 
-    private static string NotAdmitted(ReplicaView replica, ClusterView view)
+    private static string NotAdmitted(ReplicaStatus replica, ClusterStatus status)
     {
         if (replica.IsRolledBack)
         {
@@ -68,7 +68,7 @@ internal static class Readiness
         if (replica.MembershipIsTaken)
         {
             return "seat taken: the shard knows this node with another one, so this replica is not used. "
-                + $"Restore the old directory, or remove the node: {ShellLine.Of("flotilla remove-node", view.Node.Value)}. "
+                + $"Restore the old directory, or remove the node: {ShellLine.Of("flotilla remove-node", status.Node.Value)}. "
                 + "If the shard does not add it again by itself, use flotilla add-node. "
                 + "If the shard was recovered without this node, start it with an empty data directory and --join";
         }
@@ -78,7 +78,7 @@ internal static class Readiness
             : "this replica may not vote yet";
 
         // Nodes that joined can't tell a cluster that has not begun from one whose first nodes were all wiped, so they start no shard.
-        var isOfEarlierRelease = view.Shards.Any(shard => shard.Shard == replica.Shard && shard.Level < FormatLevel.BootstrapIds);
+        var isOfEarlierRelease = status.Shards.Any(shard => shard.Shard == replica.Shard && shard.Level < FormatLevel.BootstrapIds);
         var mixedReleases = isOfEarlierRelease && replica.Term == Term.Zero
             ? ". A new cluster does not start if its first nodes mix releases before and from 1.10.0. "
                 + "If this cluster has never held data, empty the data directories of all first nodes, and start them with one release"
@@ -91,38 +91,38 @@ internal static class Readiness
     /// <c>[+]</c> or <c>[-]</c> as in Kubernetes, and <c>[!]</c> for each of the <paramref name="problems"/>.
     /// </summary>
     public static bool Check(
-        ClusterView view, IEnumerable<StatusProblem> problems, bool stopping, bool wasReady, out string report)
+        ClusterStatus status, IEnumerable<StatusProblem> problems, bool stopping, bool wasReady, out string report)
     {
         var text = new StringBuilder("[+]ping ok\n");
         var ready = true;
         Say(!stopping, "shutdown", "the process is stopping");
-        if (view.StalledBecause is { } stall)
+        if (status.StalledBecause is { } stall)
         {
             Say(false, "progress", stall);
         }
 
-        var members = view.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
+        var members = status.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
 
         // A node with a zone may lose all its replicas unasked, and get others.
-        var hasZone = view.Nodes.Any(node => node.Node == view.Node && node.Zone is not null);
-        if (members.Length == 0 && (view.IsDrained || (view.Local.Count > 0 && !hasZone)))
+        var hasZone = status.Nodes.Any(node => node.Node == status.Node && node.Zone is not null);
+        if (members.Length == 0 && (status.IsDrained || (status.Local.Count > 0 && !hasZone)))
         {
-            var rpc = view.Nodes.FirstOrDefault(node => node.Node == view.Node)?.Rpc ?? "HOST:RPC";
+            var rpc = status.Nodes.FirstOrDefault(node => node.Node == status.Node)?.Rpc ?? "HOST:RPC";
             Say(
                 false, "membership",
                 "this node was removed from every shard and only forwards requests. Stop it, or add it again: "
-                + ShellLine.Of("flotilla add-node", view.Node.Value, rpc));
+                + ShellLine.Of("flotilla add-node", status.Node.Value, rpc));
         }
         else if (members.Length == 0)
         {
             // It only forwards requests: a router, or a node that has joined and has no replicas yet.
             Say(
-                SlotsOf(view) >= Slot.Count, "topology",
-                view.Shards.Count == 0
+                SlotsOf(status) >= Slot.Count, "topology",
+                status.Shards.Count == 0
                     ? "no shard is known yet: no node has answered"
                     : "the owner of some slots is not known yet: the nodes that own them have not answered",
                 wasReady);
-            foreach (var shard in view.Shards)
+            foreach (var shard in status.Shards)
             {
                 Say(!shard.Leader.IsNone, $"shard-{shard.Shard}-leader", "no leader known", wasReady);
             }
@@ -132,7 +132,7 @@ internal static class Readiness
             foreach (var replica in members)
             {
                 var isUsable = !replica.IsRolledBack && !replica.MembershipIsTaken;
-                Say(replica.Admitted, $"shard-{replica.Shard}-admitted", NotAdmitted(replica, view), wasReady && isUsable);
+                Say(replica.Admitted, $"shard-{replica.Shard}-admitted", NotAdmitted(replica, status), wasReady && isUsable);
                 if (replica.AwaitedWitnesses is { Count: > 0 } witnesses)
                 {
                     Say(
@@ -146,15 +146,15 @@ internal static class Readiness
             }
         }
 
-        foreach (var shard in view.Shards)
+        foreach (var shard in status.Shards)
         {
-            if (!wasReady && NotCaughtUp(view, shard) is { } lag)
+            if (!wasReady && NotCaughtUp(status, shard) is { } lag)
             {
                 Say(false, $"shard-{shard.Shard}-caught-up", lag);
             }
         }
 
-        if (wasReady && IsCutOff(view, members))
+        if (wasReady && IsCutOff(status, members))
         {
             Say(false, "cluster", "no majority of the nodes answers, and no shard has a leader");
         }

@@ -98,8 +98,8 @@ internal sealed class ServedRoutes(
                 return _backup.Stream(exchange, target);
             case Route.Backup when exchange.Verb == Verbs.Put && served.Users is { } keeper:
                 return LastBackupRoute.AnswerAsync(exchange, target.Query.ToString(), keeper);
-            case Route.Backup when exchange.Verb != Verbs.Put && served.BackupViews is { } views:
-                return BackupViewRoute.Answer(exchange, target, views);
+            case Route.Backup when exchange.Verb != Verbs.Put && served.BackupSnapshots is { } snapshots:
+                return BackupSnapshotRoute.Answer(exchange, target, snapshots);
             case Route.Watch when served.Watches is not null:
                 return _watch.Stream(exchange, target);
             case Route.RaftJoin or Route.RaftLeave or Route.AddVoter or Route.RaftTransfer or Route.RaftSnapshot or Route.RaftRecover

@@ -106,13 +106,13 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
     // Once one shard has the level, no process of an earlier release can connect.
     private (UserChange? Change, string? Problem)? LevelRefusal(List<Right> rights) =>
         rights.Find(static right => right.NeedsUpgrade) is { } unknown
-            && gateway.View.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
+            && gateway.Status.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
             ? (new UserChange(UserChanges.NeedsUpgrade($"the right {unknown}"), null), null)
             : null;
 
     private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name) => name is null or "0" ? null
         : RedisDatabase.Named(name) is null ? (null, $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.")
-        : gateway.View.HasRedisDatabases ? null
+        : gateway.Status.HasRedisDatabases ? null
         : (new UserChange(UserChanges.NeedsUpgrade("Redis databases"), null), null);
 
     private async Task<(UserChange? Change, string? Problem)> AddTokenAsync(HttpExchange exchange, string name)

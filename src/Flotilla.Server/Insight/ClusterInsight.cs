@@ -29,14 +29,14 @@ internal sealed class ClusterInsight
             await AnswerAsync(JsonSerializer.Deserialize(bytes.Span, InsightJson.Default.Inquiry)!), InsightJson.Default.InquiryResponse));
     }
 
-    private ClusterView View => _served.Gateway.View;
+    private ClusterStatus Status => _served.Gateway.Status;
 
     /// <summary>The traffic of all nodes and routers that answer within a time. The slowest one is often the one that matters.</summary>
     public async Task<TrafficDocument> TrafficAsync(VisiblePrefixes visible, int limit, int waitMs)
     {
         // Only nodes reach all routers.
-        var (view, question) = (View, new TrafficQuestion(visible, limit, IsOfAll: false));
-        foreach (var helper in view.Nodes.Where(node => view.IsRouter && node.Alive))
+        var (status, question) = (Status, new TrafficQuestion(visible, limit, IsOfAll: false));
+        foreach (var helper in status.Nodes.Where(node => status.IsRouter && node.Alive))
         {
             var ofAll = question with { IsOfAll = true, WaitMs = waitMs * 3 / 4 };
             if (await QueryAsync(helper.Node, new(ofAll), waitMs) is { Traffic: { } all })
@@ -45,7 +45,7 @@ internal sealed class ClusterInsight
             }
         }
 
-        var processes = view.Nodes.Select(static node => node.Node).Union([view.Node, .. _served.Inquiries?.Connected ?? []]).Order();
+        var processes = status.Nodes.Select(static node => node.Node).Union([status.Node, .. _served.Inquiries?.Connected ?? []]).Order();
         var parts = new List<TrafficDocument>();
         foreach (var (process, requested) in processes.Select(process => (process, InsistAsync(process, new(question), waitMs))).ToList())
         {
@@ -58,7 +58,7 @@ internal sealed class ClusterInsight
     /// <summary>Reads the shards one after the other, page by page. When it is cancelled, it returns what it has counted.</summary>
     public async Task<SizesDocument> SizesAsync(VisiblePrefixes visible, int limit, CancellationToken cancellation)
     {
-        var (sum, shards) = (new SizesDocument(0, 0, [], [], []), View.Shards.Where(static shard => shard.Ranges.Count > 0).ToList());
+        var (sum, shards) = (new SizesDocument(0, 0, [], [], []), Status.Shards.Where(static shard => shard.Ranges.Count > 0).ToList());
         var warnings = new List<string>();
         foreach (var (done, shard) in shards.Index())
         {
@@ -85,7 +85,7 @@ internal sealed class ClusterInsight
             TotalIsExact = warnings.Count == 0,
         };
 
-        async Task<bool> AddAsync(ShardView shard)
+        async Task<bool> AddAsync(ShardStatus shard)
         {
             var voters = new Queue<NodeId>(shard.Voters.OrderByDescending(voter => voter == shard.Leader));
             foreach (var prefix in visible.Readable)
@@ -110,15 +110,15 @@ internal sealed class ClusterInsight
     /// <summary>Some of the quotas, with the use that the leaders of their shards report.</summary>
     public async Task<QuotasDocument> QuotasAsync(Func<Quota, bool> isWanted, int waitMs = QuotasMs)
     {
-        var view = View;
-        var quotas = view.Quotas.All.Where(isWanted).ToList();
-        var shards = view.Shards.Where(shard => quotas.Exists(quota => QuotaSums.HasShare(shard, quota))).ToList();
+        var status = Status;
+        var quotas = status.Quotas.All.Where(isWanted).ToList();
+        var shards = status.Shards.Where(shard => quotas.Exists(quota => QuotaSums.HasShare(shard, quota))).ToList();
         var leaders = shards.Select(static shard => shard.Leader).Where(static leader => !leader.IsNone).Distinct();
         var responses = await Task.WhenAll(leaders.Select(leader => QueryAsync(leader, new(Quotas: true), waitMs)));
         return QuotaSums.Of(quotas, shards, [.. responses.SelectMany(static response => response.Quotas ?? [])]);
     }
 
-    private IEnumerable<string> DoubtsAbout(List<ShardView> before)
+    private IEnumerable<string> DoubtsAbout(List<ShardStatus> before)
     {
         if (before.Exists(static shard => shard.IsOpen))
         {
@@ -127,7 +127,7 @@ internal sealed class ClusterInsight
 
         var ranges = before.SelectMany(static shard => shard.Ranges).ToList();
         if (ranges.Sum(static range => range.Last - range.First + 1) != Slot.Count
-            || !ranges.SequenceEqual(View.Shards.SelectMany(static shard => shard.Ranges)))
+            || !ranges.SequenceEqual(Status.Shards.SelectMany(static shard => shard.Ranges)))
         {
             yield return "Slots have moved, or their shard is not known here. Their records may be missing, or count twice.";
         }
@@ -167,7 +167,7 @@ internal sealed class ClusterInsight
 
     private async Task<InquiryResponse> QueryAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
-        if (process == View.Node)
+        if (process == Status.Node)
         {
             return await AnswerAsync(inquiry);
         }
@@ -181,10 +181,10 @@ internal sealed class ClusterInsight
     private async Task<InquiryResponse> AnswerAsync(Inquiry inquiry) => inquiry switch
     {
         { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Sight, all.Limit, all.WaitMs ?? UsualWaitMs)),
-        { Traffic: { } own } => new(_served.Traffic.Report(View.Node.Value, own.Sight, own.Limit)),
+        { Traffic: { } own } => new(_served.Traffic.Report(Status.Node.Value, own.Sight, own.Limit)),
         { Sizes: { } page } when _served.BulkReads is { } reads =>
             new(Sizes: await reads.ReadAsync(new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageMs)),
-        { Quotas: true } => new(Quotas: QuotaSums.LedIn(View)),
+        { Quotas: true } => new(Quotas: QuotaSums.LedIn(Status)),
         _ => new(),
     };
 }

@@ -15,23 +15,23 @@ internal sealed record QuotaShare(
 internal static class QuotaSums
 {
     /// <summary>The shares of the shards that a node leads.</summary>
-    public static List<QuotaShare> LedIn(ClusterView view) =>
+    public static List<QuotaShare> LedIn(ClusterStatus status) =>
     [
-        .. view.Local.Where(static replica => replica.Role == Role.Leader).SelectMany(static replica => replica.Quotas.Select(one =>
+        .. status.Local.Where(static replica => replica.Role == Role.Leader).SelectMany(static replica => replica.Quotas.Select(one =>
             new QuotaShare(
                 replica.Shard.Value, one.Quota.Prefix, one.Use?.Keys ?? 0, one.Use?.Bytes ?? 0, one.ShareBytes, one.LimitBytes,
                 one.IsCounting, one.Refused, one.Evicted))),
     ];
 
     /// <summary>Whether a shard may have keys of a quota.</summary>
-    public static bool HasShare(ShardView shard, Quota quota)
+    public static bool HasShare(ShardStatus shard, Quota quota)
     {
         var prefix = Encoding.UTF8.GetBytes(quota.Prefix);
         var slot = Quota.HasTag(prefix) ? Slot.Of(prefix).Value : (int?)null;
         return shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last));
     }
 
-    public static QuotasDocument Of(List<Quota> quotas, List<ShardView> shards, List<QuotaShare> shares)
+    public static QuotasDocument Of(List<Quota> quotas, List<ShardStatus> shards, List<QuotaShare> shares)
     {
         var byPrefix = shares.ToLookup(static share => share.Prefix, StringComparer.Ordinal);
         var missing = new SortedSet<int>();

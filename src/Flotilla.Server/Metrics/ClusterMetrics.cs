@@ -29,7 +29,7 @@ internal sealed class ClusterMetrics : IDisposable
         Placement();
         _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 for a node that answers, as far as this process knows.");
         _meter.CreateObservableGauge(
-            "flotilla_node_stalled", () => gateway.View.StalledBecause is null ? 0 : 1, null,
+            "flotilla_node_stalled", () => gateway.Status.StalledBecause is null ? 0 : 1, null,
             "1 while this node makes no progress, and so is not ready.");
         _meter.CreateObservableGauge(
             "flotilla_shard_replicas_differ", Differing, null, "1 while the shard takes no writes because its replicas differ.");
@@ -46,7 +46,7 @@ internal sealed class ClusterMetrics : IDisposable
                 : Array.Empty<Measurement<double>>(),
             "s", "Until the certificate of this process expires; only with TLS.");
         _meter.CreateObservableGauge(
-            "flotilla_topology_age_seconds", () => gateway.View.AgeMs / 1000.0, "s",
+            "flotilla_topology_age_seconds", () => gateway.Status.AgeMs / 1000.0, "s",
             "Since the oldest part of what this process knows of the cluster was learned.");
         _meter.CreateObservableGauge(
             "flotilla_upgrade_unfinished",
@@ -124,10 +124,10 @@ internal sealed class ClusterMetrics : IDisposable
         _meter.CreateObservableGauge(
             "flotilla_cache_bytes", () => Memory(static memory => memory.Cache), "By", "Memory that caches records from the disk.");
         _meter.CreateObservableCounter(
-            "flotilla_cache_hits_total", () => _gateway.View.Memory?.Lookups.Hits ?? 0, "{read}",
+            "flotilla_cache_hits_total", () => _gateway.Status.Memory?.Lookups.Hits ?? 0, "{read}",
             "Gets and pages that found all their records in memory, in the modes with a log.");
         _meter.CreateObservableCounter(
-            "flotilla_cache_misses_total", () => _gateway.View.Memory?.Lookups.Misses ?? 0, "{read}",
+            "flotilla_cache_misses_total", () => _gateway.Status.Memory?.Lookups.Misses ?? 0, "{read}",
             "Gets and pages that waited for the disk, in the modes with a log.");
         _meter.CreateObservableGauge(
             "flotilla_checkpoint_lag_bytes", () => Memory(static memory => memory.Unwritten), "By",
@@ -155,12 +155,12 @@ internal sealed class ClusterMetrics : IDisposable
             "Zones whose nodes have replicas or may get some.");
 
         IEnumerable<Measurement<int>> Measure(Func<Redundancy, int> value) =>
-            _gateway.View.Redundancy() is { } redundancy ? [new Measurement<int>(value(redundancy))] : [];
+            _gateway.Status.Redundancy() is { } redundancy ? [new Measurement<int>(value(redundancy))] : [];
     }
 
     private IEnumerable<Measurement<int>> WaitingRequests()
     {
-        var replicas = _gateway.View.Local;
+        var replicas = _gateway.Status.Local;
         return Enum.GetValues<WaitReason>().Select(reason => new Measurement<int>(
             replicas.Sum(replica => replica.Waiting?[reason] ?? 0),
             new KeyValuePair<string, object?>("reason", reason.ToString().ToLowerInvariant())));
@@ -184,7 +184,7 @@ internal sealed class ClusterMetrics : IDisposable
             "The shard that decides the replica's oldest open transaction; 0 for none.");
 
         IEnumerable<Measurement<double>> OfEach(Func<TransactionsDocument, double> value) =>
-            _gateway.View.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
+            _gateway.Status.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
     }
 
     private void Quotas()
@@ -203,7 +203,7 @@ internal sealed class ClusterMetrics : IDisposable
             "Records that the quota has evicted in that shard.");
 
         IEnumerable<Measurement<long>> OfEach(Func<QuotaUse, long?> value) =>
-            from replica in _gateway.View.Local
+            from replica in _gateway.Status.Local
             where replica.Role == Role.Leader
             from quota in replica.Quotas
             where value(quota) is not null
@@ -212,12 +212,12 @@ internal sealed class ClusterMetrics : IDisposable
                 new KeyValuePair<string, object?>("policy", quota.Quota.Evicts ? "evict" : "refuse"));
     }
 
-    private IEnumerable<Measurement<long>> Memory(Func<MemoryView, long> value) =>
-        _gateway.View.Memory is { } memory ? [new(value(memory))] : [];
+    private IEnumerable<Measurement<long>> Memory(Func<MemoryStatus, long> value) =>
+        _gateway.Status.Memory is { } memory ? [new(value(memory))] : [];
 
     private IEnumerable<Measurement<long>> MemoryAccounts()
     {
-        return _gateway.View.Memory?.Accounts is var (program, rocksDb, heap, cache, free)
+        return _gateway.Status.Memory?.Accounts is var (program, rocksDb, heap, cache, free)
             ? [Of("program", program), Of("rocksdb", rocksDb), Of("heap", heap), Of("cache", cache), Of("free", free)]
             : [];
 
@@ -225,31 +225,31 @@ internal sealed class ClusterMetrics : IDisposable
     }
 
     private IEnumerable<Measurement<long>> LastBackup(Func<LastBackupDocument, long?> value) =>
-        _gateway.View.LastBackup is { } backup ? [new(value(backup) ?? 0)] : [];
+        _gateway.Status.LastBackup is { } backup ? [new(value(backup) ?? 0)] : [];
 
-    private IEnumerable<Measurement<int>> Upgrade() => _gateway.View.Upgrade is { } upgrade ? [new(upgrade.IsFinished ? 0 : 1)] : [];
+    private IEnumerable<Measurement<int>> Upgrade() => _gateway.Status.Upgrade is { } upgrade ? [new(upgrade.IsFinished ? 0 : 1)] : [];
 
-    private IEnumerable<Measurement<int>> Voters(Func<ClusterView, NodeId, bool> counts)
+    private IEnumerable<Measurement<int>> Voters(Func<ClusterStatus, NodeId, bool> counts)
     {
-        var view = _gateway.View;
+        var status = _gateway.Status;
 
         // No replica can report a shard whose voters are all down, so the other processes do.
-        var silent = view.Shards.Where(shard => shard.State == "active" && !shard.Voters.Any(voter => IsAlive(view, voter)));
-        return view.Local.Select(static replica => (replica.Shard, replica.Voters))
+        var silent = status.Shards.Where(shard => shard.State == "active" && !shard.Voters.Any(voter => IsAlive(status, voter)));
+        return status.Local.Select(static replica => (replica.Shard, replica.Voters))
             .UnionBy(silent.Select(static shard => (shard.Shard, shard.Voters)), static one => one.Shard)
             .Select(one => new Measurement<int>(
-                one.Voters.Count(voter => counts(view, voter)), new KeyValuePair<string, object?>("shard", one.Shard.Value)));
+                one.Voters.Count(voter => counts(status, voter)), new KeyValuePair<string, object?>("shard", one.Shard.Value)));
     }
 
-    private static bool IsAlive(ClusterView view, NodeId node) => view.Nodes.Any(known => known.Node == node && known.Alive);
+    private static bool IsAlive(ClusterStatus status, NodeId node) => status.Nodes.Any(known => known.Node == node && known.Alive);
 
-    private void Gauge(string name, string? unit, string description, Func<ReplicaView, long> value) =>
+    private void Gauge(string name, string? unit, string description, Func<ReplicaStatus, long> value) =>
         _meter.CreateObservableGauge(
-            name, () => _gateway.View.Local.Select(r => new Measurement<long>(value(r), Shard(r))), unit, description);
+            name, () => _gateway.Status.Local.Select(r => new Measurement<long>(value(r), Shard(r))), unit, description);
 
     private IEnumerable<Measurement<int>> RoleOfEach()
     {
-        foreach (var replica in _gateway.View.Local)
+        foreach (var replica in _gateway.Status.Local)
         {
             var name = ClusterDocuments.RoleName(replica);
             foreach (var role in Roles)
@@ -262,7 +262,7 @@ internal sealed class ClusterMetrics : IDisposable
     // Report all stages, so that the end of a stage is visible. Followers have none.
     private IEnumerable<Measurement<int>> MovesOfEach()
     {
-        foreach (var replica in _gateway.View.Local)
+        foreach (var replica in _gateway.Status.Local)
         {
             if (replica.Moves is not { } moves)
             {
@@ -271,7 +271,7 @@ internal sealed class ClusterMetrics : IDisposable
 
             foreach (var isIncoming in (bool[])[false, true])
             {
-                foreach (var stage in MoveView.Stages)
+                foreach (var stage in MoveSummary.Stages)
                 {
                     var count = moves.Count(m => m.IsIncoming == isIncoming && string.Equals(m.Stage, stage, StringComparison.Ordinal));
                     yield return new Measurement<int>(
@@ -284,20 +284,21 @@ internal sealed class ClusterMetrics : IDisposable
     }
 
     private IEnumerable<Measurement<int>> Differing() =>
-        _gateway.View.Local.Select(static replica => new Measurement<int>(replica.ReportsDivergence ? 1 : 0, Shard(replica)));
+        _gateway.Status.Local.Select(static replica => new Measurement<int>(replica.ReportsDivergence ? 1 : 0, Shard(replica)));
 
     private IEnumerable<Measurement<int>> Nodes() =>
-        _gateway.View.Nodes.Select(node => new Measurement<int>(node.Alive ? 1 : 0, new KeyValuePair<string, object?>("node", node.Node)));
+        _gateway.Status.Nodes.Select(
+            node => new Measurement<int>(node.Alive ? 1 : 0, new KeyValuePair<string, object?>("node", node.Node)));
 
     private IEnumerable<Measurement<int>> Problems()
     {
-        var problems = ClusterDocuments.Problems(_gateway.View);
+        var problems = ClusterDocuments.Problems(_gateway.Status);
         return new[] { StatusProblem.Bad, StatusProblem.Warning }.Select(level => new Measurement<int>(
             problems.Count(problem => problem.Level == level), new KeyValuePair<string, object?>("level", level)));
     }
 
     private IEnumerable<Measurement<double>> Clocks() =>
-        from node in _gateway.View.Nodes
+        from node in _gateway.Status.Nodes
         where node.ClockAheadMs is not null
         select new Measurement<double>(node.ClockAheadMs!.Value / 1000.0, new KeyValuePair<string, object?>("node", node.Node));
 
@@ -305,5 +306,5 @@ internal sealed class ClusterMetrics : IDisposable
         Enumerable.Range(0, GC.MaxGeneration + 1)
             .Select(g => new Measurement<long>(GC.CollectionCount(g), new KeyValuePair<string, object?>("generation", g)));
 
-    private static KeyValuePair<string, object?> Shard(ReplicaView replica) => new("shard", replica.Shard.Value);
+    private static KeyValuePair<string, object?> Shard(ReplicaStatus replica) => new("shard", replica.Shard.Value);
 }

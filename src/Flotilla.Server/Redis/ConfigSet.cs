@@ -85,7 +85,7 @@ internal static class ConfigSet
     // Returns once the other nodes know the setting too, since any of them may lead the next write.
     private static async Task<string?> SetEventsAsync(RedisClient client, KeyEventKinds kinds)
     {
-        if (client.Served.Users is not { } document || !client.Served.Gateway.View.Shards.Any(DataRefusals.HasReservedChannels))
+        if (client.Served.Users is not { } document || !client.Served.Gateway.Status.Shards.Any(DataRefusals.HasReservedChannels))
         {
             return DataRefusals.NeedsLevel(KeyEventSetting.Name, FormatLevel.ReservedChannels);
         }

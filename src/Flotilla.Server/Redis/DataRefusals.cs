@@ -12,7 +12,7 @@ internal static class DataRefusals
         OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
 
     /// <summary>Whether a shard has reached a level that all nodes must know.</summary>
-    public static bool HasReservedChannels(ShardView shard) => shard.Level >= FormatLevel.ReservedChannels;
+    public static bool HasReservedChannels(ShardStatus shard) => shard.Level >= FormatLevel.ReservedChannels;
 
     /// <summary>The error for something that earlier releases do not have.</summary>
     public static string NeedsLevel(string what, int level) =>
@@ -20,7 +20,7 @@ internal static class DataRefusals
 
     // A node of an earlier release would show such a message to the subscribers of patterns.
     private static string? OfShardedMessage(RedisClient client, RedisCommand entry) =>
-        entry.Name == "spublish" && !client.IsLoading && !client.Served.Gateway.View.Shards.Any(HasReservedChannels)
+        entry.Name == "spublish" && !client.IsLoading && !client.Served.Gateway.Status.Shards.Any(HasReservedChannels)
             ? NeedsLevel(entry.Name, FormatLevel.ReservedChannels)
             : null;
 

@@ -9,7 +9,7 @@ namespace Flotilla.Server.Redis;
 internal static class DatabaseQuota
 {
     /// <summary>The quota of the whole selected database; null if it has none.</summary>
-    public static Quota? Of(RedisClient client) => client.Served.Gateway.View.Quotas.Find(client.Prefix.Span);
+    public static Quota? Of(RedisClient client) => client.Served.Gateway.Status.Quotas.Find(client.Prefix.Span);
 
     /// <summary>The value of <c>maxmemory-policy</c>.</summary>
     public static string PolicyOf(RedisClient client) => Of(client) is { Evicts: true } ? "allkeys-lru" : "noeviction";
@@ -18,7 +18,7 @@ internal static class DatabaseQuota
     public static async Task<IReadOnlyList<QuotaDocument>> GatherAsync(RedisClient client)
     {
         var whole = Of(client);
-        if (!client.Served.Gateway.View.Quotas.All.Any(Concerns))
+        if (!client.Served.Gateway.Status.Quotas.All.Any(Concerns))
         {
             return [];
         }

@@ -89,7 +89,7 @@ internal static class InfoCommand
     // Exporters alert when used_memory nears maxmemory, so both describe the limit at which this client's writes would be refused.
     private static Field[] MemoryOf(RedisClient client, IReadOnlyList<QuotaDocument> quotas)
     {
-        var nearest = client.Served.Gateway.View.Memory?.NearestLimit;
+        var nearest = client.Served.Gateway.Status.Memory?.NearestLimit;
         var quota = quotas.FirstOrDefault(one => one.Prefix == DatabaseQuota.Of(client)?.Prefix);
 
         // While the node loads, nothing else takes much of the heap.
@@ -125,13 +125,13 @@ internal static class InfoCommand
     /// <summary>The keys that <c>DBSIZE</c> would count in each database, from the counters of one replica of each shard.</summary>
     private static async ValueTask<Field[]> KeyspaceAsync(RedisClient client)
     {
-        var (served, view) = (client.Served, client.Served.Gateway.View);
-        var shards = view.Shards.Where(shard => shard.Ranges is [var (first, _), ..]
+        var (served, status) = (client.Served, client.Served.Gateway.Status);
+        var shards = status.Shards.Where(shard => shard.Ranges is [var (first, _), ..]
             && (!client.Ends.IsCluster || client.Masters.Of(new Slot((ushort)first)).IsSelf)).ToArray();
         var counts = Array.ConvertAll(shards, shard => served.Probes?.CountKeys(shard.Shard) is { } here
             ? new ShardKeys(here.Keys, here.Expiring, here.Databases)
             : null);
-        var isLost = Array.Exists(shards, shard => !shard.Voters.Except(view.Silent).Any());
+        var isLost = Array.Exists(shards, shard => !shard.Voters.Except(status.Silent).Any());
         for (var polls = 0; Array.IndexOf(counts, null) >= 0; polls++)
         {
             if (served.Reports is not { } reports || polls > ReportPolls || isLost)

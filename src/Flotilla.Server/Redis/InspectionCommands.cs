@@ -20,7 +20,7 @@ internal static class InspectionCommands
     {
         client.Reply.WriteMapHeader(2);
         client.Reply.WriteBulkString("total.allocated");
-        client.Reply.WriteInteger(client.Served.Gateway.View.Memory?.AllData ?? GC.GetTotalMemory(forceFullCollection: false));
+        client.Reply.WriteInteger(client.Served.Gateway.Status.Memory?.AllData ?? GC.GetTotalMemory(forceFullCollection: false));
         client.Reply.WriteBulkString("allocator.resident");
         client.Reply.WriteInteger(Machine.Current.ResidentBytes);
         return default;

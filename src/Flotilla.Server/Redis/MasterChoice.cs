@@ -26,12 +26,12 @@ internal sealed class MasterChoice(Slot? database)
     private NodeId _master;
 
     /// <summary>Returns the state for the newest view of the cluster.</summary>
-    /// <param name="view">The cluster as this node sees it.</param>
+    /// <param name="status">The cluster as this node sees it.</param>
     /// <param name="isPartitioned">This node does not reach the shards that its clients need.</param>
-    public SentinelState Next(ClusterView view, bool isPartitioned)
+    public SentinelState Next(ClusterStatus status, bool isPartitioned)
     {
-        var byName = view.Nodes.Where(static node => node.Resp is not null).OrderBy(static node => node.Node).ToList();
-        List<NodeView> order = [.. byName.Skip(1), .. byName.Take(1)];
+        var byName = status.Nodes.Where(static node => node.Resp is not null).OrderBy(static node => node.Node).ToList();
+        List<NodeStatus> order = [.. byName.Skip(1), .. byName.Take(1)];
         var available = order.FindAll(IsAvailable);
         _round++;
         foreach (var node in available)
@@ -39,53 +39,53 @@ internal sealed class MasterChoice(Slot? database)
             _lastAvailableRound[node.Node] = _round;
         }
 
-        var candidates = isPartitioned ? [] : PreferVoters(view, available);
+        var candidates = isPartitioned ? [] : PreferVoters(status, available);
         var master = candidates.Count > 0 ? candidates[0] : MostLikely(order);
         _master = master?.Node ?? default;
 
         // Until an upgrade is finished, the list stays empty, as it is at the nodes of release 1.9.0. Those announce no Sentinel port.
-        var listsSentinels = view.Shards.Any(static shard => shard.Level >= FormatLevel.SentinelLists);
-        var sentinels = view.Nodes.Where(node => listsSentinels && node.RespSentinel is not null && node.Node != view.Node);
-        var replicas = view.Nodes.Where(node => node.RespReplica is not null && node.Node != _master);
+        var listsSentinels = status.Shards.Any(static shard => shard.Level >= FormatLevel.SentinelLists);
+        var sentinels = status.Nodes.Where(node => listsSentinels && node.RespSentinel is not null && node.Node != status.Node);
+        var replicas = status.Nodes.Where(node => node.RespReplica is not null && node.Node != _master);
         return new SentinelState(
-            MasterMap.IdOf(view, view.Node),
+            MasterMap.IdOf(status, status.Node),
             master is null ? null : InstanceOf(master, master.Resp!, isDown: candidates.Count == 0),
             [.. candidates.Select(static node => node.Node)],
             [.. sentinels.Select(node => InstanceOf(node, node.RespSentinel!, !IsAvailable(node)))],
             [.. replicas.Select(ReplicaOf)]);
 
-        SentinelInstance ReplicaOf(NodeView node) =>
+        SentinelInstance ReplicaOf(NodeStatus node) =>
             InstanceOf(node, node.RespReplica!, isDown: !candidates.Contains(node)) with { Name = node.RespReplica! };
 
-        SentinelInstance InstanceOf(NodeView node, string address, bool isDown) =>
-            new(node.Node, MasterMap.IdOf(view, node.Node), HostPort.Parse(address), isDown);
+        SentinelInstance InstanceOf(NodeStatus node, string address, bool isDown) =>
+            new(node.Node, MasterMap.IdOf(status, node.Node), HostPort.Parse(address), isDown);
     }
 
     /// <summary>
     /// Whether this node reaches the shard of database 0. If that database is sharded, half of the shards will do: the others may be down
     /// for all nodes.
     /// </summary>
-    public bool ReachesShards(ClusterView view)
+    public bool ReachesShards(ClusterStatus status)
     {
-        var alive = view.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
+        var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
         var slot = database?.Value;
-        var needed = view.Shards.Where(shard => shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last)));
+        var needed = status.Shards.Where(shard => shard.Ranges.Any(range => slot is null || (range.First <= slot && slot <= range.Last)));
         return needed.Average(shard => (double?)(IsReached(shard) ? 1 : 0)) >= 0.5;
 
-        bool IsReached(ShardView shard) => shard.Voters.Count(alive.Contains) > (shard.Mode == "async" ? 0 : shard.Voters.Count / 2);
+        bool IsReached(ShardStatus shard) => shard.Voters.Count(alive.Contains) > (shard.Mode == "async" ? 0 : shard.Voters.Count / 2);
     }
 
-    private static bool IsAvailable(NodeView node) => node.Alive && !node.IsShuttingDown;
+    private static bool IsAvailable(NodeStatus node) => node.Alive && !node.IsShuttingDown;
 
-    private static List<NodeView> PreferVoters(ClusterView view, List<NodeView> nodes)
+    private static List<NodeStatus> PreferVoters(ClusterStatus status, List<NodeStatus> nodes)
     {
-        var voters = view.Shards.SelectMany(static shard => shard.Voters).ToHashSet();
+        var voters = status.Shards.SelectMany(static shard => shard.Voters).ToHashSet();
         var voting = nodes.FindAll(node => voters.Contains(node.Node));
         return voting.Count > 0 ? voting : nodes;
     }
 
     // A node that was lost earlier than the others has probably failed, whereas the last ones were lost to the partition.
-    private NodeView? MostLikely(List<NodeView> order)
+    private NodeStatus? MostLikely(List<NodeStatus> order)
     {
         var unreachable = order.FindAll(static node => !node.Alive && !node.IsShuttingDown);
         var likely = unreachable.Count > 0 ? unreachable : order;

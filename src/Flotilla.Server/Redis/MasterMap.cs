@@ -34,16 +34,16 @@ internal sealed class MasterMap
     private readonly ushort[] _bySlot = new ushort[Slot.Count];
 
     /// <summary>Makes the map of a node that has a cluster port.</summary>
-    public MasterMap(ClusterView view)
+    public MasterMap(ClusterStatus status)
     {
-        var masters = view.Nodes.Where(static node => node.RespCluster is not null).ToDictionary(
+        var masters = status.Nodes.Where(static node => node.RespCluster is not null).ToDictionary(
             static node => node.Node,
-            node => new Master(IdOf(view, node.Node), HostPort.Parse(node.RespCluster!), node.Node == view.Node, node.Alive));
+            node => new Master(IdOf(status, node.Node), HostPort.Parse(node.RespCluster!), node.Node == status.Node, node.Alive));
         Master[] all = [.. masters.OrderBy(static pair => pair.Key).Select(static pair => pair.Value)];
-        (All, Self) = (all, masters[view.Node]);
+        (All, Self) = (all, masters[status.Node]);
         Array.Fill(_bySlot, None);
-        var alive = view.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
-        foreach (var shard in view.Shards)
+        var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
+        foreach (var shard in status.Shards)
         {
             var voters = shard.Voters.Order().ToArray();
             var turn = Math.Max(0, Array.IndexOf(voters, shard.Preferred));
@@ -91,8 +91,8 @@ internal sealed class MasterMap
     public Master Of(Slot slot) => All[_bySlot[slot.Value]];
 
     /// <summary>A node's id in the format of Redis: 40 hexadecimal digits.</summary>
-    public static string IdOf(ClusterView view, NodeId node) =>
-        Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{view.ClusterId:x16} {node}")))[..40];
+    public static string IdOf(ClusterStatus status, NodeId node) =>
+        Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{status.ClusterId:x16} {node}")))[..40];
 }
 
 /// <summary>The newest <see cref="MasterMap"/> of this node. Making one is too slow for each command. Thread-safe.</summary>
@@ -111,7 +111,7 @@ internal sealed class KnownMasters
     {
         if (_last is not { } last || Machine.Current.NowMs - last.AtMs > maxAgeMs)
         {
-            _last = last = new CachedMap(new MasterMap(gateway.View), Machine.Current.NowMs);
+            _last = last = new CachedMap(new MasterMap(gateway.Status), Machine.Current.NowMs);
         }
 
         return last.Map;

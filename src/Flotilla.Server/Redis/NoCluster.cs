@@ -7,7 +7,7 @@ namespace Flotilla.Server.Redis;
 internal sealed class NoCluster : IGateway
 {
     /// <inheritdoc/>
-    public ClusterView View { get; } = new(default, IsRouter: false, ClusterId: 0, [], [], [], AgeMs: 0);
+    public ClusterStatus Status { get; } = new(default, IsRouter: false, ClusterId: 0, [], [], [], AgeMs: 0);
 
     /// <inheritdoc/>
     public ValueTask<Answer> ExecuteAsync(Command command, CallOptions options) => throw Defect();

@@ -17,7 +17,7 @@ internal sealed partial class RedisClient
     public int DatabaseNumber { get; set; }
 
     /// <summary>The upgrade to databases is finished. Until then their prefixes mean nothing. Cheap once it is true.</summary>
-    public bool HasDatabases => field = field || Served.Gateway.View.HasRedisDatabases;
+    public bool HasDatabases => field = field || Served.Gateway.Status.HasRedisDatabases;
 
     /// <summary>How many databases it can select.</summary>
     public int DatabaseCount => Ends.IsCluster ? 1 : RedisDatabase.Numbers;

@@ -96,12 +96,12 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
     {
         lock (_gate)
         {
-            var view = data.Served.Gateway.View;
-            var isPartitioned = data.Served.Probes is { CanServe: false } || !_choice.ReachesShards(view);
+            var status = data.Served.Gateway.Status;
+            var isPartitioned = data.Served.Probes is { CanServe: false } || !_choice.ReachesShards(status);
             var before = _state;
-            var state = _choice.Next(view, isPartitioned);
+            var state = _choice.Next(status, isPartitioned);
             _state = state;
-            _condition = ConditionOf(view, state, isPartitioned);
+            _condition = ConditionOf(status, state, isPartitioned);
             foreach (var (channel, text) in state.EventsSince(before, MasterName))
             {
                 var message = new ChannelMessage(Encoding.UTF8.GetBytes(channel), Encoding.UTF8.GetBytes(text));
@@ -110,21 +110,21 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
         }
     }
 
-    private static NodeCondition ConditionOf(ClusterView view, SentinelState state, bool isPartitioned)
+    private static NodeCondition ConditionOf(ClusterStatus status, SentinelState state, bool isPartitioned)
     {
         if (isPartitioned)
         {
             return NodeCondition.Partitioned;
         }
 
-        var isReplaced = state.KnowsMaster && !state.Candidates.Contains(view.Node);
-        return isReplaced && view.IsDrained ? NodeCondition.Removed : NodeCondition.Serves;
+        var isReplaced = state.KnowsMaster && !state.Candidates.Contains(status.Node);
+        return isReplaced && status.IsDrained ? NodeCondition.Removed : NodeCondition.Serves;
     }
 
     // If it does, the missing shard is probably down for all nodes. Clients of the other shards would then be sent away in vain.
     private bool ReachesMostNodes()
     {
-        var nodes = data.Served.Gateway.View.Nodes;
+        var nodes = data.Served.Gateway.Status.Nodes;
         return 2 * nodes.Count(static node => node.Alive) > nodes.Count;
     }
 

@@ -74,7 +74,7 @@ internal static class ServerCommands
 
         // The modes quorum and async never confirm more than they promise, so waiting for more would be in vain.
         var mayWait = !client.Transaction.IsRunning
-            && !client.Served.Gateway.View.Shards.Any(shard => shard.IsOpen && wanted > PromisedBy(shard));
+            && !client.Served.Gateway.Status.Shards.Any(shard => shard.IsOpen && wanted > PromisedBy(shard));
         var (began, replicas) = (Machine.Current.GetTimestamp(), 0);
         client.IsBlocked = true;
         while (client.Served.Probes is { } probes)
@@ -92,7 +92,7 @@ internal static class ServerCommands
         client.IsBlocked = false;
         client.Reply.WriteInteger(replicas);
 
-        static int PromisedBy(ShardView shard) => shard.Mode == "async" ? 0 : shard.Voters.Count / 2;
+        static int PromisedBy(ShardStatus shard) => shard.Mode == "async" ? 0 : shard.Voters.Count / 2;
 
         int LeftMs() => !mayWait ? 0 : timeoutMs == 0 ? int.MaxValue
             : (int)Math.Clamp(timeoutMs - (long)Machine.Current.GetElapsedTime(began).TotalMilliseconds, 0, int.MaxValue);
@@ -110,7 +110,7 @@ internal static class ServerCommands
         [
             ("appendonly", "yes"), ("appendfsync", "always"), ("cluster-enabled", client.Ends.IsCluster ? "yes" : "no"),
             ("maxclients", server.Connections.Most), ("port", client.Ends.To.Port),
-            ("maxmemory", DatabaseQuota.Of(client)?.MaxBytes ?? client.Served.Gateway.View.Memory?.NearestLimit.Limit),
+            ("maxmemory", DatabaseQuota.Of(client)?.MaxBytes ?? client.Served.Gateway.Status.Memory?.NearestLimit.Limit),
             ("maxmemory-policy", DatabaseQuota.PolicyOf(client)),
             (KeyEventSetting.Name, KeyEventSetting.TextOf(server.Subscribers.Notified())),
             ("proto-max-bulk-len", server.Options.MaxValueBytes), ("replica-read-only", "yes"), ("save", ""), ("slave-read-only", "yes"),

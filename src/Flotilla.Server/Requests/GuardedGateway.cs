@@ -27,7 +27,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         Enum.GetValues<CommandKind>().ToFrozenDictionary(static kind => kind, static kind => kind.ToString().ToLowerInvariant());
 
     /// <inheritdoc/>
-    public ClusterView View => gateway.View;
+    public ClusterStatus Status => gateway.Status;
 
     /// <inheritdoc/>
     public TimeProvider Clock => gateway.Clock;

@@ -39,7 +39,7 @@ public sealed class Served(IGateway gateway, Authorizer? authorizer = null, IWat
     public IBackups? Backups { get; init; }
 
     /// <summary>Makes views for backups; null if the process can't.</summary>
-    public IBackupViews? BackupViews { get; init; }
+    public IBackupSnapshots? BackupSnapshots { get; init; }
 
     /// <summary>Changes users; null if the process can't.</summary>
     public UserChanges? Users { get; init; }

@@ -20,24 +20,24 @@ internal static class LocalStopCheck
     public static async Task<OkToStopDocument> RunAsync(IGateway gateway, Credentials? credentials, IReadOnlyList<string> nodes)
     {
         using var http = Machine.Current.HttpClient(RequestTimeout, credentials);
-        var view = gateway.View;
-        http.DefaultRequestHeaders.Add(NodeRelay.ClusterHeader, NodeRelay.ClusterOf(view));
+        var status = gateway.Status;
+        http.DefaultRequestHeaders.Add(NodeRelay.ClusterHeader, NodeRelay.ClusterOf(status));
         var check = new StopCheck(ReadStatusAsync, static time => Machine.Current.Delay(time));
-        return await check.RunAsync(ClusterDocuments.Config(view), nodes);
+        return await check.RunAsync(ClusterDocuments.Config(status), nodes);
 
         async Task<RaftStatusDocument?> ReadStatusAsync(NodeDocument node) =>
-            node.Id == view.Node.Value && !view.IsRouter ? ClusterDocuments.RaftStatus(gateway.View) : await FetchAsync(http, node);
+            node.Id == status.Node.Value && !status.IsRouter ? ClusterDocuments.RaftStatus(gateway.Status) : await FetchAsync(http, node);
     }
 
     /// <summary>Logs a warning if the shutdown of this node leaves a shard without a majority.</summary>
     public static async Task WarnAsync(IGateway gateway, Credentials? credentials, ILoggerFactory loggers)
     {
         // Nobody expects a cluster of one node to serve without it.
-        var view = gateway.View;
-        if (view.Nodes.Count > 1 && await RunAsync(gateway, credentials, [view.Node.Value]) is { OkToStop: false } result)
+        var status = gateway.Status;
+        if (status.Nodes.Count > 1 && await RunAsync(gateway, credentials, [status.Node.Value]) is { OkToStop: false } result)
         {
             var examples = string.Join(' ', result.Shards.Take(ShardsInWarning).Select(static one => $"Shard {one.Shard}: {one.Reason}."));
-            loggers.CreateLogger("Flotilla.Node").StopCostsMajority(view.Node, result.Shards.Count, examples);
+            loggers.CreateLogger("Flotilla.Node").StopCostsMajority(status.Node, result.Shards.Count, examples);
         }
     }
 

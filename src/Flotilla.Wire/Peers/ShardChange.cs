@@ -68,25 +68,25 @@ public enum ChangeKind : byte
     RenewVersions = 16,
 
     /// <summary>Begin a backup's view (docs/internals/backups.md). Its steps go to any voter that reads level 8.</summary>
-    ViewCheck = 17,
+    BackupCheck = 17,
 
     /// <summary>Begin no transaction of several shards, and answer when none is open.</summary>
-    ViewHold = 18,
+    BackupHold = 18,
 
     /// <summary>Note which transactions and slots the replica has.</summary>
-    ViewMark = 19,
+    BackupMark = 19,
 
     /// <summary>Keep the state, if these are still the same.</summary>
-    ViewKeep = 20,
+    BackupKeep = 20,
 
     /// <summary>End the holds of all shards at the node.</summary>
-    ViewRelease = 21,
+    BackupRelease = 21,
 
     /// <summary>The view is still being read.</summary>
-    ViewRenew = 22,
+    BackupRenew = 22,
 
     /// <summary>End the view.</summary>
-    ViewDrop = 23,
+    BackupDrop = 23,
 
     /// <summary>
     /// Let a node with a zone get replicas, although it was removed. Otherwise like <see cref="AddMember"/>. This kind and the following

@@ -33,7 +33,7 @@ public sealed class Chains : IAsyncLifetime
         NodeDocument[] nodes = [new("n1", _server.Address.ToString(), null, null, true)];
         _server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
         _server.Status = _server.Status with { LastBackup = LastBackupDocument.None with { Series = Series } };
-        _server.BackupView = request =>
+        _server.BackupSnapshot = request =>
         {
             var query = HttpUtility.ParseQueryString(request.Split('?')[1]);
             if (query["id"] is not { } id)

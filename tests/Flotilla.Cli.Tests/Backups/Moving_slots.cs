@@ -125,14 +125,14 @@ public sealed class Moving_slots
             Assert.Equal(ChangeCode.Done, added.Code);
             await BackUpAsync(cluster, acknowledged);
             await cluster.WithinAsync(
-                10, nodes => nodes[0].Gateway.View.Shards.Any(s => s.Shard == shard && s.Ranges.Count > 0), "the shard has slots");
+                10, nodes => nodes[0].Gateway.Status.Shards.Any(s => s.Shard == shard && s.Ranges.Count > 0), "the shard has slots");
             await BackUpAsync(cluster, acknowledged);
             await cluster.Nodes.RunAsync(nodes => Claim.WithinAsync(
                 30,
                 async () => (await nodes[0].Changes.RemoveShardAsync(shard, TimeSpan.FromSeconds(10))).Code == ChangeCode.Done,
                 "the removal has begun"));
             await BackUpAsync(cluster, acknowledged);
-            await cluster.WithinAsync(30, nodes => nodes[0].Gateway.View.Shards.All(s => s.Shard != shard), "the shard is gone");
+            await cluster.WithinAsync(30, nodes => nodes[0].Gateway.Status.Shards.All(s => s.Shard != shard), "the shard is gone");
         }
 
         await stop.CancelAsync();

@@ -174,7 +174,7 @@ public sealed class Object_stores : IAsyncLifetime
     }
 
     private Task<long?> LastBackupAsync() =>
-        _cluster.Nodes.RunAsync(static nodes => Task.FromResult(nodes[0].Gateway.View.LastBackup!.AtMs));
+        _cluster.Nodes.RunAsync(static nodes => Task.FromResult(nodes[0].Gateway.Status.LastBackup!.AtMs));
 
     private void Fill(int megabytes)
     {

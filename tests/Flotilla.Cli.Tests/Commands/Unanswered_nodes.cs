@@ -53,7 +53,7 @@ public sealed class Unanswered_nodes : IDisposable
     public async Task A_process_with_the_name_and_address_of_a_silent_node_counts_only_if_it_is_of_this_cluster(bool isOfThisCluster)
     {
         await using var running = await RealCluster.StartAsync(nodes: 1, shards: 1);
-        var clusterId = isOfThisCluster ? $"{running.Nodes[0].Gateway.View.ClusterId:x16}" : "00000000000000c1";
+        var clusterId = isOfThisCluster ? $"{running.Nodes[0].Gateway.Status.ClusterId:x16}" : "00000000000000c1";
         Assert.True(HostPort.TryParse($"{Loopback.Closed}", out var endpoint, out _));
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [endpoint] });
         var node = new NodeDocument("n1", $"{running.Nodes[0].Http}", Rpc: null, Resp: null, Alive: false);

@@ -47,7 +47,7 @@ public sealed class Probing
     public async Task A_backup_ends_the_warning_and_shows_in_the_status()
     {
         await using var cluster = await ProxiedCluster.StartAsync(nodes: 1, shards: 1);
-        await cluster.WithinAsync(2, static nodes => nodes[0].Gateway.View.LastBackup is not null, "the node knows of no backup");
+        await cluster.WithinAsync(2, static nodes => nodes[0].Gateway.Status.LastBackup is not null, "the node knows of no backup");
         var before = await Terminal.RunAsync(["doctor", "cluster"], cluster.Env);
         Assert.NotEqual(0, before.Exit);
         Assert.Matches("warning +backup", before.Out);

@@ -27,7 +27,7 @@ internal sealed class ScriptedServer : NodeProxy
     public Func<int, byte[]>? Backup { get; set; }
 
     /// <summary>Answers the method and query of each request for <c>/backup</c>. A null from it is 404.</summary>
-    public Func<string, byte[]?>? BackupView { get; set; }
+    public Func<string, byte[]?>? BackupSnapshot { get; set; }
 
     /// <summary>The state of a change, one answer for each question. The last answer is repeated.</summary>
     public ConcurrentQueue<ChangeDocument> Changes { get; } = new();
@@ -60,7 +60,7 @@ internal sealed class ScriptedServer : NodeProxy
         "/status" => Status is { } status ? HttpAnswer.Of(status, DocumentsJson.Default.StatusDocument) : new(404, []),
         "/raft/status" when Raft is { } raft => HttpAnswer.Of(raft, DocumentsJson.Default.RaftStatusDocument),
         "/readyz" => new(200, []),
-        "/backup" when BackupView is { } view => view(seen.Method + QueryOf(seen)) is { } body ? new(200, body) : new(404, []),
+        "/backup" when BackupSnapshot is { } view => view(seen.Method + QueryOf(seen)) is { } body ? new(200, body) : new(404, []),
         "/backup" when Backup is { } backup => new(200, backup(ShardOf(seen))),
         "/addshard" or "/removeshard" => HttpAnswer.Of(Life, DocumentsJson.Default.ShardLifeDocument),
         "/raft/pause-placement" or "/raft/resume-placement" or "/raft/renew-versions" or "/raft/maintenance" or "/raft/plan-leave" or

@@ -41,28 +41,28 @@ internal static class Bank
         }))).Max();
 
     public static string AccountIn(this WholeNode node, int shard) => Accounts.First(
-        key => Slot.Of(Bytes(key).Span).Value is var slot && node.ViewOf(shard)!.Ranges.Any(r => r.First <= slot && slot <= r.Last));
+        key => Slot.Of(Bytes(key).Span).Value is var slot && node.StatusOf(shard)!.Ranges.Any(r => r.First <= slot && slot <= r.Last));
 
-    public static async Task<BackupViewDocument> CreateViewAsync(this HttpClient http)
+    public static async Task<BackupSnapshotDocument> CreateSnapshotAsync(this HttpClient http)
     {
         using var answer = await http.PostAsync("/backup", null);
         Assert.True(answer.IsSuccessStatusCode, await answer.Content.ReadAsStringAsync());
-        return (await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupViewDocument))!;
+        return (await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupSnapshotDocument))!;
     }
 
     /// <summary>Reads a view from the last node of each shard that runs, checks its total, and ends it.</summary>
-    public static async Task<Dictionary<string, long>> RestoreAsync(this SimulatedCluster cluster, BackupViewDocument view)
+    public static async Task<Dictionary<string, long>> RestoreAsync(this SimulatedCluster cluster, BackupSnapshotDocument snapshot)
     {
         var balances = new List<KeyValuePair<string, long>>();
-        foreach (var (shard, nodes) in view.Shards)
+        foreach (var (shard, nodes) in snapshot.Shards)
         {
             var node = cluster.Running.Last(node => nodes.Contains(SimulatedCluster.Id(node).Value, StringComparer.Ordinal));
-            balances.AddRange(await cluster.BalancesAsync(node, $"/backup?shard={shard}&view={view.View}"));
+            balances.AddRange(await cluster.BalancesAsync(node, $"/backup?shard={shard}&view={snapshot.View}"));
         }
 
         Assert.Equal((Accounts.Length, 0), (balances.Count, balances.Sum(static account => account.Value)));
         using var http = cluster.HttpTo(cluster.Running.First());
-        (await http.DeleteAsync($"/backup?view={view.View}")).EnsureSuccessStatusCode();
+        (await http.DeleteAsync($"/backup?view={snapshot.View}")).EnsureSuccessStatusCode();
         return new(balances, StringComparer.Ordinal);
     }
 

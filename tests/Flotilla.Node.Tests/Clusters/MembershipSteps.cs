@@ -74,18 +74,18 @@ internal static class MembershipSteps
         queried.Changes.RemoveNodeAsync(node.Options.NodeId, ShardChoice.All, ChangeTimeout);
 
     /// <summary>The view of every running node soon meets a condition.</summary>
-    public static Task AllSeeAsync(this SimulatedCluster cluster, double seconds, Func<ClusterView, bool> condition, string what) =>
-        Claim.WithinAsync(seconds, () => cluster.Running.All(node => condition(cluster[node].Gateway.View)), what);
+    public static Task AllSeeAsync(this SimulatedCluster cluster, double seconds, Func<ClusterStatus, bool> condition, string what) =>
+        Claim.WithinAsync(seconds, () => cluster.Running.All(node => condition(cluster[node].Gateway.Status)), what);
 
     /// <summary>Each running node soon has a stream to each other one. A failed call is repeated after 50 ms.</summary>
     public static Task AreConnectedAsync(this SimulatedCluster cluster) => cluster.AllSeeAsync(
-        0.1, view => view.Nodes.Count(static node => node.Alive) == cluster.Running.Count(), "all are connected");
+        0.1, status => status.Nodes.Count(static node => node.Alive) == cluster.Running.Count(), "all are connected");
 
     /// <summary>A node soon votes in every shard, and every running node knows it.</summary>
     public static Task VotesAsync(this SimulatedCluster cluster, double seconds, WholeNode node) => cluster.AllSeeAsync(
         seconds,
-        view => view.Shards.All(shard => shard.Voters.Contains(node.Options.NodeId) && shard.Learners is [])
-            && node.Gateway.View.Local.Count(static r => r is { Standing: Standing.Voter, Admitted: true }) == view.Shards.Count,
+        status => status.Shards.All(shard => shard.Voters.Contains(node.Options.NodeId) && shard.Learners is [])
+            && node.Gateway.Status.Local.Count(static r => r is { Standing: Standing.Voter, Admitted: true }) == status.Shards.Count,
         $"{node.Options.NodeId} votes in every shard");
 
     /// <summary>One HTTP request, with any result.</summary>

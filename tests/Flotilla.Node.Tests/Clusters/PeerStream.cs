@@ -14,7 +14,7 @@ internal sealed class PeerStream(RpcDuplex stream, ulong clusterId)
     public static async Task<PeerStream> OpenAsync(WholeNode node, string name, bool isRouter, Func<Hello, Hello>? change = null)
     {
         var hello = new Hello(
-            PeerFrame.ProtocolVersion, new NodeId(name), new Incarnation(isRouter ? 0ul : 1), 1, node.Gateway.View.ClusterId, null, null,
+            PeerFrame.ProtocolVersion, new NodeId(name), new Incarnation(isRouter ? 0ul : 1), 1, node.Gateway.Status.ClusterId, null, null,
             isRouter);
         hello = change?.Invoke(hello) ?? hello;
         using var channel = new RpcChannel(node.Rpc);

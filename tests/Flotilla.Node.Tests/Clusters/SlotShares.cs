@@ -20,10 +20,10 @@ internal static class SlotShares
     public static async Task RemoveShardAsync(this WholeNode node, int shard) =>
         Assert.Equal(ChangeCode.Done, (await node.Changes.RemoveShardAsync(new ShardId(shard), TimeSpan.FromSeconds(2))).Code);
 
-    public static ShardView? ViewOf(this WholeNode node, int shard) =>
-        node.Gateway.View.Shards.FirstOrDefault(one => one.Shard.Value == shard);
+    public static ShardStatus? StatusOf(this WholeNode node, int shard) =>
+        node.Gateway.Status.Shards.FirstOrDefault(one => one.Shard.Value == shard);
 
-    public static int SlotCount(this ShardView? shard) => shard?.Ranges.Sum(static range => range.Last - range.First + 1) ?? 0;
+    public static int SlotCount(this ShardStatus? shard) => shard?.Ranges.Sum(static range => range.Last - range.First + 1) ?? 0;
 
     /// <summary>Every running node sees these shards alone, all active, each with the slots that the ring gives it.</summary>
     public static Task HaveSharesAsync(this SimulatedCluster cluster, double seconds, params int[] shards)
@@ -32,7 +32,7 @@ internal static class SlotShares
         var shares = shards.Select(shard => (shard, "active", ring.SlotsOf(new ShardId(shard)).Count)).ToArray();
         return Claim.WithinAsync(
             seconds,
-            () => cluster.Running.All(node => cluster[node].Gateway.View.Shards
+            () => cluster.Running.All(node => cluster[node].Gateway.Status.Shards
                 .Select(static one => (one.Shard.Value, one.State, one.SlotCount())).SequenceEqual(shares)),
             $"the shards {string.Join(", ", shards)} have their shares");
     }

@@ -26,14 +26,15 @@ internal static class Steps
     }
 
     /// <summary>The only replica of a node.</summary>
-    public static ReplicaView Replica(this WholeNode node) => node.Gateway.View.Local.Single();
+    public static ReplicaStatus Replica(this WholeNode node) => node.Gateway.Status.Local.Single();
 
     /// <summary>The term of a node's replica of shard 1.</summary>
-    public static Term TermOfFirst(this WholeNode node) => node.Gateway.View.Local.Single(static replica => replica.Shard.Value == 1).Term;
+    public static Term TermOfFirst(this WholeNode node) =>
+        node.Gateway.Status.Local.Single(static replica => replica.Shard.Value == 1).Term;
 
     /// <summary>The node reports a problem with these words.</summary>
     public static bool Warns(this WholeNode node, string words = "") =>
-        node.Gateway.View.Problems?.Any(problem => problem.Text.Contains(words, StringComparison.Ordinal)) == true;
+        node.Gateway.Status.Problems?.Any(problem => problem.Text.Contains(words, StringComparison.Ordinal)) == true;
 
     /// <summary>Switches all shards, which takes so many seconds at most.</summary>
     public static async Task SwitchAsync(this WholeNode node, ShardMode mode, double seconds = 0.5, bool force = false)
@@ -73,5 +74,5 @@ internal static class Steps
 
     /// <summary>The number of entries that each replica of a node has applied.</summary>
     public static IEnumerable<LogIndex> Applied(this WholeNode node) =>
-        node.Gateway.View.Local.OrderBy(static replica => replica.Shard.Value).Select(static replica => replica.LastApplied);
+        node.Gateway.Status.Local.OrderBy(static replica => replica.Shard.Value).Select(static replica => replica.LastApplied);
 }

@@ -130,7 +130,7 @@ public sealed class CarefulRemovalTests
         await FillDiskAsync(full);
         var answer = await leader.DrainAsync(removed).IsDoneAsync();
         Assert.Contains("will keep 2 working copies", Assert.Single(answer.Warnings), StringComparison.Ordinal);
-        await Claim.ThroughoutAsync(2 * Deletion, () => removed.Gateway.View.Local.Count == 1, "it is the third copy");
+        await Claim.ThroughoutAsync(2 * Deletion, () => removed.Gateway.Status.Local.Count == 1, "it is the third copy");
         await FreeDiskAsync(full);
         await removed.IsEmptiedAsync();
     }
@@ -159,7 +159,7 @@ public sealed class CarefulRemovalTests
     }
 
     private static int FewestVoters(WholeNode node) =>
-        node.Runs ? node.Gateway.View.Shards.Select(static shard => shard.Voters.Count).DefaultIfEmpty(3).Min() : 3;
+        node.Runs ? node.Gateway.Status.Shards.Select(static shard => shard.Voters.Count).DefaultIfEmpty(3).Min() : 3;
 
     private static async Task PauseAsync(WholeNode node, double seconds)
     {

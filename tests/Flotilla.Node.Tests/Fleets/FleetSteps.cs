@@ -19,7 +19,7 @@ internal static class FleetSteps
     {
         var cluster = await SimulatedCluster.StartAsync(zones.Length, shards, replicas, options =>
             In(zones[int.Parse(options.NodeId.Value[1..]) - 1], change?.Invoke(options) ?? options));
-        await cluster.AllSeeAsync(3, static view => view.Shards.All(shard => shard.Level >= FormatLevel.Placement), "it has its level");
+        await cluster.AllSeeAsync(3, static status => status.Shards.All(shard => shard.Level >= FormatLevel.Placement), "it has its level");
         return cluster;
     }
 
@@ -36,11 +36,11 @@ internal static class FleetSteps
     }
 
     /// <summary>The counts behind a node's metrics of under-replicated shards and zone tolerance.</summary>
-    public static Redundancy Redundancy(this WholeNode node) => node.Process.Enter(node.Gateway.View.Redundancy)!;
+    public static Redundancy Redundancy(this WholeNode node) => node.Process.Enter(node.Gateway.Status.Redundancy)!;
 
     /// <summary>The number of shards in which a node votes, as another node knows them.</summary>
     public static int VotesOf(this WholeNode queried, WholeNode node) =>
-        queried.Gateway.View.Shards.Count(shard => shard.Voters.Contains(node.Options.NodeId));
+        queried.Gateway.Status.Shards.Count(shard => shard.Voters.Contains(node.Options.NodeId));
 
     /// <summary>The replicas soon are where they belong, on the running nodes, and no further copy is planned.</summary>
     public static async Task RestsAsync(this SimulatedCluster cluster, double seconds)
@@ -62,14 +62,14 @@ internal static class FleetSteps
     }
 
     /// <summary>What a node tells operators about placement.</summary>
-    public static Contracts.Http.PlacementDocument Placement(this WholeNode node) => node.Process.Enter(node.Gateway.View.Placement)!;
+    public static Contracts.Http.PlacementDocument Placement(this WholeNode node) => node.Process.Enter(node.Gateway.Status.Placement)!;
 
     /// <summary>The voters of shard 1, as a node knows them.</summary>
-    public static string Voters(this WholeNode node) => string.Join(' ', node.Gateway.View.Shards[0].Voters.Order());
+    public static string Voters(this WholeNode node) => string.Join(' ', node.Gateway.Status.Shards[0].Voters.Order());
 
     /// <summary>A node soon has no replica.</summary>
     public static Task IsEmptiedAsync(this WholeNode node) =>
-        Claim.WithinAsync(Deletion, () => node.Gateway.View.Local.Count == 0, $"{node.Host} deletes its replicas");
+        Claim.WithinAsync(Deletion, () => node.Gateway.Status.Local.Count == 0, $"{node.Host} deletes its replicas");
 
     /// <summary>Removes a node, with time for the copies.</summary>
     public static Task<ChangeAnswer> DrainAsync(this WholeNode queried, WholeNode node, double seconds = 10) =>

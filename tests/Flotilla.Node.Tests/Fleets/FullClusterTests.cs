@@ -25,7 +25,7 @@ public sealed class FullClusterTests
         await cluster.CopiesNothingAsync(() => Claim.PassAsync(15));
         await cluster[1].Gateway.WriteKeysAsync(40, Value, "more");
         Assert.True(await large.Gateway.HasKeysAsync(keys, Value));
-        Assert.All(large.Gateway.View.Shards, static shard => Assert.Equal(3, shard.Voters.Count));
+        Assert.All(large.Gateway.Status.Shards, static shard => Assert.Equal(3, shard.Voters.Count));
     }
 
     [SimulatedFact(Seeds = "1")]

@@ -14,7 +14,7 @@ public sealed class LargeFleetTests
         var cluster = await StartAsync(string.Concat(Enumerable.Range(0, nodes).Select(static node => "abc"[node % 3])), 10 * nodes);
         await cluster.RestsAsync(60);
         await cluster[0].Gateway.WriteKeysAsync(1000, "v");
-        var (swaps, lost) = (cluster.Log.Count(SwapBegins), cluster[1].Gateway.View.Local.Count);
+        var (swaps, lost) = (cluster.Log.Count(SwapBegins), cluster[1].Gateway.Status.Local.Count);
         await cluster[1].KillAsync(losesPower: true);
         await cluster.RestsAsync(60);
         await cluster.CopiesNothingAsync(() => Claim.PassAsync(3));

@@ -36,7 +36,7 @@ public sealed class RemovedReplicaTests
 
         await node.KillAsync(losesPower: true);
         await node.StartAsync();
-        Assert.Empty(node.Gateway.View.Local);
+        Assert.Empty(node.Gateway.Status.Local);
         await cluster.AreConnectedAsync();
         await cluster[0].Changes.AddNodeAsync(node.Options.NodeId, node.Rpc, ShardChoice.All, TimeSpan.FromSeconds(5)).IsDoneAsync();
         await cluster.VotesAsync(1, node);
@@ -60,7 +60,7 @@ public sealed class RemovedReplicaTests
         await node.KillAsync(losesPower: true);
         await cluster[0].Gateway.WriteKeysAsync(10, "new");
         await node.StartAsync();
-        Assert.Empty(node.Gateway.View.Local);
+        Assert.Empty(node.Gateway.Status.Local);
         await cluster[0].AddAsync(node).IsDoneAsync();
         await cluster.VotesAsync(1, node);
         Assert.True(await node.Gateway.HasKeysAsync(10, "new", options: Steps.OwnReplica));
@@ -155,7 +155,7 @@ public sealed class RemovedReplicaTests
         await Claim.PassAsync(0.5);
         await survivor.KillAsync();
         await leader.Gateway.WriteKeysAsync(Keys, "lost");
-        Assert.Single(removed.Gateway.View.Local);
+        Assert.Single(removed.Gateway.Status.Local);
         await removed.IsEmptiedAsync();
         await Task.WhenAll(leader.KillAsync(), fourth.KillAsync(), fifth.KillAsync());
         await survivor.StartAsync();
@@ -193,7 +193,7 @@ public sealed class RemovedReplicaTests
         await leader.DrainAsync(removed).IsDoneAsync();
         await Claim.PassAsync(0.5);
         await Task.WhenAll(third.KillAsync(), fourth.KillAsync());
-        await Claim.ThroughoutAsync(2 * Deletion, () => removed.Gateway.View.Local.Count == 1, "nobody can say that it may go");
+        await Claim.ThroughoutAsync(2 * Deletion, () => removed.Gateway.Status.Local.Count == 1, "nobody can say that it may go");
         await Task.WhenAll(third.StartAsync(), fourth.StartAsync());
         await removed.IsEmptiedAsync();
     }
@@ -204,7 +204,7 @@ public sealed class RemovedReplicaTests
         var cluster = await StartAsync("...", shards: 1);
         var (leader, removed, _) = cluster.Roles();
         await leader.DrainAsync(removed).IsDoneAsync();
-        await Claim.ThroughoutAsync(2 * Deletion, () => removed.Gateway.View.Local.Count == 1, "it is the third copy");
+        await Claim.ThroughoutAsync(2 * Deletion, () => removed.Gateway.Status.Local.Count == 1, "it is the third copy");
         await cluster.VotesAsync(3, await cluster.JoinInAsync('.'));
         await removed.IsEmptiedAsync();
     }
@@ -212,6 +212,6 @@ public sealed class RemovedReplicaTests
     private static async Task StayAsync(SimulatedCluster cluster, params WholeNode[] nodes)
     {
         await Claim.WithinAsync(Deletion, () => cluster.Log.Count(ReplicaStays) == nodes.Length, "they say that they stay");
-        await Claim.ThroughoutAsync(Deletion, () => nodes.All(static node => node.Gateway.View.Local.Count == 1), "they stay");
+        await Claim.ThroughoutAsync(Deletion, () => nodes.All(static node => node.Gateway.Status.Local.Count == 1), "they stay");
     }
 }

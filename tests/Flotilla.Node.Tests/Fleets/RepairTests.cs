@@ -46,7 +46,7 @@ public sealed class RepairTests
         slow.Host.DiskTime = TimeSpan.FromSeconds(2);
         await leader.Changes.RemoveNodeAsync(cluster[1].Options.NodeId, ShardChoice.One(new ShardId(1)), TimeSpan.Zero)
             .EndsAsync(ChangeCode.UnderWay);
-        await Claim.WithinAsync(2, () => leader.Gateway.View.Shards[0].Learners.Count == 1, "the voluntary copy begins");
+        await Claim.WithinAsync(2, () => leader.Gateway.Status.Shards[0].Learners.Count == 1, "the voluntary copy begins");
         await cluster.JoinSpareAsync();
         await cluster[2].KillAsync();
         await leader.Changes.RemoveNodeAsync(
@@ -57,7 +57,7 @@ public sealed class RepairTests
         slow.Host.DiskTime = TimeSpan.FromMilliseconds(1);
         await Claim.WithinAsync(
             20,
-            () => leader.VotesOf(cluster[1]) == 1 && leader.Gateway.View.Shards.All(static shard => shard.Voters.Count == 3),
+            () => leader.VotesOf(cluster[1]) == 1 && leader.Gateway.Status.Shards.All(static shard => shard.Voters.Count == 3),
             "the repair and the removal both end");
     }
 
@@ -143,7 +143,7 @@ public sealed class RepairTests
 
             await Claim.PassAsync(3);
         });
-        Assert.All(cluster[0].Gateway.View.Shards, static shard => Assert.Equal(6, shard.Voters.Count));
+        Assert.All(cluster[0].Gateway.Status.Shards, static shard => Assert.Equal(6, shard.Voters.Count));
     }
 
     private static async Task CrashRepeatedlyAsync(WholeNode node, int times)

@@ -29,7 +29,7 @@ public sealed class SwapTests
             5,
             () =>
             {
-                Assert.All(cluster.Nodes(), static node => Assert.True(node.Gateway.View.Shards[0].Voters.Count >= 3, node.Voters()));
+                Assert.All(cluster.Nodes(), static node => Assert.True(node.Gateway.Status.Shards[0].Voters.Count >= 3, node.Voters()));
                 return removal.IsCompleted;
             },
             "the removal ends");
@@ -48,7 +48,7 @@ public sealed class SwapTests
         await leader.StartAsync();
         successor.Host.DiskHangs = false;
         await cluster.VotesAsync(3, successor);
-        await Claim.WithinAsync(1, () => successor.Gateway.View.Shards[0].Voters.Count == 3, "the old voter has left");
+        await Claim.WithinAsync(1, () => successor.Gateway.Status.Shards[0].Voters.Count == 3, "the old voter has left");
         Assert.Equal(1, cluster.Log.Count(SwapBegins));
     }
 
@@ -58,8 +58,8 @@ public sealed class SwapTests
         var (cluster, silent, old) = await BeginStalledSwapAsync();
         var other = await cluster.JoinInAsync('.');
         await Claim.ThroughoutAsync(ReplaceAfter - 1, () => old.Voters() == "n1 n2 n3", "the voter stays");
-        Assert.Equal([silent.Options.NodeId], old.Gateway.View.Shards[0].Learners);
-        await Claim.WithinAsync(4, () => other.Gateway.View.Local is [{ Standing: Standing.Voter }], "another node takes over");
+        Assert.Equal([silent.Options.NodeId], old.Gateway.Status.Shards[0].Learners);
+        await Claim.WithinAsync(4, () => other.Gateway.Status.Local is [{ Standing: Standing.Voter }], "another node takes over");
         Assert.Equal(1, cluster.Log.Count(CopyIsDropped));
 
         // The dropped learner asks for no votes, so nobody would tell it.
@@ -109,7 +109,7 @@ public sealed class SwapTests
 
         void CutInJointConfiguration(object? sender, EventArgs args)
         {
-            if (successor.Gateway.View.Local is [{ Standing: Standing.Voter }])
+            if (successor.Gateway.Status.Local is [{ Standing: Standing.Voter }])
             {
                 cluster.CutOff(Array.IndexOf(cluster.Nodes(), leader));
                 cluster.CutOff(Array.IndexOf(cluster.Nodes(), old));
@@ -128,7 +128,7 @@ public sealed class SwapTests
         await Claim.PassAsync(1);
         cluster.World.Stepped += Hang;
         await old.DrainAsync(old, seconds: 0.5).EndsAsync(ChangeCode.UnderWay);
-        await Claim.WithinAsync(2, () => old.Gateway.View.Shards[0].Learners.Count == 1, "the swap begins");
+        await Claim.WithinAsync(2, () => old.Gateway.Status.Shards[0].Learners.Count == 1, "the swap begins");
         return (cluster, successor, old);
 
         void Hang(object? sender, EventArgs args)

@@ -35,7 +35,7 @@ public sealed class ZoneTests
 
         await cluster[4].KillAsync(losesPower: true);
         await cluster.RestsAsync(ReplaceAfter + 10);
-        Assert.DoesNotContain(cluster[0].Gateway.View.Nodes, static node => !node.Alive);
+        Assert.DoesNotContain(cluster[0].Gateway.Status.Nodes, static node => !node.Alive);
 
         foreach (var zone in "abc")
         {
@@ -43,7 +43,7 @@ public sealed class ZoneTests
         }
 
         await cluster.RestsAsync(20);
-        Assert.All(cluster[0].Gateway.View.Shards, static shard => Assert.Equal(3, shard.Voters.Count));
+        Assert.All(cluster[0].Gateway.Status.Shards, static shard => Assert.Equal(3, shard.Voters.Count));
         Assert.True(await cluster[11].Gateway.HasKeysAsync(Keys, Value));
         await load.CheckAsync();
     }
@@ -95,7 +95,7 @@ public sealed class ZoneTests
             await cluster[3].StartAsync();
             await Claim.PassAsync(Deletion);
         });
-        Assert.Empty(cluster[3].Gateway.View.Local);
+        Assert.Empty(cluster[3].Gateway.Status.Local);
         await cluster[0].AddAsync(cluster[3]).IsDoneAsync();
         await cluster.RestsAsync(10);
     }
@@ -133,7 +133,7 @@ public sealed class ZoneTests
             var zoned = await cluster.JoinInAsync('a');
             await cluster[0].KillAsync();
             await Claim.PassAsync(2 * ReplaceAfter);
-            Assert.Empty(zoned.Gateway.View.Local);
+            Assert.Empty(zoned.Gateway.Status.Local);
             Assert.Contains(
                 "n2 has no --zone, so replicas come and go there only on request.", zoned.Placement().Next, StringComparer.Ordinal);
         });
@@ -212,7 +212,7 @@ public sealed class ZoneTests
         await cluster[2].KillAsync();
         await Claim.WithinAsync(
             2 * ReplaceAfter,
-            () => process.Enter(router.Gateway.View.Placement)!.Obstacles.Any(static text => text.Contains("the replicas of n3")),
+            () => process.Enter(router.Gateway.Status.Placement)!.Obstacles.Any(static text => text.Contains("the replicas of n3")),
             "it says that no node can take them");
     }
 
@@ -231,6 +231,6 @@ public sealed class ZoneTests
         await Claim.WithinAsync(50, () => Leads() && !slow.Warns(), "it leads again");
         await writers.CheckAsync(slow.Gateway);
 
-        bool Leads() => slow.Gateway.View.Shards.Any(shard => shard.Leader == slow.Options.NodeId);
+        bool Leads() => slow.Gateway.Status.Shards.Any(shard => shard.Leader == slow.Options.NodeId);
     }
 }

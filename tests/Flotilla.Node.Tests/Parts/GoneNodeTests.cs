@@ -24,9 +24,9 @@ public sealed class GoneNodeTests
             IsPaused = static () => false,
             MayHoldReplicas = static _ => true,
         };
-        var views = new ClusterViews(cluster, network, survey)
+        var statusSource = new ClusterStatusSource(cluster, network, survey)
         { AgeMs = static () => 0, Problems = static () => [], Placement = static () => null };
         cluster.LearnAvoidsLeadership(new NodeId("n3"), avoidsLeadership: true);
-        Assert.Equal("n1 n2", string.Join(' ', views.Now.Nodes.Select(static node => node.Node)));
+        Assert.Equal("n1 n2", string.Join(' ', statusSource.Now.Nodes.Select(static node => node.Node)));
     }
 }

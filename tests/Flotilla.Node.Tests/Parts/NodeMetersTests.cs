@@ -33,17 +33,17 @@ public sealed class NodeMetersTests
         }
 
         calls.Refuse();
-        var view = new ClusterView(
+        var status = new ClusterStatus(
             All[0], IsRouter: false, 1,
-            [.. All.Select((node, i) => new NodeView(node, null, "", null, i < alive))],
-            [new ShardView(
+            [.. All.Select((node, i) => new NodeStatus(node, null, "", null, i < alive))],
+            [new ShardStatus(
                 new ShardId(1), "active", "raft", leader is null ? default : new NodeId(leader), new Term(1), All, [], All, [], "1.1")
             {
                 IsOpen = isOpen,
             }],
             [], AgeMs: 0);
         await using var meters = new NodeMeters(
-            new MeterSources(() => view, static () => [], calls, static () => 5, static () => 0, static () => default));
+            new MeterSources(() => status, static () => [], calls, static () => 5, static () => 0, static () => default));
         meters.Start(new Obstacles(NullLogger.Instance), fatal: null, here: true);
         var latest = meters.Since(0)!.Latest;
         Assert.Equal((excess, 5), (latest.Excess, latest.Errors));

@@ -69,7 +69,7 @@ public sealed class EvictionTests
         Assert.Matches("(?s)used_memory:13\\b.*maxmemory:10000\\b.*policy:allkeys-lru.*evicted_keys:1\\b", await client.CallAsync("INFO"));
         _ = await client.CallAsync("SELECT", "2");
         Assert.Matches("(?s)policy:noeviction.*evicted_keys:0\\b", await client.CallAsync("INFO"));
-        Assert.All(cluster[0].Gateway.View.Local, static replica => Assert.InRange(replica.Bytes, 0, 500)); // The pages have gone too.
+        Assert.All(cluster[0].Gateway.Status.Local, static replica => Assert.InRange(replica.Bytes, 0, 500)); // The pages have gone too.
     }
 
     [SimulatedFact, Slow, Trait("Hazard", "100")]
@@ -122,7 +122,7 @@ public sealed class EvictionTests
         await Claim.PassAsync(0.5);
         cluster.World.Network.Cut(leader.Host, survivor.Host);
         _ = await leader.Changes.SetQuotaAsync("cache/sessions/", new Quota("cache/sessions/", 1 << 20, Evicts: false), ChangeTimeout);
-        await Claim.WithinAsync(5, () => survivor.Gateway.View.Quotas.All.Count == 2, "gossip brings the table");
+        await Claim.WithinAsync(5, () => survivor.Gateway.Status.Quotas.All.Count == 2, "gossip brings the table");
         Assert.Single(survivor.Replicas.Single().Ownership.Quotas.All);
         await Task.WhenAll(leader.KillAsync(), witness.KillAsync());
 

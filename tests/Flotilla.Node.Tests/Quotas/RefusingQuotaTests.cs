@@ -137,7 +137,7 @@ public sealed class RefusingQuotaTests
         await cluster.CheckCountAsync("a/");
 
         _ = await cluster[0].Changes.AddShardAsync(new ShardId(3), address: null);
-        await Claim.WithinAsync(20, () => cluster[0].Gateway.View.Shards is [_, _, { Ranges.Count: > 0 }] shards
+        await Claim.WithinAsync(20, () => cluster[0].Gateway.Status.Shards is [_, _, { Ranges.Count: > 0 }] shards
             && shards.All(static shard => shard.Moves is null or []), "the move");
         await Claim.PassAsync(5);
         await cluster.CheckCountAsync("a/");

@@ -27,7 +27,7 @@ public sealed class OneRedisTests
         async Task<ulong> LastIndexAsync()
         {
             await Claim.PassAsync(1);
-            return cluster[0].Gateway.View.Local[0].LastLogIndex.Value;
+            return cluster[0].Gateway.Status.Local[0].LastLogIndex.Value;
         }
     }
 

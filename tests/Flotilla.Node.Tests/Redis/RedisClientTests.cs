@@ -84,7 +84,7 @@ public sealed class RedisClientTests
         var cluster = await SimulatedCluster.StartAsync(3);
         const string key = "n";
         var slot = Slot.Of(GatewayText.Bytes(key).Span).Value;
-        var shard = cluster[0].Gateway.View.Shards.First(shard => shard.Ranges.Any(range => range.First <= slot && slot <= range.Last));
+        var shard = cluster[0].Gateway.Status.Shards.First(shard => shard.Ranges.Any(range => range.First <= slot && slot <= range.Last));
         var leader = cluster.LeaderOf(shard.Shard);
         using var client = await cluster.RedisToAsync((leader + 1) % 3);
         for (var i = 1; i <= 30; i++)
@@ -170,7 +170,7 @@ public sealed class RedisClientTests
             await Claim.PassAsync(0.15);
         }
 
-        Assert.NotEqual(0, cluster[0].ViewOf(4).SlotCount());
+        Assert.NotEqual(0, cluster[0].StatusOf(4).SlotCount());
         Assert.Equal(keys, found, StringComparer.Ordinal);
         Assert.StartsWith("-ERR invalid cursor", await clients[0].CallAsync("SCAN 12345".Split(' ')), StringComparison.Ordinal);
         Array.ForEach(clients, static client => client.Dispose());
@@ -182,7 +182,7 @@ public sealed class RedisClientTests
     public async Task What_a_mode_cannot_do_is_an_error_that_names_it(ShardMode mode, string name)
     {
         var cluster = await SimulatedCluster.StartAsync(1, change: options => options with { Mode = mode });
-        await Claim.WithinAsync(1, () => cluster[0].Gateway.View.Shards.All(static shard => shard.IsOpen), "the mode has begun");
+        await Claim.WithinAsync(1, () => cluster[0].Gateway.Status.Shards.All(static shard => shard.IsOpen), "the mode has begun");
         using var client = await cluster.RedisToAsync(0);
         Assert.Equal("+OK", await client.CallAsync("SET a 1".Split(' ')));
         Assert.Equal("$1", await client.CallAsync("GET a".Split(' ')));

@@ -83,7 +83,7 @@ public sealed class SentinelTests
         using var requesting = await OpenAsync(cluster[0]);
         using var events = await ListenAsync(cluster[0]);
         await cluster[1].KillAsync();
-        await Claim.WithinAsync(0.1, () => cluster[0].Gateway.View.Silent.Any(), "the first node has lost its stream");
+        await Claim.WithinAsync(0.1, () => cluster[0].Gateway.Status.Silent.Any(), "the first node has lost its stream");
         Assert.Equal(AddressOf(cluster[2]), await MasterAsync(requesting));
         await HearsAsync(events, "+sdown", $"master flotilla {AddressOf(cluster[1])}");
         await HearsAsync(events, "+odown", $"master flotilla {AddressOf(cluster[1])} #quorum 1/1");
@@ -244,7 +244,7 @@ public sealed class SentinelTests
         var cluster = await SimulatedCluster.StartAsync(
             5, shards: 5, change: options => WithSentinel(options) with { RespDatabase = database });
         await Claim.PassAsync(1.2);
-        var shard = cluster[0].Gateway.View.Shards
+        var shard = cluster[0].Gateway.Status.Shards
             .Single(one => one.Ranges.Any(range => range.First <= database.Slot.Value && database.Slot.Value <= range.Last));
         var inside = cluster.Nodes().Where(node => shard.Voters.Take(2).Contains(node.Options.NodeId)).ToList();
         foreach (var other in cluster.Nodes().Except(inside))

@@ -27,7 +27,7 @@ public sealed class ClusterHealthTests
             + "The newest acknowledged writes of a lost node may be lost: mode async in all shards.")]
     [InlineData("n1", "", "bad", "No shard is known yet: no node has answered.")]
     public void A_sentence_says_what_the_cluster_survives(string nodes, string shards, string level, string sentence) =>
-        Assert.Equal(new HealthPart(level, sentence), ClusterHealth.Of(Views.Of(nodes, shards), []));
+        Assert.Equal(new HealthPart(level, sentence), ClusterHealth.Of(Statuses.Of(nodes, shards), []));
 
     [Theory]
     [InlineData("async! -:n1n2n3", "Healthy: goes on serving after the loss of any 2 nodes.", "all shards")]
@@ -36,10 +36,11 @@ public sealed class ClusterHealthTests
         Assert.Equal(
             new HealthPart(
                 "good", $"{sentence} The newest acknowledged writes of a lost node may be lost: mode async in {which}."),
-            ClusterHealth.Of(Views.Of("n1 n2 n3", shards), []));
+            ClusterHealth.Of(Statuses.Of("n1 n2 n3", shards), []));
 
     [Fact]
     public void Nothing_is_green_above_a_list_of_problems() => Assert.Equal(
         new HealthPart("warning", "Needs attention, but survives the loss of any 1 node."),
-        ClusterHealth.Of(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [new StatusProblem(StatusProblem.Warning, "The disk is nearly full.")]));
+        ClusterHealth.Of(
+            Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [new StatusProblem(StatusProblem.Warning, "The disk is nearly full.")]));
 }

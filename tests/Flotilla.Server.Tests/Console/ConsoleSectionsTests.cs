@@ -112,14 +112,14 @@ public sealed class ConsoleSectionsTests
         var full = new StatusProblem(StatusProblem.Warning, "the disk of node n2 is nearly full")
         { Kind = StatusKinds.DiskNearlyFull, Node = "n2" };
         var report = Node("n2", 0, 0) with { Report = Node("n2", 0, 0).Report with { Problems = [full] } };
-        var cluster = ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [Node("n1", 0, 0), report]);
+        var cluster = ConsoleSections.Cluster(Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [Node("n1", 0, 0), report]);
         Assert.Equal([full with { Text = "The disk of node n2 is nearly full." }], cluster.Warnings);
         Assert.Equal("Needs attention, but survives the loss of any 1 node.", cluster.Health.Sentence);
 
         // An overloaded node reports late.
-        Assert.Single(ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [report with { AgeMs = 5000 }]).Warnings);
-        Assert.Empty(ConsoleSections.Cluster(Views.Of("n1 n2 n3", "raft n1:n1n2n3"), [report with { AgeMs = 31_000 }]).Warnings);
-        var dead = ConsoleSections.Cluster(Views.Of("n1 n3", "raft n1:n1n2n3"), [report with { AgeMs = 5000 }]);
+        Assert.Single(ConsoleSections.Cluster(Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [report with { AgeMs = 5000 }]).Warnings);
+        Assert.Empty(ConsoleSections.Cluster(Statuses.Of("n1 n2 n3", "raft n1:n1n2n3"), [report with { AgeMs = 31_000 }]).Warnings);
+        var dead = ConsoleSections.Cluster(Statuses.Of("n1 n3", "raft n1:n1n2n3"), [report with { AgeMs = 5000 }]);
         Assert.DoesNotContain(dead.Warnings, static warning => warning.Text.Contains("disk", StringComparison.Ordinal));
     }
 
@@ -132,10 +132,10 @@ public sealed class ConsoleSectionsTests
 
     private static NodeSample Past(long time, long writes) => new(time, 10) { ServedWrites = writes };
 
-    private static ClusterView Shards(params int[] numbers)
+    private static ClusterStatus Shards(params int[] numbers)
     {
-        var view = Views.OneShard("n1", 1);
-        return view with { Shards = [.. numbers.Select(number => view.Shards[0] with { Shard = new ShardId(number) })] };
+        var status = Statuses.OneShard("n1", 1);
+        return status with { Shards = [.. numbers.Select(number => status.Shards[0] with { Shard = new ShardId(number) })] };
     }
 
     private static ProcessReport Node(string name, long keys, long served, int shard = 1) => new(

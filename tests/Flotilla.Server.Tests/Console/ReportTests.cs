@@ -64,7 +64,7 @@ public sealed class ReportTests
 
     private static Task<HttpFixture> StartAsync(FakeReports reports)
     {
-        var gateway = new FakeGateway { View = Views.Node() with { HighestShard = new ShardId(5) } };
+        var gateway = new FakeGateway { Status = Statuses.Node() with { HighestShard = new ShardId(5) } };
         return HttpFixture.StartAsync(gateway: gateway, reports: reports);
     }
 

@@ -50,7 +50,7 @@ internal sealed class FakeGateway : IGateway
     /// <summary>The mode of the shard.</summary>
     public ShardMode Mode { get; set; }
 
-    public ClusterView View { get; set; } = Views.Node();
+    public ClusterStatus Status { get; set; } = Statuses.Node();
 
     /// <summary>Gives this answer to every write and read from now on.</summary>
     public void AnswerAll(Func<Task<Answer>> answer)

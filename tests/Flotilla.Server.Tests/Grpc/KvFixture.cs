@@ -31,7 +31,7 @@ internal sealed class KvFixture : IAsyncDisposable
     public static async Task<KvFixture> StartAsync(
         RequestLimits? options = null, FakeChanges? changes = null, Authorizer? authorizer = null)
     {
-        var gateway = new FakeGateway { View = Views.OneShard("n1", 3) };
+        var gateway = new FakeGateway { Status = Statuses.OneShard("n1", 3) };
         var services = new RpcServices();
         new KvService(new Served(gateway, authorizer) { Changes = changes }, options ?? new RequestLimits()).Register(services);
         return new KvFixture(gateway, await RpcListener.StartAsync(new HostPort("127.0.0.1", 0), services, cancellation: Token));

@@ -288,8 +288,8 @@ public sealed class KvServiceTests
         Assert.Equal(("candidate", 10ul), (first.Replicas[0].Role, first.Replicas[0].CommitIndex));
 
         // Numbers that change with every write cause no event of their own. A new leader does.
-        kv.Gateway.View = Views.OneShard("n1", 3, commit: 11);
-        kv.Gateway.View = Views.OneShard("n2", 4, commit: 12);
+        kv.Gateway.Status = Statuses.OneShard("n1", 3, commit: 11);
+        kv.Gateway.Status = Statuses.OneShard("n2", 4, commit: 12);
         Assert.True(await events.MoveNextAsync().AsTask().WaitAsync(Timeout, Token));
         Assert.Equal(
             ("n2", 4ul, 12ul), (events.Current.Shards[0].Leader, events.Current.Shards[0].Term, events.Current.Replicas[0].CommitIndex));

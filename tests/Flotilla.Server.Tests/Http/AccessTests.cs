@@ -74,7 +74,7 @@ public sealed class AccessTests : IDisposable
         await using var door = await StartAsync();
         foreach (var (level, count) in new[] { (FormatLevel.LimitedUsers - 1, 0), (FormatLevel.LimitedUsers, 2) })
         {
-            door.Gateway.View = door.Gateway.View with { Shards = [door.Gateway.View.Shards[0] with { Level = level }] };
+            door.Gateway.Status = door.Gateway.Status with { Shards = [door.Gateway.Status.Shards[0] with { Level = level }] };
             await door.SendAsync("PUT", "/users/ann", $$"""{"rights":["{{right}}"]}""", headers: root);
             await door.SendAsync("PUT", "/users", $$"""{"users":[{"name":"bob","rights":["{{right}}"]}]}""", headers: root);
             Assert.Equal(count, _access.Users.All.Users.Count(user => user.Rights is [var only] && $"{only}" == right));
@@ -200,7 +200,8 @@ public sealed class AccessTests : IDisposable
         var root = Bearer(await _access.AddAsync("root", "admin"));
         await using var door = await StartAsync();
         Assert.Contains("upgrade finish", (await SetAsync("\"shop\"")).Text, StringComparison.Ordinal);
-        door.Gateway.View = door.Gateway.View with { Shards = [door.Gateway.View.Shards[0] with { Level = FormatLevel.RedisDatabases }] };
+        door.Gateway.Status =
+            door.Gateway.Status with { Shards = [door.Gateway.Status.Shards[0] with { Level = FormatLevel.RedisDatabases }] };
         (await SetAsync("\"a}b\"")).IsProblem(400, "bad_request");
         Assert.Equal("shop", (await SetAsync("\"shop\"")).Of("redisDatabase"));
         Assert.Equal("""{"name":"ann","rights":[],"tokens":0}""", (await SetAsync("\"0\"")).Text);

@@ -119,7 +119,7 @@ public sealed class BackupTests
 
         public Task PaceAsync(int bytes) => Task.CompletedTask;
 
-        public BackupAnswer Open(ShardId shard, ulong view) => throw new NotSupportedException();
+        public BackupAnswer Open(ShardId shard, ulong snapshotId) => throw new NotSupportedException();
 
         public ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions) => ValueTask.FromResult(answer);
 

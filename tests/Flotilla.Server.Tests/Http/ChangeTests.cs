@@ -233,13 +233,14 @@ public sealed class ChangeTests
     public async Task A_node_that_was_removed_says_so_and_one_that_has_just_joined_is_ready()
     {
         await using var door = await HttpFixture.StartAsync();
-        door.Gateway.View = Views.Node() with { Local = [.. Views.Node().Local.Select(r => r with { Standing = Node.Standing.Removed })] };
+        door.Gateway.Status =
+            Statuses.Node() with { Local = [.. Statuses.Node().Local.Select(r => r with { Standing = Node.Standing.Removed })] };
         var reply = await door.GetAsync("/readyz");
         Assert.Equal(503, reply.Status);
         Assert.Contains("[-]membership failed: this node was removed from every shard", reply.Text, StringComparison.Ordinal);
         Assert.Contains("flotilla add-node n1", reply.Text, StringComparison.Ordinal);
         Assert.Equal("removed", (await door.GetAsync("/raft/status")).Json.GetProperty("shards")[0].GetProperty("role").GetString());
-        door.Gateway.View = Views.Node() with { Local = [], Shards = Views.Router("n1", "n2").Shards };
+        door.Gateway.Status = Statuses.Node() with { Local = [], Shards = Statuses.Router("n1", "n2").Shards };
         Assert.Equal(200, (await door.GetAsync("/readyz")).Status);
     }
 

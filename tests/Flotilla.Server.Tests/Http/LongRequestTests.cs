@@ -51,9 +51,10 @@ public sealed class LongRequestTests
         var token = await _access.AddAsync("ann", "operate");
         var backups = new Backups(() => _access.AddAsync("ann", "read a"));
         await using var second = await StartAsync(new Served(new FakeGateway()) { Backups = backups });
-        var view = Views.Node();
-        view = view with { Nodes = [.. view.Nodes.Select(node => node with { Http = second.Addresses[0].ToString() })] };
-        await using var first = await StartAsync(new Served(new FakeGateway { View = view }, _access.Authorizer()) { Backups = backups });
+        var status = Statuses.Node();
+        status = status with { Nodes = [.. status.Nodes.Select(node => node with { Http = second.Addresses[0].ToString() })] };
+        await using var first =
+            await StartAsync(new Served(new FakeGateway { Status = status }, _access.Authorizer()) { Backups = backups });
         using var client = new HttpClient { DefaultRequestHeaders = { Authorization = new("Bearer", token) } };
         var failure = await Assert.ThrowsAsync<HttpRequestException>(
             () => client.GetByteArrayAsync(new Uri($"{first.Url}/backup?shard=1{relay}"), Cancel));
@@ -115,7 +116,7 @@ public sealed class LongRequestTests
     {
         public Task PaceAsync(int bytes) => Task.CompletedTask;
 
-        public BackupAnswer Open(ShardId shard, ulong view) => throw new NotSupportedException();
+        public BackupAnswer Open(ShardId shard, ulong snapshotId) => throw new NotSupportedException();
 
         public async ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions)
         {

@@ -9,10 +9,11 @@ public sealed class NodeRelayTests
     [Fact]
     public async Task A_node_passes_on_what_is_asked_of_another()
     {
-        var view = Views.Node();
-        await using var second = await HttpFixture.StartAsync(gateway: new FakeGateway { View = view with { Node = new NodeId("n2") } });
-        var there = view.Nodes.Select(node => node with { Http = second.Door.Addresses[0].ToString() });
-        await using var first = await HttpFixture.StartAsync(gateway: new FakeGateway { View = view with { Nodes = [.. there] } });
+        var current = Statuses.Node();
+        await using var second =
+            await HttpFixture.StartAsync(gateway: new FakeGateway { Status = current with { Node = new NodeId("n2") } });
+        var there = current.Nodes.Select(node => node with { Http = second.Door.Addresses[0].ToString() });
+        await using var first = await HttpFixture.StartAsync(gateway: new FakeGateway { Status = current with { Nodes = [.. there] } });
         foreach (var name in new[] { "n1", "n2" })
         {
             var answer = await first.GetAsync($"/raft/status?node={name}");
@@ -32,10 +33,10 @@ public sealed class NodeRelayTests
     [Fact]
     public async Task A_node_that_is_gone_is_named()
     {
-        var view = Views.Node();
+        var status = Statuses.Node();
         await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway
         {
-            View = view with { Nodes = [.. view.Nodes.Select(static node => node with { Http = "127.0.0.1:1" })] },
+            Status = status with { Nodes = [.. status.Nodes.Select(static node => node with { Http = "127.0.0.1:1" })] },
         });
         var detail = (await door.GetAsync("/raft/status?node=n2")).IsProblem(503, "replica_unavailable");
         Assert.Contains("Node n2 can't be reached from here: nothing listens there", detail, StringComparison.Ordinal);

@@ -42,31 +42,31 @@ public sealed class OperationTests
     [Fact]
     public async Task One_who_asks_for_votes_in_advance_is_a_candidate()
     {
-        await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway { View = Views.Node(leader: false) });
+        await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway { Status = Statuses.Node(leader: false) });
         Assert.Equal("candidate", (await door.GetAsync("/raft/status")).Json.GetProperty("shards")[1].GetProperty("role").GetString());
     }
 
     [Fact]
     public async Task A_node_is_ready_when_its_replicas_are_admitted_and_know_a_leader()
     {
-        await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway { View = Views.Node(leader: false) });
+        await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway { Status = Statuses.Node(leader: false) });
         var blind = await door.GetAsync("/readyz");
         Assert.Equal(503, blind.Status);
         Assert.Contains("[-]shard-2-leader failed: no leader known\n", blind.Text, StringComparison.Ordinal);
         Assert.EndsWith("readyz check failed\n", blind.Text, StringComparison.Ordinal);
 
-        door.Gateway.View = Views.Node(admitted: false);
+        door.Gateway.Status = Statuses.Node(admitted: false);
         Assert.Contains("[-]shard-2-admitted failed", (await door.GetAsync("/readyz")).Text, StringComparison.Ordinal);
         Assert.Equal("ok\n", (await door.GetAsync("/livez")).Text);
         Assert.Equal("[+]ping ok\nlivez check passed\n", (await door.GetAsync("/livez?verbose=true")).Text);
 
-        door.Gateway.View = Views.Node();
+        door.Gateway.Status = Statuses.Node();
         var ready = await door.GetAsync("/readyz");
         Assert.Equal((200, "text/plain", "ok\n"), (ready.Status, ready.Type, ready.Text));
         Assert.Equal(
             "[+]ping ok\n[+]shutdown ok\n[+]shard-1-admitted ok\n[+]shard-1-leader ok\n[+]shard-2-admitted ok\n[+]shard-2-leader ok\n"
             + "[!]n3 does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas. "
-            + $"Look first: curl 'http://{door.Gateway.View.Nodes[2].Http}/readyz?verbose'  Last resort: ./flotilla remove-node n3\n"
+            + $"Look first: curl 'http://{door.Gateway.Status.Nodes[2].Http}/readyz?verbose'  Last resort: ./flotilla remove-node n3\n"
             + "[!]Shard 2: no leader is known, so n1 takes no writes there. An election takes about a second.\n"
             + "readyz check passed\n",
             (await door.GetAsync("/readyz?verbose")).Text);
@@ -79,30 +79,30 @@ public sealed class OperationTests
         Assert.Equal(200, (await door.GetAsync("/readyz")).Status);
 
         // Every node of the cluster reports the same, so none may be taken out of service for this.
-        var leaderless = Views.Node(leader: false);
+        var leaderless = Statuses.Node(leader: false);
         leaderless = leaderless with { Local = [leaderless.Local[1]] };
-        door.Gateway.View = leaderless;
+        door.Gateway.Status = leaderless;
         var ready = await door.GetAsync("/readyz");
         Assert.Equal(200, ready.Status);
         Assert.Contains("[!]shard-2-leader failed: no leader known\n", ready.Text, StringComparison.Ordinal);
 
-        door.Gateway.View = leaderless with { Nodes = [.. leaderless.Nodes.Select(static (node, i) => node with { Alive = i == 0 })] };
+        door.Gateway.Status = leaderless with { Nodes = [.. leaderless.Nodes.Select(static (node, i) => node with { Alive = i == 0 })] };
         var alone = await door.GetAsync("/readyz");
         Assert.Equal(503, alone.Status);
         Assert.Contains("[-]cluster failed: no majority of the nodes answers", alone.Text, StringComparison.Ordinal);
 
-        door.Gateway.View = leaderless with { Local = [leaderless.Local[0] with { Standing = Standing.Removed }] };
+        door.Gateway.Status = leaderless with { Local = [leaderless.Local[0] with { Standing = Standing.Removed }] };
         Assert.Equal(503, (await door.GetAsync("/readyz")).Status);
     }
 
     [Fact]
     public async Task A_router_is_ready_when_it_knows_a_leader_of_every_shard()
     {
-        await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway { View = Views.Router() });
+        await using var door = await HttpFixture.StartAsync(gateway: new FakeGateway { Status = Statuses.Router() });
         Assert.Contains("[-]topology failed", (await door.GetAsync("/readyz")).Text, StringComparison.Ordinal);
-        door.Gateway.View = Views.Router("n1", null);
+        door.Gateway.Status = Statuses.Router("n1", null);
         Assert.Equal(503, (await door.GetAsync("/readyz")).Status);
-        door.Gateway.View = Views.Router("n1", "n2");
+        door.Gateway.Status = Statuses.Router("n1", "n2");
         Assert.Equal(200, (await door.GetAsync("/readyz")).Status);
         Assert.Equal("True", (await door.GetAsync("/status")).Of("router"));
     }
@@ -112,7 +112,7 @@ public sealed class OperationTests
     {
         await using var door = await HttpFixture.StartAsync();
         Assert.False((await door.GetAsync("/status")).Json.TryGetProperty("warnings", out _));
-        door.Gateway.View = Views.Node() with { Problems = [new(StatusProblem.Warning, "the disk of node n1 is nearly full")] };
+        door.Gateway.Status = Statuses.Node() with { Problems = [new(StatusProblem.Warning, "the disk of node n1 is nearly full")] };
         var ready = await door.GetAsync("/readyz");
         Assert.Equal(200, ready.Status);
         Assert.Contains("\n[!]the disk of node n1 is nearly full\n", ready.Text, StringComparison.Ordinal);
@@ -212,8 +212,9 @@ public sealed class OperationTests
     public async Task A_process_without_a_replica_reports_a_shard_whose_voters_are_all_down()
     {
         await using var door = await HttpFixture.StartAsync();
-        var view = door.Gateway.View;
-        door.Gateway.View = view with { Local = [], Shards = [view.Shards[0], view.Shards[1] with { Voters = [new NodeId("n3")] }] };
+        var status = door.Gateway.Status;
+        door.Gateway.Status =
+            status with { Local = [], Shards = [status.Shards[0], status.Shards[1] with { Voters = [new NodeId("n3")] }] };
         var lines = (await door.GetAsync("/metrics")).Text.Split('\n');
         Assert.Equal(
             "flotilla_shard_voters_alive{shard=\"2\"} 0",

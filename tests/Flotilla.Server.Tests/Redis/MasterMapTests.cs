@@ -16,7 +16,7 @@ public sealed class MasterMapTests
         for (var round = 0; round < 200; round++)
         {
             var maps = Enumerable.Range(0, Nodes.Length)
-                .Select(self => new MasterMap(View(self, _ => random.Next(3) > 0, hasLeaders: random.Next(3) > 0))).ToArray();
+                .Select(self => new MasterMap(Status(self, _ => random.Next(3) > 0, hasLeaders: random.Next(3) > 0))).ToArray();
             foreach (var slot in new Slot[] { new(0), new(6000), new(16383) })
             {
                 var visited = new HashSet<int>();
@@ -32,25 +32,25 @@ public sealed class MasterMapTests
     public void A_slot_without_a_known_owner_has_the_master_of_its_neighbour() =>
         Assert.Equal(
             [[(0, 4999)], [(5000, 9999)], [(10_000, 16383)], []],
-            new MasterMap(View(3, static _ => true, hasLeaders: true)).All.Select(static master => master.Ranges));
+            new MasterMap(Status(3, static _ => true, hasLeaders: true)).All.Select(static master => master.Ranges));
 
     [Fact]
     public void A_node_that_is_cut_off_claims_no_slots_of_others()
     {
-        var map = new MasterMap(View(0, static _ => false, hasLeaders: false));
+        var map = new MasterMap(Status(0, static _ => false, hasLeaders: false));
         Assert.Equal([(0, 4999)], map.Self.Ranges);
         Assert.NotEqual(0, map.SlotsDown);
     }
 
-    private static ClusterView View(int self, Func<int, bool> sees, bool hasLeaders)
+    private static ClusterStatus Status(int self, Func<int, bool> sees, bool hasLeaders)
     {
-        return new ClusterView(
+        return new ClusterStatus(
             Nodes[self], IsRouter: false, 1,
             [.. Nodes.Select((node, i) =>
-                new NodeView(node, null, "", null, i == self || sees(i)) { RespCluster = $"127.0.0.1:{7100 + i}" })],
+                new NodeStatus(node, null, "", null, i == self || sees(i)) { RespCluster = $"127.0.0.1:{7100 + i}" })],
             [Shard(0, (0, 4999)), Shard(1, (5000, 9000)), Shard(2, (10_000, 16_000))], [], 0);
 
-        ShardView Shard(int number, (int, int) range) =>
+        ShardStatus Shard(int number, (int, int) range) =>
             new(new ShardId(number + 1), "active", "raft", hasLeaders ? Nodes[0] : default, default, Nodes[..3], [], [], [range], "")
             {
                 Preferred = Nodes[number],

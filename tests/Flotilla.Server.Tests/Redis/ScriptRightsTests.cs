@@ -14,7 +14,8 @@ public sealed class ScriptRightsTests : RedisTest
     {
         var (access, heads) = (new FakeAccess(), new List<BatchHead>());
         var token = await access.AddAsync("ann", "read r");
-        Store.View = Store.View with { Shards = [.. Store.View.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
+        Store.Status =
+            Store.Status with { Shards = [.. Store.Status.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
         Store.OnExecute = (command, _) =>
         {
             heads.Add(RedisBatch.Decode(in command).Head);

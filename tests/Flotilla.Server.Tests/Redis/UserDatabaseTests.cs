@@ -17,7 +17,8 @@ public sealed class UserDatabaseTests : RedisTest
         var token = await access.AddAsync("ann");
         await SetAsync("shop");
         await SetAsync(null);
-        Store.View = Store.View with { Shards = [.. Store.View.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
+        Store.Status =
+            Store.Status with { Shards = [.. Store.Status.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
         foreach (var key in "a {redis:1}b {redis:shop}c".Split(' '))
         {
             _ = await Store.ExecuteAsync(Command.Put(Encoding.UTF8.GetBytes(key), "v"u8.ToArray()), default);

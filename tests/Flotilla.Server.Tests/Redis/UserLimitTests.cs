@@ -63,7 +63,8 @@ public sealed class UserLimitTests : RedisTest
     public async Task The_limit_travels_with_the_script_of_a_user_who_has_all_keys()
     {
         var head = default(BatchHead);
-        Store.View = Store.View with { Shards = [.. Store.View.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
+        Store.Status =
+            Store.Status with { Shards = [.. Store.Status.Shards.Select(static shard => shard with { Level = FormatLevel.Newest })] };
         Store.OnExecute = (command, _) =>
         {
             head = RedisBatch.Decode(in command).Head;

@@ -60,8 +60,8 @@ internal sealed class RandomEpochs
         Fleet = Fleet.Led(3, options, _wanted, spares: 1);
         Fleet.Flushed = (node, _) =>
         {
-            var view = node.Replica!.Registers.Epoch;
-            Switches += view.Epoch != RegisterEpoch.None && _epochs.Add(view.Epoch.Value) ? 1 : 0;
+            var status = node.Replica!.Registers.Epoch;
+            Switches += status.Epoch != RegisterEpoch.None && _epochs.Add(status.Epoch.Value) ? 1 : 0;
         };
         for (var i = 0; i < 5; i++)
         {

@@ -29,9 +29,9 @@ internal static class OverlaysConverge
         if (views.Find(v =>
             v.Epoch.Phase != EpochPhase.Open
             || v.Epoch.Kind != kind
-            || v.Epoch.Epoch != views[0].Epoch.Epoch) is { Hosted: { } closed } view)
+            || v.Epoch.Epoch != views[0].Epoch.Epoch) is { Hosted: { } closed } status)
         {
-            return $"shard {shard.Shard} is to be open in {kind}, and {closed.Name} is {view.Epoch.Phase} in {view.Epoch.Epoch}";
+            return $"shard {shard.Shard} is to be open in {kind}, and {closed.Name} is {status.Epoch.Phase} in {status.Epoch.Epoch}";
         }
 
         if (kind == RegisterKind.Quorum)

@@ -66,7 +66,7 @@ public sealed class SimulatedCluster
         await Claim.WithinAsync(
             3,
             () => cluster.HasLeaders() && cluster._nodes.TrueForAll(
-                static node => node.Gateway.View.Local.All(static replica => replica is { Admitted: true, Awaited: null or [] })),
+                static node => node.Gateway.Status.Local.All(static replica => replica is { Admitted: true, Awaited: null or [] })),
             "a new cluster serves");
         return cluster;
     }
@@ -155,12 +155,12 @@ public sealed class SimulatedCluster
 
     /// <summary>The running node that leads a shard in the highest term, by its own word; -1 for none.</summary>
     public int LeaderOf(ShardId shard) => Running
-        .SelectMany(node => this[node].Gateway.View.Local
+        .SelectMany(node => this[node].Gateway.Status.Local
             .Where(replica => replica.Shard == shard && replica.Role == Role.Leader).Select(replica => (Node: node, replica.Term)))
         .OrderByDescending(static leader => leader.Term.Value).Select(static leader => leader.Node).FirstOrDefault(-1);
 
     /// <summary>Every running node knows a running leader of every shard.</summary>
-    public bool HasLeaders() => Running.All(node => this[node].Gateway.View.Shards
+    public bool HasLeaders() => Running.All(node => this[node].Gateway.Status.Shards
         .All(shard => shard.State == "retired" || Running.Any(leader => this[leader].Options.NodeId == shard.Leader)));
 
     private static NodeOptions At(SimulatedHost host, NodeOptions options) => options with

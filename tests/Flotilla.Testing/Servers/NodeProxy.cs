@@ -61,7 +61,7 @@ public class NodeProxy : IAsyncDisposable
     public Action<Seen> Answered { get; set; } = static _ => { };
 
     /// <summary>The id of the cluster. Clusters of the same shape have the same one.</summary>
-    public string ClusterId => _cluster.Run(nodes => Task.FromResult($"{nodes[_node].Gateway.View.ClusterId:x16}"));
+    public string ClusterId => _cluster.Run(nodes => Task.FromResult($"{nodes[_node].Gateway.Status.ClusterId:x16}"));
 
     /// <summary>The number of records in the cluster.</summary>
     public int Count => _cluster.Run(async nodes =>
@@ -113,7 +113,7 @@ public class NodeProxy : IAsyncDisposable
     /// <summary>A key whose slot a shard owns.</summary>
     public string KeyIn(int shard)
     {
-        var ranges = _cluster.Run(nodes => Task.FromResult(nodes[_node].Gateway.View.Shards[shard - 1].Ranges));
+        var ranges = _cluster.Run(nodes => Task.FromResult(nodes[_node].Gateway.Status.Shards[shard - 1].Ranges));
         return Enumerable.Range(0, 1000).Select(static i => $"k{i}").First(key => IsOwned(Slot.Of(Encoding.UTF8.GetBytes(key)).Value));
 
         bool IsOwned(int slot) => ranges.Any(range => range.First <= slot && slot <= range.Last);

@@ -51,7 +51,7 @@ public sealed class ProxiedCluster : IAsyncDisposable
         var id = SimulatedCluster.Id(node);
         var answer = await Nodes.RunAsync(nodes => nodes[node].Changes.TransferAsync(new ShardId(shard), id, TimeSpan.FromSeconds(10)));
         Assert.Equal(ChangeCode.Done, answer.Code);
-        await WithinAsync(1, nodes => nodes.Running.All(one => nodes[one].Gateway.View.Shards[shard - 1].Leader == id), $"{id} leads");
+        await WithinAsync(1, nodes => nodes.Running.All(one => nodes[one].Gateway.Status.Shards[shard - 1].Leader == id), $"{id} leads");
     }
 
     public async ValueTask DisposeAsync()

@@ -9,7 +9,8 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Gateways.Backups;
 
 /// <summary>Gives out the states of the replicas here: as they are now, or as a view has kept them.</summary>
-internal sealed class BackupServer(ClusterState cluster, RecordWriter records, KeptViews views, BulkPace pace, TimeSpan timeout) : IBackups
+internal sealed class BackupServer(ClusterState cluster, RecordWriter records, KeptSnapshots snapshots, BulkPace pace, TimeSpan timeout)
+    : IBackups
 {
     // The pause between two checks whether a register epoch has ended.
     private const int EndingPauseMs = 20;
@@ -60,12 +61,12 @@ internal sealed class BackupServer(ClusterState cluster, RecordWriter records, K
                 return new BackupAnswer(ResultCode.Ok, table.ClusterId, image, route.Leader.Leader, null, null) { View = disk };
             }
 
-            if (local.View.Epoch is null && NodeClock.Now.PlusMs(EndingPauseMs) >= deadline)
+            if (local.Status.Epoch is null && NodeClock.Now.PlusMs(EndingPauseMs) >= deadline)
             {
                 return Refused(ResultCode.NoQuorum, ReplicaReader.Late);
             }
 
-            if (local.View.Role != Role.Leader)
+            if (local.Status.Role != Role.Leader)
             {
                 return Refused(ResultCode.NotLeader, $"shard {shard} is open in a register mode, which its leader ends for a backup");
             }
@@ -85,9 +86,9 @@ internal sealed class BackupServer(ClusterState cluster, RecordWriter records, K
     }
 
     /// <inheritdoc/>
-    public BackupAnswer Open(ShardId shard, ulong view)
+    public BackupAnswer Open(ShardId shard, ulong snapshotId)
     {
-        var (code, state) = views.Lend(view, shard);
+        var (code, state) = snapshots.Lend(snapshotId, shard);
         var detail = code switch
         {
             ResultCode.NotFound => $"This node does not keep shard {shard} of that view. Ask another node, or make a new view.",

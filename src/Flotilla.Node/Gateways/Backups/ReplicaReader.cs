@@ -43,7 +43,7 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
         {
             Page = ScanRequest.Nothing, // A read that meets an expired record needs the leader, and room in the log.
         };
-        var outcome = local.View.Divergence is null ? await Attempts.LocalAsync(local, read, route.Leader.Leader) : (Outcome?)null;
+        var outcome = local.Status.Divergence is null ? await Attempts.LocalAsync(local, read, route.Leader.Leader) : (Outcome?)null;
         return outcome is { Code: not ResultCode.Ok } failure
             ? failure with { Detail = failure.Detail ?? $"shard {route.Shard} has no leader that confirms what the replica here has" }
             : null;

@@ -111,7 +111,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
         var candidates = new List<NodeId>();
         var leader = route.Leader.Leader;
         var local = here is null ? null : route.Serving;
-        var isLocalCurrent = local is { View.Leader.IsNone: false };
+        var isLocalCurrent = local is { Status.Leader.IsNone: false };
         if (isLocalCurrent)
         {
             candidates.Add(cluster.Self);

@@ -21,7 +21,7 @@ internal sealed class AccessHandover(ClusterState cluster, ChangeServer changes)
         if (!cluster.Access.IsKept
             && cluster.Access.Keeper is { } keeper
             && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group)?.Hosted is
-            { View.Role: Role.Leader } local)
+            { Status.Role: Role.Leader } local)
         {
             // Each time it takes over a part of the pages.
             await changes.RequestAsync(local, new ShardChange(ChangeKind.ConfirmAccess, default), Period);

@@ -113,7 +113,7 @@ internal sealed class ChangeServer(
         var node = change.Node == cluster.Self ? null : Find(change.Node);
         var adoption = change.Node != cluster.Self
             && node is null
-            && local.View.Role == Role.Leader
+            && local.Status.Role == Role.Leader
             && (change.Address ?? cluster.Nodes.GetValueOrDefault(change.Node).Rpc) is { } address
                 ? await AdoptAsync(change.Node, address)
                 : null;
@@ -362,7 +362,7 @@ internal sealed class ChangeServer(
                 adoption?.Detail ?? $"node {id} can't be reached, and its RPC address is not known: give it");
         }
 
-        if (MemoryWatch.BytesOf(local.View) is var bytes && replicas.Memory.FreeSpaceAt(id) is var space && bytes > space)
+        if (MemoryWatch.BytesOf(local.Status) is var bytes && replicas.Memory.FreeSpaceAt(id) is var space && bytes > space)
         {
             return (
                 new ChangeReply(ChangeCode.Refused, known),

@@ -21,11 +21,12 @@ namespace Flotilla.Node.Operations.Changes;
 /// <param name="cluster">The cluster as this process knows it.</param>
 /// <param name="transport">The streams to the leaders.</param>
 /// <param name="comparisons">Brings the routing table up to date.</param>
-/// <param name="views">What users see of the cluster.</param>
+/// <param name="statusSource">What users see of the cluster.</param>
 /// <param name="access">The document that says which nodes are admitted, and whether placement is paused.</param>
 /// <param name="here">Executes changes at replicas of this process; null for a router.</param>
 internal sealed class ClusterChanges(
-    ClusterState cluster, PeerTransport transport, Comparisons comparisons, ClusterViews views, IAccess access, ChangeServer? here)
+    ClusterState cluster, PeerTransport transport, Comparisons comparisons, ClusterStatusSource statusSource, IAccess access,
+    ChangeServer? here)
     : IClusterChanges
 {
     /// <summary>How many shards are changed at the same time. There are few, because each new replica copies a shard.</summary>
@@ -43,21 +44,21 @@ internal sealed class ClusterChanges(
     private static readonly TimeSpan AdmissionTimeout = TimeSpan.FromSeconds(1);
 
     private readonly Recovery _recovery = new(cluster, transport, here);
-    private readonly ShardCreation _creation = new(cluster, transport, comparisons, views.Survey, here);
+    private readonly ShardCreation _creation = new(cluster, transport, comparisons, statusSource.Survey, here);
     private readonly ChangeSender _sender = new(cluster, transport, here);
     private readonly UserChanges _document = new(access);
-    private readonly RemovalPreview _preview = new(cluster, views.Survey, views.IsRouter);
+    private readonly RemovalPreview _preview = new(cluster, statusSource.Survey, statusSource.IsRouter);
 
     /// <inheritdoc/>
     public async Task<ChangeAnswer> FinishUpgradeAsync(TimeSpan timeout)
     {
         // A process that has just started may not be connected yet.
         var waitUntil = NodeClock.Now.PlusMs(Math.Min(timeout.TotalMilliseconds, RefusalTimeoutMs));
-        var upgrade = views.Now.Upgrade;
+        var upgrade = statusSource.Now.Upgrade;
         while (upgrade is { IsFinished: false, InTheWay.Count: > 0 } && NodeClock.Now < waitUntil)
         {
             await PauseAsync(Machine.Current.Delay(Timeout.Infinite), PollMs, waitUntil);
-            upgrade = views.Now.Upgrade;
+            upgrade = statusSource.Now.Upgrade;
         }
 
         return upgrade is { IsFinished: false, InTheWay.Count: > 0 }
@@ -96,7 +97,7 @@ internal sealed class ClusterChanges(
             ShardProgress[] lacking =
             [
                 .. from route in cluster.Table.Shards
-                   where route.Voters.Count < views.Survey.Replicas && !route.Voters.Contains(node)
+                   where route.Voters.Count < statusSource.Survey.Replicas && !route.Voters.Contains(node)
                    select new ShardProgress(route.Shard, ChangeCode.UnderWay, "it lacks a copy, and waits for one"),
             ];
             if (lacking is [] || NodeClock.Now >= end)

@@ -76,11 +76,11 @@ internal sealed class LeaderMover : PeriodicTask
     private ShardInfo Describe(ShardRoute route)
     {
         // The replica here knows before the route whether it leads.
-        var (known, leads) = (route.Leader, route.Local is { View.Role: Role.Leader });
+        var (known, leads) = (route.Leader, route.Local is { Status.Role: Role.Leader });
         var leader = leads ? _cluster.Self : known.Leader == _cluster.Self ? default : known.Leader;
         return new ShardInfo(route.Shard, route.First, route.Voters, leader)
         {
-            IsNew = route.Local is { View.Term.Value: 1 } && !route.First.IsNone,
+            IsNew = route.Local is { Status.Term.Value: 1 } && !route.First.IsNone,
             IsLeaderless = route.Facts.IsOpen,
         };
     }
@@ -93,5 +93,5 @@ internal sealed class LeaderMover : PeriodicTask
 
     // Balance can wait for the end of a transfer.
     private bool IsUpToDate(ShardId shard, NodeId voter) =>
-        _cluster.Table.Of(shard)?.Hosted is { View.RunsTransfer: false } hosted && hosted.LagOf(voter) <= MaxLag;
+        _cluster.Table.Of(shard)?.Hosted is { Status.RunsTransfer: false } hosted && hosted.LagOf(voter) <= MaxLag;
 }

@@ -14,14 +14,14 @@ using Flotilla.Wire.Peers.Reports;
 namespace Flotilla.Node.Operations.Meters;
 
 /// <summary>The data that <see cref="NodeMeters"/> reads once a second.</summary>
-/// <param name="View">The cluster as this process knows it.</param>
+/// <param name="Status">The cluster as this process knows it.</param>
 /// <param name="Replicas">The replicas here; none for a router.</param>
 /// <param name="Calls">The requests of its clients.</param>
 /// <param name="InFlight">The number of requests without an answer.</param>
 /// <param name="QueuedBytes">Bytes that wait for other nodes.</param>
 /// <param name="Disk">The bytes of the data directory, and the free bytes.</param>
 internal sealed record MeterSources(
-    Func<ClusterView> View, Func<IReadOnlyCollection<HostedReplica>> Replicas, CallMeter Calls, Func<int> InFlight,
+    Func<ClusterStatus> Status, Func<IReadOnlyCollection<HostedReplica>> Replicas, CallMeter Calls, Func<int> InFlight,
     Func<long> QueuedBytes, Func<(long Used, long Free)> Disk)
 {
     /// <summary>Returns the longest sync since the last look, in microseconds.</summary>
@@ -112,8 +112,8 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     {
         TakeIncidents();
         var nowMs = NodeClock.Read().WallMs;
-        var view = sources.View();
-        foreach (var incident in _history.Observe(view, nowMs))
+        var status = sources.Status();
+        foreach (var incident in _history.Observe(status, nowMs))
         {
             Tell(incident);
         }
@@ -133,12 +133,12 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         }
 
         var replicas = Replicas();
-        var sample = Sample(view, (nowMs / 1000) - 1, replicas);
-        WatchStrain(view, sample);
+        var sample = Sample(status, (nowMs / 1000) - 1, replicas);
+        WatchStrain(status, sample);
         lock (_gate)
         {
-            (_latest, _replicas, _problems) = (sample, replicas, view.Problems ?? []);
-            _silent = [.. view.Silent];
+            (_latest, _replicas, _problems) = (sample, replicas, status.Problems ?? []);
+            _silent = [.. status.Silent];
             _stretch.Add(sample);
             if ((sample.Time + 1) % NodeSample.PastSeconds == 0 || _stretch.Count >= NodeSample.PastSeconds)
             {
@@ -163,12 +163,12 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         }
     }
 
-    private void WatchStrain(ClusterView view, NodeSample sample)
+    private void WatchStrain(ClusterStatus status, NodeSample sample)
     {
         var waited = sources.Waited();
         _strain.Add(sample, waited.Since(_waited));
         _waited = waited;
-        _strains = _strain.ProblemsOf(new(view.Node, view.IsRouter));
+        _strains = _strain.ProblemsOf(new(status.Node, status.IsRouter));
     }
 
     private int MachineLoadPercent()
@@ -184,14 +184,14 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
         var before = _answered;
         _answered = sources.Replicas().ToDictionary(static hosted => hosted, static hosted => hosted.Calls.Answered);
         return [.. _answered.OrderBy(static pair => pair.Key.Genesis.Shard).Select(pair => Sample(
-            pair.Key.View, pair.Value, before.GetValueOrDefault(pair.Key)) with { ExpiringKeys = pair.Key.Counts.Expiring })];
+            pair.Key.Status, pair.Value, before.GetValueOrDefault(pair.Key)) with { ExpiringKeys = pair.Key.Counts.Expiring })];
     }
 
-    private NodeSample Sample(ClusterView view, long time, ReplicaSample[] replicas)
+    private NodeSample Sample(ClusterStatus status, long time, ReplicaSample[] replicas)
     {
         var (reads, writes, errors, refused, late) = sources.Calls.Take();
         var inFlight = sources.InFlight();
-        (var before, _lookups) = (_lookups, view.Memory?.Lookups ?? default);
+        (var before, _lookups) = (_lookups, status.Memory?.Lookups ?? default);
         return new NodeSample(time, 1)
         {
             Reads = reads,
@@ -199,7 +199,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             ServedReads = replicas.Sum(static replica => replica.Reads),
             ServedWrites = replicas.Sum(static replica => replica.Writes),
             Errors = errors,
-            Excess = refused + (AllShardsServe(view) ? late + inFlight : 0),
+            Excess = refused + (AllShardsServe(status) ? late + inFlight : 0),
             LongestSync = sources.LongestSync(),
             LoadPercent = _load.Take(NodeClock.Now) is { } share ? (int)Math.Round(100 * share) : _latest?.LoadPercent ?? 0,
             MachineLoadPercent = MachineLoadPercent(),
@@ -208,29 +208,29 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
             Keys = replicas.Sum(static replica => replica.Keys),
             Bytes = replicas.Sum(static replica => replica.Bytes),
             MemoryResident = Machine.Current.ResidentBytes,
-            MemoryUsed = view.Memory?.AllData ?? 0,
-            Accounts = view.Memory?.Accounts,
-            MemoryBudget = view.Memory?.Budget ?? 0,
+            MemoryUsed = status.Memory?.AllData ?? 0,
+            Accounts = status.Memory?.Accounts,
+            MemoryBudget = status.Memory?.Budget ?? 0,
             DiskUsed = sources.Disk().Used,
             DiskFree = sources.Disk().Free,
-            MemoryCache = view.Memory?.Cache ?? 0,
-            Unwritten = view.Memory?.Unwritten ?? 0,
-            RecordsOnDisk = view.Memory?.OnDisk ?? 0,
-            UsableSpace = view.Memory is { } memory ? Math.Max(1, memory.UsableSpace) : 0,
+            MemoryCache = status.Memory?.Cache ?? 0,
+            Unwritten = status.Memory?.Unwritten ?? 0,
+            RecordsOnDisk = status.Memory?.OnDisk ?? 0,
+            UsableSpace = status.Memory is { } memory ? Math.Max(1, memory.UsableSpace) : 0,
             CacheHits = Math.Max(0, _lookups.Hits - before.Hits),
             CacheMisses = Math.Max(0, _lookups.Misses - before.Misses),
         };
     }
 
     /// <summary>False if requests may wait for a majority or a leader instead of their turn.</summary>
-    private static bool AllShardsServe(ClusterView view)
+    private static bool AllShardsServe(ClusterStatus status)
     {
-        var alive = view.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
-        return view.Shards.All(shard => shard.State == "retired"
+        var alive = status.Nodes.Where(static node => node.Alive).Select(static node => node.Node).ToHashSet();
+        return status.Shards.All(shard => shard.State == "retired"
             || ((shard.IsOpen || alive.Contains(shard.Leader)) && shard.Voters.Count(alive.Contains) >= Majority.Of(shard.Voters.Count)));
     }
 
-    private static ReplicaSample Sample(ReplicaView replica, (long Reads, long Writes) answered, (long Reads, long Writes) before) => new(
+    private static ReplicaSample Sample(ReplicaStatus replica, (long Reads, long Writes) answered, (long Reads, long Writes) before) => new(
         replica.Shard, replica.Role, replica.Standing == Standing.Removed)
     {
         Term = replica.Term,

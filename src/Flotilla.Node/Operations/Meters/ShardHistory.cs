@@ -11,19 +11,19 @@ namespace Flotilla.Node.Operations.Meters;
 /// </summary>
 internal sealed class ShardHistory
 {
-    private readonly Dictionary<ShardId, ShardView> _before = [];
+    private readonly Dictionary<ShardId, ShardStatus> _before = [];
 
     /// <summary>
     /// Returns the incidents since the last call. A shard that is new here, or was led elsewhere until now, has none.
     /// </summary>
-    /// <param name="view">The cluster as this node knows it.</param>
+    /// <param name="status">The cluster as this node knows it.</param>
     /// <param name="timeMs">The time, in milliseconds since 1970.</param>
-    public IReadOnlyList<Incident> Observe(ClusterView view, long timeMs)
+    public IReadOnlyList<Incident> Observe(ClusterStatus status, long timeMs)
     {
         var news = new List<Incident>();
-        foreach (var shard in view.Shards)
+        foreach (var shard in status.Shards)
         {
-            if (shard.Leader != view.Node)
+            if (shard.Leader != status.Node)
             {
                 _before.Remove(shard.Shard);
                 continue;
@@ -41,7 +41,7 @@ internal sealed class ShardHistory
         return news;
     }
 
-    private static IEnumerable<(IncidentKind Kind, string Text, NodeId Node)> Compare(ShardView before, ShardView now)
+    private static IEnumerable<(IncidentKind Kind, string Text, NodeId Node)> Compare(ShardStatus before, ShardStatus now)
     {
         if (before.Mode != now.Mode)
         {
@@ -75,5 +75,5 @@ internal sealed class ShardHistory
     }
 
     // A decided move has no slots, so it counts as finished.
-    private static bool GivesSlots(ShardView shard) => shard.Moves?.Any(static move => !move.IsIncoming && move.Slots > 0) == true;
+    private static bool GivesSlots(ShardStatus shard) => shard.Moves?.Any(static move => !move.IsIncoming && move.Slots > 0) == true;
 }

@@ -46,7 +46,7 @@ internal sealed class CopyGrants(ClusterState cluster)
 
             // The leader does not know yet what the latest copies have taken of the spare room. The next may be as large.
             var mayLackSpace = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
-                && 2 * others.Sum(static other => other.Hosted?.View.Bytes ?? 0) > traits.SpareBytes;
+                && 2 * others.Sum(static other => other.Hosted?.Status.Bytes ?? 0) > traits.SpareBytes;
             if (isTaken || mayLackSpace || (ulong)count > request.Index.Value)
             {
                 return ChangeCode.Busy;

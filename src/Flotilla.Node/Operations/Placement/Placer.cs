@@ -93,7 +93,7 @@ internal sealed class Placer(
 
     private LedShard? LedShardOf(ShardRoute route)
     {
-        if (route.Hosted is not { View.Role: Role.Leader } local)
+        if (route.Hosted is not { Status.Role: Role.Leader } local)
         {
             return null;
         }
@@ -102,7 +102,7 @@ internal sealed class Placer(
         var named = local.Members;
         var members = survey.Of(route, ShardMembers.Of(default, configuration), node => named.Find(node)?.Incarnation ?? default) with
         {
-            Bytes = MemoryWatch.BytesOf(local.View),
+            Bytes = MemoryWatch.BytesOf(local.Status),
             Refusing = [.. _refusals.Keys.Where(refusal => refusal.Shard == route.Shard).Select(static refusal => refusal.Node)],
         };
         return new LedShard(route, local, configuration, isCommitted && !configuration.IsJoint, members);
@@ -118,7 +118,7 @@ internal sealed class Placer(
         }
 
         var step = PlacementRule.Next(shard.Members, fleet);
-        var mayCopy = shard.HasSwaps && shard.Local.View.Divergence is null && KnowsCluster(shard);
+        var mayCopy = shard.HasSwaps && shard.Local.Status.Divergence is null && KnowsCluster(shard);
         return mayCopy || (!shard.HasSwaps && step is { Reason: PlacementReason.Missing }) ? step : null;
     }
 

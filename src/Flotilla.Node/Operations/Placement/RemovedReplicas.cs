@@ -70,7 +70,7 @@ internal sealed class RemovedReplicas(
         _stayingShards = [.. _staying.Select(static hosted => hosted.Genesis.Shard).Order()];
         removed.RemoveAll(one => _staying.Contains(one.Hosted));
         _removed.KeepOnly(removed.Select(static one => one.Route.Shard));
-        DoomedBytes = removed.Where(one => !LacksCopies(one.Hosted)).Sum(static one => one.Hosted.View.Bytes);
+        DoomedBytes = removed.Where(one => !LacksCopies(one.Hosted)).Sum(static one => one.Hosted.Status.Bytes);
 
         var due = removed.FindAll(one => _removed.Of(one.Route.Shard, one.Route.Group) >= Timeout);
         var requestedAt = NodeClock.Now;

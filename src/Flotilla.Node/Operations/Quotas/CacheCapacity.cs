@@ -32,7 +32,7 @@ internal static class CacheCapacity
     /// <param name="recordSpace">The disk space that the records and their compactions may share.</param>
     public static long Follow(LocalReplicas node, long recordSpace)
     {
-        var replicas = node.Host.Replicas.Select(static hosted => hosted.View).ToList();
+        var replicas = node.Host.Replicas.Select(static hosted => hosted.Status).ToList();
         var caches = replicas.SelectMany(static replica => replica.Quotas).Where(static quota => quota.Quota.Evicts).ToList();
         if (caches.Count == 0)
         {

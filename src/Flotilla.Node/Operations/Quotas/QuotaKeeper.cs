@@ -30,7 +30,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
         var table = cluster.Quotas();
-        var routes = cluster.Table.Shards.Where(route => route.Hosted is { View: var view } && IsConcerned(view, table)).ToList();
+        var routes = cluster.Table.Shards.Where(route => route.Hosted is { Status: var status } && IsConcerned(status, table)).ToList();
         if (table.HasCaches && disk.UsableSpace < disk.RecordSpace / 2)
         {
             disk.Wake(); // Caches can fill that within a second.
@@ -60,7 +60,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         return routes.Count == 0 ? Timeout : Period;
     }
 
-    private static bool IsConcerned(ReplicaView replica, QuotaTable table) =>
+    private static bool IsConcerned(ReplicaStatus replica, QuotaTable table) =>
         replica.Quotas.Count > 0 || (replica.Role == Role.Leader && replica.QuotaVersion != table.Version);
 
     private Task<Visit?> VisitAsync(ShardRoute route, QuotaTable table)

@@ -12,14 +12,14 @@ internal static class QuotaWarnings
 {
     private const int NearlyFullPercent = 90;
 
-    public static IEnumerable<StatusProblem> Of(IEnumerable<ReplicaView> replicas, QuotaTable table) => replicas
+    public static IEnumerable<StatusProblem> Of(IEnumerable<ReplicaStatus> replicas, QuotaTable table) => replicas
         .Where(static replica => replica.Role == Role.Leader)
         .SelectMany(replica => replica.Quotas.Select(quota => TextOf(quota, replica)).Append(TextOf(replica, table)))
         .OfType<string>()
         .Select(static text => new StatusProblem(StatusProblem.Warning, text, ShellLine.Flotilla("quota list"))
         { Kind = StatusKinds.Quota });
 
-    private static string? TextOf(ReplicaView replica, QuotaTable table) => replica switch
+    private static string? TextOf(ReplicaStatus replica, QuotaTable table) => replica switch
     {
         { IsEvictionStuck: true } =>
             $"shard {replica.Shard} evicts nothing, since the shard that keeps the quotas does not answer. Its full caches refuse writes",
@@ -28,7 +28,7 @@ internal static class QuotaWarnings
         _ => null,
     };
 
-    private static string? TextOf(QuotaUse quota, ReplicaView replica)
+    private static string? TextOf(QuotaUse quota, ReplicaStatus replica)
     {
         var name = $"the quota for {Quota.NameOf(quota.Quota.Prefix)}";
         var percent = (quota.Use?.Bytes ?? 0) * 100 / quota.LimitBytes;

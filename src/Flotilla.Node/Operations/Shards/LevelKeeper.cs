@@ -25,7 +25,7 @@ internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, Change
         var level = cluster.Level;
         foreach (var route in cluster.Table.Shards)
         {
-            if (route.Members.Level < level && route.Hosted is { View.Role: Role.Leader } local)
+            if (route.Members.Level < level && route.Hosted is { Status.Role: Role.Leader } local)
             {
                 await changes.RequestAsync(local, new ShardChange(ChangeKind.RaiseLevel, default) { Level = level }, Period);
             }

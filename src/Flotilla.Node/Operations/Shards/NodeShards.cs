@@ -22,7 +22,7 @@ namespace Flotilla.Node.Operations.Shards;
 /// this task never ends.
 /// </remarks>
 internal sealed class NodeShards(
-    int target, ClusterState cluster, Gossip gossip, ClusterViews views, ReplicaHost host, ChangeServer changes, ILogger log)
+    int target, ClusterState cluster, Gossip gossip, ClusterStatusSource statusSource, ReplicaHost host, ChangeServer changes, ILogger log)
     : PeriodicTask("the creation of this node's shards")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(500);
@@ -45,8 +45,8 @@ internal sealed class NodeShards(
             return;
         }
 
-        var view = views.Now;
-        if (view.Shards.Count >= target * view.Nodes.Count)
+        var status = statusSource.Now;
+        if (status.Shards.Count >= target * status.Nodes.Count)
         {
             return;
         }

@@ -37,7 +37,7 @@ internal sealed class RetiredShards(ClusterState cluster, LocalReplicas replicas
         foreach (var hosted in replicas.Host.Replicas)
         {
             var key = new ShardKey(hosted.Genesis.Shard, hosted.Genesis.Group.Value);
-            if (!cluster.IsRetired(key) || (hosted.News.State != ShardState.Retired && !hosted.View.Leader.IsNone))
+            if (!cluster.IsRetired(key) || (hosted.News.State != ShardState.Retired && !hosted.Status.Leader.IsNone))
             {
                 _since.Remove(key);
                 continue;

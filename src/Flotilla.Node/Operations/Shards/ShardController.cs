@@ -82,7 +82,7 @@ internal sealed class ShardController(
         var isSettled = true;
         foreach (var replica in hosted)
         {
-            if (replica.View.Role == Role.Leader)
+            if (replica.Status.Role == Role.Leader)
             {
                 isSettled &= Reconcile(replica, view, compared);
             }
@@ -160,7 +160,7 @@ internal sealed class ShardController(
 
     private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool mayActivate)
     {
-        var overlayPerSlot = MemoryWatch.OverlayOf(hosted.View) / Math.Max(1, hosted.View.Slots);
+        var overlayPerSlot = MemoryWatch.OverlayOf(hosted.Status) / Math.Max(1, hosted.Status.Slots);
 
         // Without bookmarks, an election would lose all of a large move.
         var scansOnce = replica.Moves.IsCostlyToScan && replica.Raft.Level >= FormatLevel.Bookmarks;

@@ -32,7 +32,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     private volatile bool _hasTransactions;
     private volatile IReadOnlyList<DatabaseSize> _databases = [];
     private ShardMode _mode = ShardMode.Raft;
-    private volatile ReplicaView _view;
+    private volatile ReplicaStatus _status;
     private volatile LeaderElsewhere? _preferred;
     private volatile StrongBox<(Configuration, bool)> _configuration;
     private volatile Configuration _members;
@@ -51,7 +51,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         Feed = new WatchFeed(replica.Events, replica.LastApplied);
         ShowEvents();
         Progress = new ReplicaProgress(Genesis.Shard);
-        _view = MakeView();
+        _status = MakeStatus();
         _configuration = MakeConfiguration();
         _members = MakeMembers();
     }
@@ -153,15 +153,16 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// show it yet.
     /// </summary>
     public bool LostItsMembership =>
-        (Replica.Raft.MembershipIsTaken && !_view.MembershipIsTaken) || (Replica.Raft.IsRolledBack && !_view.IsRolledBack);
+        (Replica.Raft.MembershipIsTaken && !_status.MembershipIsTaken) || (Replica.Raft.IsRolledBack && !_status.IsRolledBack);
 
     /// <summary>
     /// The replica has begun or ended to be quiet, or to wait for witnesses, and the view does not show it yet. It may not be stepped
     /// again for long. Or it has caught up, saved a snapshot or taken new quotas, which an operator is told at once.
     /// </summary>
-    public bool IsViewBehind => Replica.Raft.IsQuiet != _view.IsQuiet || Replica.Raft.IsListening != (_view.AwaitedWitnesses.Count > 0)
-        || Replica.Raft.SavedIndex != _view.SnapshotIndex || Replica.Ownership.Quotas.Version != _view.QuotaVersion
-        || (_view.IsCatchingUp && Replica.Raft.InitialCatchUp.IsDone);
+    public bool IsStatusBehind =>
+        Replica.Raft.IsQuiet != _status.IsQuiet || Replica.Raft.IsListening != (_status.AwaitedWitnesses.Count > 0)
+        || Replica.Raft.SavedIndex != _status.SnapshotIndex || Replica.Ownership.Quotas.Version != _status.QuotaVersion
+        || (_status.IsCatchingUp && Replica.Raft.InitialCatchUp.IsDone);
 
     /// <summary>A recent copy of the configuration in force here, and whether it was known to be committed. Any thread.</summary>
     public (Configuration Configuration, bool IsCommitted) Configuration => _configuration.Value;
@@ -170,11 +171,11 @@ internal sealed partial class HostedReplica : ILocalReplica
     public Configuration Members => _members;
 
     /// <summary>A recent view of this replica. Any thread.</summary>
-    public ReplicaView View => _view;
+    public ReplicaStatus Status => _status;
 
     /// <summary>Its records outside Redis databases after the last pass, and those of them with an expiry. Any thread.</summary>
     public (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases) Counts =>
-        (Volatile.Read(ref _keys) + (_view.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring), _databases);
+        (Volatile.Read(ref _keys) + (_status.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring), _databases);
 
     /// <summary>
     /// How many entries another voter lacked recently, if this replica leads. The first call for a voter returns the highest
@@ -223,7 +224,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         }
     }
 
-    /// <summary>Publishes a new <see cref="View"/>, at most every 50 ms unless something important changed.</summary>
+    /// <summary>Publishes a new <see cref="Status"/>, at most every 50 ms unless something important changed.</summary>
     public void Publish(Instant now, bool important)
     {
         Volatile.Write(ref _keys, Replica.Keys - Replica.InDatabases.Keys);
@@ -234,13 +235,13 @@ internal sealed partial class HostedReplica : ILocalReplica
         }
 
         // A quiet replica may not be stepped again for long.
-        var showsEndedWaits = _view.Waiting is not null && Replica.Raft.IsQuiet && Replica.Admission.Count == 0;
+        var showsEndedWaits = _status.Waiting is not null && Replica.Raft.IsQuiet && Replica.Admission.Count == 0;
         if (important || showsEndedWaits || now.MsSince(_published) >= 50)
         {
             _published = now;
             NoteRefusals(now);
-            _view = MakeView();
-            _databases = _view.Databases;
+            _status = MakeStatus();
+            _databases = _status.Databases;
             if (important)
             {
                 _configuration = MakeConfiguration();
@@ -261,12 +262,12 @@ internal sealed partial class HostedReplica : ILocalReplica
 
     private Configuration MakeMembers() => Replica.Raft.Configuration.WithIncarnations(Replica.Raft.IncarnationOf);
 
-    private ReplicaView MakeView()
+    private ReplicaStatus MakeStatus()
     {
         var raft = Replica.Raft;
         var (_, configuration) = raft.CommittedConfiguration;
         var standing = StandingOf(raft);
-        return new ReplicaView(
+        return new ReplicaStatus(
             Genesis.Shard,
             standing == Standing.Learner && raft.Role == Role.Follower ? Role.Learner : raft.Role,
             raft.Term,

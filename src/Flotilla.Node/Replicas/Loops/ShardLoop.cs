@@ -286,7 +286,7 @@ internal sealed partial class ShardLoop : ILoopWork
             CarryRecords(hosted, output, clock.Now);
             var reconfigured = hosted.News.TakeReconfigured();
 
-            hosted.Publish(clock.Now, changed || reconfigured || hosted.IsViewBehind);
+            hosted.Publish(clock.Now, changed || reconfigured || hosted.IsStatusBehind);
             if (changed)
             {
                 _services.Host.RoleChanged(hosted);

@@ -31,7 +31,7 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     private Instant _ledNotedAt = LongAgo;
 
     /// <summary>The moves, for users.</summary>
-    public IReadOnlyList<MoveView> Moves => MoveView.Of(_moves.Outgoing(replica), _moves.Incoming(replica));
+    public IReadOnlyList<MoveSummary> Moves => MoveSummary.Of(_moves.Outgoing(replica), _moves.Incoming(replica));
 
     /// <summary>The progress of what this replica sends as the leader.</summary>
     public TransferMeter Meter { get; } = new();

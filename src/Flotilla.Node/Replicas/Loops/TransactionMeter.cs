@@ -12,7 +12,7 @@ internal sealed class TransactionMeter
     private long _committed;
 
     /// <summary>Call it often, and when the role changes. A part's age counts from the first call that finds it the oldest.</summary>
-    public TransactionsView? Measure(Replica replica, Instant now)
+    public TransactionsStatus? Measure(Replica replica, Instant now)
     {
         var (table, oldest) = (replica.Transactions, replica.Transactions.Oldest);
 

@@ -18,7 +18,7 @@ internal sealed class TransferMeter
     public ImmutableArray<TransferProgress> Transfers { get; private set; } = [];
 
     /// <summary>All transfers in words, to end a sentence with; empty if there are none.</summary>
-    public string Describe() => string.Concat(Transfers.Select(static transfer => $"; {TransferView.Of(transfer)}"));
+    public string Describe() => string.Concat(Transfers.Select(static transfer => $"; {TransferSummary.Of(transfer)}"));
 
     /// <summary>Call it after each flush.</summary>
     public void Note(Replica replica, Instant now)

@@ -30,7 +30,7 @@ internal sealed class MemoryWatch : PeriodicTask
     private readonly ILogger _log;
     private volatile MemoryLevels _levels = MemoryLevels.None;
     private volatile int _percent;
-    private volatile MemoryView _view;
+    private volatile MemoryStatus _status;
     private Instant _warnsOfExcessAt = NodeClock.Now.PlusMs(TolerableExcessMs);
 
     /// <param name="node">This node.</param>
@@ -48,7 +48,7 @@ internal sealed class MemoryWatch : PeriodicTask
     {
         _node = node;
         _budget = budget.DataBytes;
-        _view = new MemoryView(0, _budget) { Accounts = _plan.Divide(heap: 0, native: 0) };
+        _status = new MemoryStatus(0, _budget) { Accounts = _plan.Divide(heap: 0, native: 0) };
         _replicas = replicas;
         SmallestBudget = Math.Min(_budget, MemoryBudget.Least.DataBytes);
         _meter = Machine.Current.MeasureMemory(() => replicas().Sum(HeldBy));
@@ -60,7 +60,7 @@ internal sealed class MemoryWatch : PeriodicTask
     public MemoryLevels Levels => _levels;
 
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
-    public MemoryView View => _view;
+    public MemoryStatus Status => _status;
 
     /// <summary>The least memory for data among this node, the connected ones, and the absent members of its shards. Any thread.</summary>
     public long SmallestBudget { get => Volatile.Read(ref field); private set; }
@@ -138,17 +138,17 @@ internal sealed class MemoryWatch : PeriodicTask
     }
 
     /// <summary>The approximate bytes of a replica's records, including the overlay of a register epoch.</summary>
-    public static long BytesOf(ReplicaView replica) => RecordMemory.Of(replica.Bytes, replica.Keys) + OverlayOf(replica);
+    public static long BytesOf(ReplicaStatus replica) => RecordMemory.Of(replica.Bytes, replica.Keys) + OverlayOf(replica);
 
     /// <summary>The approximate bytes of a replica's overlay in a register epoch.</summary>
-    public static long OverlayOf(ReplicaView replica) =>
+    public static long OverlayOf(ReplicaStatus replica) =>
         replica.Epoch is { } epoch ? RecordMemory.Of(epoch.Bytes, epoch.Keys) : 0;
 
-    private static long HeldBy(HostedReplica hosted) => hosted.Cache.LongBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.View);
+    private static long HeldBy(HostedReplica hosted) => hosted.Cache.LongBytes + hosted.Cache.UnwrittenBytes + OverlayOf(hosted.Status);
 
     // A replica that was removed hears of no later changes, so its members don't count.
     private IEnumerable<NodeId> OtherMembers() => _replicas()
-        .Where(static hosted => hosted.View.Standing != Standing.Removed)
+        .Where(static hosted => hosted.Status.Standing != Standing.Removed)
         .SelectMany(static hosted => hosted.Members.Members)
         .Select(static member => member.Id)
         .Where(member => member != _node);
@@ -161,7 +161,7 @@ internal sealed class MemoryWatch : PeriodicTask
 
         // Neither the cache nor the changes make a node full, since both have their own limits.
         var besideRecords = Math.Max(0, _meter.Read() - _replicas().Sum(HeldBy));
-        var bytes = MemoryBudget.WithoutBuffers(besideRecords) + _replicas().Sum(static hosted => OverlayOf(hosted.View));
+        var bytes = MemoryBudget.WithoutBuffers(besideRecords) + _replicas().Sum(static hosted => OverlayOf(hosted.Status));
 
         // Until an upgrade is finished, all records count. The earlier release must be able to load them.
         var earlier = caches.FindAll(static cache => !cache.HasCheckpoints);
@@ -175,7 +175,7 @@ internal sealed class MemoryWatch : PeriodicTask
             _meter.Collect();
         }
 
-        _view = new MemoryView(bytes, _budget)
+        _status = new MemoryStatus(bytes, _budget)
         {
             Accounts = accounts,
             Cache = caches.Sum(static cache => cache.CachedBytes),

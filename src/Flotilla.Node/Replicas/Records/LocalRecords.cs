@@ -84,7 +84,7 @@ internal sealed class LocalRecords : IAsyncDisposable
         var isRemoved = await Writer.TryRemoveAsync(group, store);
         if (isRemoved && store is { } number)
         {
-            _upkeep.Reclaim(number, hosted!.View.Bytes);
+            _upkeep.Reclaim(number, hosted!.Status.Bytes);
         }
 
         return isRemoved;

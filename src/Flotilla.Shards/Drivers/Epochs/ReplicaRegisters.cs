@@ -38,13 +38,13 @@ public sealed class ReplicaRegisters : ReplicaPart
     }
 
     /// <summary>The state of the register epoch here.</summary>
-    public EpochView Epoch
+    public EpochStatus Epoch
     {
         get
         {
             var state = Machine.Epochs.State;
             var overlay = _host.Registers.Overlay;
-            return new EpochView(
+            return new EpochStatus(
                 Ownership.Mode, state.IsRunning ? state.Kind : null, _phase, state.Epoch, _phaseSince,
                 Leads ? Missing : [], overlay.Count, overlay.Bytes);
         }

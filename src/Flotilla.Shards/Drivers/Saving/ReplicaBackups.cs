@@ -12,7 +12,7 @@ public sealed class ReplicaBackups : ReplicaPart
 {
     private readonly EpochDriver _epochs;
     private readonly LockQueue _locks;
-    private readonly List<(ulong View, Instant Until)> _holds = [];
+    private readonly List<(ulong SnapshotId, Instant Until)> _holds = [];
 
     internal ReplicaBackups(ReplicaContext context, EpochDriver epochs, LockQueue locks)
         : base(context)
@@ -45,10 +45,10 @@ public sealed class ReplicaBackups : ReplicaPart
     }
 
     /// <summary>Until then, this replica proposes no part and no Freeze. A past time ends the hold of this view.</summary>
-    public void HoldForBackup(ulong view, Instant until)
+    public void HoldForBackup(ulong snapshotId, Instant until)
     {
-        _holds.RemoveAll(hold => hold.View == view || hold.Until <= Now);
-        _holds.Add((view, until));
+        _holds.RemoveAll(hold => hold.SnapshotId == snapshotId || hold.Until <= Now);
+        _holds.Add((snapshotId, until));
         _locks.HeldUntil = _holds.Max(static hold => hold.Until);
     }
 

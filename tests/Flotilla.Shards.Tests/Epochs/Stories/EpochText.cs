@@ -67,11 +67,11 @@ internal static class EpochText
         $"{version.SlotEpoch}.{version.ModeEpoch}.{version.Counter}."
             + $"{(version.ModeEpoch % 2 == 1 ? $"v{version.Sub >> 48}b{version.Sub & 0xFFFFFFFFFFFF}" : "log")}";
 
-    public static string Of(EpochView view) =>
-        $"{Lower(view.Mode)} "
-            + $"{Lower(view.Phase)}{(view.Epoch == RegisterEpoch.None ? "" : $" {view.Epoch}")}{(
-                view.Missing.Count == 0 ? "" : $" missing {string.Join(' ', view.Missing)}")}{(
-                view.Keys == 0 ? "" : $" overlay={view.Keys}")}";
+    public static string Of(EpochStatus status) =>
+        $"{Lower(status.Mode)} "
+            + $"{Lower(status.Phase)}{(status.Epoch == RegisterEpoch.None ? "" : $" {status.Epoch}")}{(
+                status.Missing.Count == 0 ? "" : $" missing {string.Join(' ', status.Missing)}")}{(
+                status.Keys == 0 ? "" : $" overlay={status.Keys}")}";
 
     public static string Lower<T>(T value)
         where T : struct, Enum => value.ToString().ToLowerInvariant();

@@ -37,11 +37,11 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
         clients = [.. clients.Append(new RedisWriter(run, "redis").RunAsync()).Select(run.BeginAsync)];
         await Claim.PassAsync(1 + run.Random.NextDouble());
 
-        var clusterId = Nodes[0].Gateway.View.ClusterId;
+        var clusterId = Nodes[0].Gateway.Status.ClusterId;
         var zone = Nodes.FindAll(static node => node.Options.Zone == "a");
         await WipeAsync(zone);
         await (rebuild.IsPartitioned ? RestartBehindPartitionAsync(zone) : RestartAsync(zone));
-        WholeRun.Require(Nodes.TrueForAll(node => node.Gateway.View.ClusterId == clusterId), "Bootstrap: a node has not rejoined");
+        WholeRun.Require(Nodes.TrueForAll(node => node.Gateway.Status.ClusterId == clusterId), "Bootstrap: a node has not rejoined");
 
         // In a larger zone the nodes replace each other's lost replicas by themselves.
         var faults = rebuild.InterruptsCatchUp ? run.BeginAsync(Task.WhenAll(zone.Select(InterruptCatchUpAsync))) : Task.CompletedTask;
@@ -53,7 +53,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
     }
 
     private static bool ReportsContact(WholeNode node) =>
-        node.Gateway.View.Problems?.Any(static problem => problem.Text.Contains(Contact, StringComparison.Ordinal)) == true;
+        node.Gateway.Status.Problems?.Any(static problem => problem.Text.Contains(Contact, StringComparison.Ordinal)) == true;
 
     private static Task<HttpReply> RequestOnItsHostAsync(WholeNode node, HttpMethod method, string path, string? body = null) =>
         node.Process.Enter(() => HttpCall.SendAsync(node.Http, method, path, body));
@@ -72,7 +72,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
         const double PollSeconds = 0.005;
         for (var waited = 0.0; waited < 10; waited += PollSeconds)
         {
-            if (node.Runs && node.Gateway.View.Local.Any(static replica => replica.Admitted))
+            if (node.Runs && node.Gateway.Status.Local.Any(static replica => replica.Admitted))
             {
                 run.Count("interrupted catch-up");
                 await new HostFaults(run).StrikeAsync(node, run.Pick<string>(["kill", "power loss", "cut off"]));

@@ -101,7 +101,7 @@ internal sealed class FleetRun(WholeRun run)
     {
         await _operator.AddNodeAsync();
         await run.PauseAsync(2);
-        var voters = Nodes[0].Gateway.View.Shards[0].Voters;
+        var voters = Nodes[0].Gateway.Status.Shards[0].Voters;
         List<WholeNode> lost = [.. run.Pick(Nodes.Where(node => voters.Contains(node.Options.NodeId)), 2)];
         run.World.Say($"DISASTER: {string.Join(" and ", lost.Select(static node => node.Host))} are lost");
         await run.Supervisor.DestroyAsync(lost);

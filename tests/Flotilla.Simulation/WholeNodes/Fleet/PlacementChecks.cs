@@ -18,7 +18,7 @@ public static class PlacementChecks
 
         // Of two zones, one with less than its share of the nodes need not have a replica of every shard.
         var zones = sizes.Count == 2 && sizes.Min() * replicas < nodes.Count ? 1 : sizes.Count;
-        var shards = nodes[0].Gateway.View.Shards;
+        var shards = nodes[0].Gateway.Status.Shards;
         foreach (var shard in shards)
         {
             if (shard.Learners.Count > 0 || shard.Voters.Count < replicas || !shard.Voters.All(zoneOf.ContainsKey)
@@ -36,7 +36,7 @@ public static class PlacementChecks
     }
 
     internal static string? UnfinishedIn(WholeRun run) => Unfinished(run.Supervisor.Nodes)
-        ?? run.Supervisor.Nodes.SelectMany(static node => node.Process.Enter(node.Gateway.View.Placement)?.Next ?? []).FirstOrDefault();
+        ?? run.Supervisor.Nodes.SelectMany(static node => node.Process.Enter(node.Gateway.Status.Placement)?.Next ?? []).FirstOrDefault();
 
     /// <summary>No more copies begin, and each node deletes the replicas that it has lost, or says that it keeps them.</summary>
     internal static async Task CheckRestAsync(WholeRun run)
@@ -45,7 +45,7 @@ public static class PlacementChecks
         await Claim.PassAsync(2);
         await Claim.WithinAsync(
             6,
-            () => run.Supervisor.Nodes.TrueForAll(node => node.Gateway.View.Local.All(replica => IsWanted(node, replica))),
+            () => run.Supervisor.Nodes.TrueForAll(node => node.Gateway.Status.Local.All(replica => IsWanted(node, replica))),
             "Placement: removed replicas are deleted");
         WholeRun.Require(log.Count(SwapBegins) == swaps, "Placement: a cluster at rest copies a replica");
         foreach (var (name, id) in new[] { ("swap", SwapBegins), ("dropped copy", CopyIsDropped), ("deletion", ReplicaIsDeleted) })
@@ -53,8 +53,8 @@ public static class PlacementChecks
             log.Lines.FindAll(line => line.Id.Id == id).ForEach(_ => run.Count(name));
         }
 
-        bool IsWanted(WholeNode node, ReplicaView replica) =>
-            node.Gateway.View.Shards.All(shard => shard.Shard != replica.Shard || shard.Voters.Contains(node.Options.NodeId))
+        bool IsWanted(WholeNode node, ReplicaStatus replica) =>
+            node.Gateway.Status.Shards.All(shard => shard.Shard != replica.Shard || shard.Voters.Contains(node.Options.NodeId))
             || log.Lines.Exists(line => line.Id.Id == ReplicaStays && line.Host == node.Host
                 && line.Text.StartsWith($"Shard {replica.Shard}:", StringComparison.Ordinal));
     }

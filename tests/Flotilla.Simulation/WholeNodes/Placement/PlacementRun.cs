@@ -67,14 +67,14 @@ internal sealed class PlacementRun(WholeRun run)
     }
 
     private int VotesOf(WholeNode node) =>
-        Nodes.Find(other => other != node)!.Gateway.View.Shards.Count(shard => shard.Voters.Contains(node.Options.NodeId));
+        Nodes.Find(other => other != node)!.Gateway.Status.Shards.Count(shard => shard.Voters.Contains(node.Options.NodeId));
 
     private async Task CheckCopiesAsync()
     {
         for (; !run.IsOver; await Claim.PassAsync(0.05))
         {
             var led = Nodes.Where(static node => node.Runs)
-                .SelectMany(static node => node.Gateway.View.Shards.Where(shard => shard.Leader == node.Options.NodeId));
+                .SelectMany(static node => node.Gateway.Status.Shards.Where(shard => shard.Leader == node.Options.NodeId));
             foreach (var shard in led)
             {
                 var members = $"Placement: shard {shard.Shard} has the voters [{string.Join(' ', shard.Voters)}]";
@@ -84,7 +84,7 @@ internal sealed class PlacementRun(WholeRun run)
         }
     }
 
-    private bool IsCopiedToUnfit(ShardView shard) => _unfit is not null && shard.Learners.Contains(_unfit.Options.NodeId);
+    private bool IsCopiedToUnfit(ShardStatus shard) => _unfit is not null && shard.Learners.Contains(_unfit.Options.NodeId);
 
     private async Task InterruptRemovalAsync()
     {
@@ -107,7 +107,7 @@ internal sealed class PlacementRun(WholeRun run)
         await Claim.WithinAsync(30, () => removal.IsCompleted, "Placement: the removal ends");
         await run.Supervisor.DestroyAsync([leaving]);
 
-        static bool IsBeingRemoved(WholeNode queried, WholeNode leaving) => queried.Process.Enter(queried.Gateway.View.Placement)!.Next
+        static bool IsBeingRemoved(WholeNode queried, WholeNode leaving) => queried.Process.Enter(queried.Gateway.Status.Placement)!.Next
             .Any(step => step.Contains(leaving.Options.NodeId.Value, StringComparison.Ordinal));
     }
 

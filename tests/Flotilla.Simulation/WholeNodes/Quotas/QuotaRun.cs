@@ -117,7 +117,7 @@ internal sealed class QuotaRun
         await _run.Supervisor.DestroyAsync(lost);
         _areas.ForgetUnless((key, _) => held.Contains(key));
         _scripts.Rewind();
-        if (survivor.Gateway.View.Quotas.All.All(quota => quota.Prefix != area))
+        if (survivor.Gateway.Status.Quotas.All.All(quota => quota.Prefix != area))
         {
             _run.Count("protection lost with the majority");
             _areas.Forget(area);
@@ -153,7 +153,7 @@ internal sealed class QuotaRun
             _run.Count((long)quota["evicted"]! > 0 ? "cache that has evicted" : "quota counted");
         }
 
-        var uses = _run.Supervisor.Nodes.SelectMany(static node => node.Gateway.View.Local)
+        var uses = _run.Supervisor.Nodes.SelectMany(static node => node.Gateway.Status.Local)
             .Where(static replica => replica.Standing != Standing.Removed)
             .GroupBy(static replica => replica.Shard, static replica => string.Join(", ", replica.Quotas.Select(static one => one.Use)));
         foreach (var shard in uses)
@@ -162,7 +162,7 @@ internal sealed class QuotaRun
         }
     }
 
-    private static bool Leads(WholeNode node) => node.Gateway.View.Local.Any(static replica => replica.Role == Role.Leader);
+    private static bool Leads(WholeNode node) => node.Gateway.Status.Local.Any(static replica => replica.Role == Role.Leader);
 
     private static bool IsOverfullCache(JsonNode quota) => (bool)quota["evict"]! && (int?)quota["fullestPercent"] > 90;
 }

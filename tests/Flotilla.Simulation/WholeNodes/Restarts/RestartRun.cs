@@ -94,7 +94,7 @@ internal sealed class RestartRun(WholeRun run, RollingRestart restart)
         run.Count($"restart in mode {ShardModes.NameOf(restart.Mode)}");
 
         // Among faults the node may have followed a leader that was deposed without knowing it.
-        foreach (var replica in restart.HasFaults ? [] : node.Gateway.View.Local.Where(static one => one.Standing == Standing.Voter))
+        foreach (var replica in restart.HasFaults ? [] : node.Gateway.Status.Local.Where(static one => one.Standing == Standing.Voter))
         {
             WholeRun.Require(
                 replica.LastApplied >= committed[replica.Shard],
@@ -105,7 +105,7 @@ internal sealed class RestartRun(WholeRun run, RollingRestart restart)
 
     private Dictionary<ShardId, LogIndex> CommitIndexes() => run.Supervisor.Nodes
         .Where(static node => node.Runs)
-        .SelectMany(static node => node.Gateway.View.Local)
+        .SelectMany(static node => node.Gateway.Status.Local)
         .GroupBy(static replica => replica.Shard, static replica => replica.CommitIndex)
         .ToDictionary(static shard => shard.Key, static shard => shard.MaxBy(static index => index.Value));
 }

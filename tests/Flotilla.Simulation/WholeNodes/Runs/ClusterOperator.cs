@@ -94,7 +94,7 @@ internal sealed class ClusterOperator(WholeRun run)
     private Task RemoveShardAsync()
     {
         // A shard that finds itself the last active one stays. With zones, new shards wait long for their replicas.
-        var isSettled = Nodes.TrueForAll(node => !node.Runs || node.Gateway.View.Shards
+        var isSettled = Nodes.TrueForAll(node => !node.Runs || node.Gateway.Status.Shards
             .Where(static shard => shard.State == "active").Select(static shard => shard.Shard.Value).SequenceEqual(Shards));
         if (run.Settings.Zones > 0 && !isSettled)
         {

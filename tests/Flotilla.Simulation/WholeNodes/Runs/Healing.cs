@@ -26,7 +26,7 @@ internal static class Healing
     /// <summary>Without writes, the replicas of each shard come to the same place in the log, with as many records.</summary>
     public static Task CheckReplicasAsync(WholeRun run) => Claim.WithinAsync(
         5,
-        () => run.Supervisor.Nodes.SelectMany(static node => node.Gateway.View.Local)
+        () => run.Supervisor.Nodes.SelectMany(static node => node.Gateway.Status.Local)
             .Where(static replica => replica.Standing != Node.Standing.Removed && replica.Slots > 0)
             .GroupBy(static replica => replica.Shard, static replica => (replica.LastApplied, replica.Keys, replica.Bytes))
             .All(static shard => shard.Distinct().Count() == 1),
@@ -53,13 +53,14 @@ internal static class Healing
                 return $"{node.Host} does not run";
             }
 
-            var view = node.Gateway.View;
-            if (view.Shards.FirstOrDefault(static shard => shard.State is "joining" or "leaving" || shard.Moves is [_, ..]) is { } moving)
+            var current = node.Gateway.Status;
+            if (current.Shards.FirstOrDefault(
+                static shard => shard.State is "joining" or "leaving" || shard.Moves is [_, ..]) is { } moving)
             {
                 return $"{node.Host} says that slots of shard {moving.Shard} move: {string.Join(", ", moving.Moves ?? [])}";
             }
 
-            var shards = view.Shards.Select(static shard => shard.Shard.Value).ToList();
+            var shards = current.Shards.Select(static shard => shard.Shard.Value).ToList();
             if (!shards.SequenceEqual(run.Shards))
             {
                 return $"{node.Host} knows the shards {string.Join(", ", shards)}, and not {string.Join(", ", run.Shards)}";

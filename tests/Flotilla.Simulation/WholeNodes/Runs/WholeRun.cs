@@ -283,7 +283,7 @@ public sealed class WholeRun
 
     private Task AwaitLevelAsync(int level) => Claim.WithinAsync(
         2,
-        () => Supervisor.Nodes.SelectMany(static node => node.Gateway.View.Shards).All(shard => shard.Level >= level),
+        () => Supervisor.Nodes.SelectMany(static node => node.Gateway.Status.Shards).All(shard => shard.Level >= level),
         $"a new cluster has format level {level}");
 
     private async Task ServeTransactionsAsync()

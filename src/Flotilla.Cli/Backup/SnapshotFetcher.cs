@@ -13,10 +13,10 @@ namespace Flotilla.Cli.Backup;
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
 /// <param name="only">The node whose shards are read only from it; null for none.</param>
-internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only) : IDisposable
+internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only) : IDisposable
 {
     /// <summary>How often the backup begins at most, if all nodes that keep a shard's state restart or vanish.</summary>
-    private const int MaxViews = 8;
+    private const int MaxSnapshots = 8;
 
     private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan RenewEvery = TimeSpan.FromSeconds(8);
@@ -38,15 +38,16 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     /// <summary>Replaces all shards in the file. Returns null, or the reason for a failure.</summary>
     public async Task<string?> FetchAsync(ulong clusterId, CancellationToken stop)
     {
-        for (var views = 0; views < MaxViews && await CreateAsync(stop) is var (view, endpoint); views++)
+        for (var views = 0; views < MaxSnapshots && await CreateAsync(stop) is var (snapshot, endpoint); views++)
         {
             using var timer = new PeriodicTimer(RenewEvery, _options.TimeProvider);
-            var renewing = RenewAsync(view, endpoint, timer);
+            var renewing = RenewAsync(snapshot, endpoint, timer);
             try
             {
                 source.Clear();
                 backup.Clear();
-                if (await view.Shards.ToAsyncEnumerable().AllAsync((shard, cancel) => TryFetchAsync(clusterId, view, shard, cancel), stop))
+                if (await snapshot.Shards.ToAsyncEnumerable().AllAsync(
+                    (shard, cancel) => TryFetchAsync(clusterId, snapshot, shard, cancel), stop))
                 {
                     return source.Cover.Missing.IsEmpty ? null : $"no shard has {source.Cover.Missing.Count} of the slots";
                 }
@@ -55,7 +56,7 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
             {
                 timer.Dispose();
                 await renewing;
-                await TellAsync(HttpMethod.Delete, view, endpoint);
+                await TellAsync(HttpMethod.Delete, snapshot, endpoint);
             }
         }
 
@@ -65,7 +66,7 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     /// <inheritdoc/>
     public void Dispose() => _http.Dispose();
 
-    private async Task<(BackupViewDocument View, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
+    private async Task<(BackupSnapshotDocument Snapshot, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
     {
         _reason = null;
         for (var (begun, turn) = (NowMs, 0); ; turn++)
@@ -73,9 +74,9 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
             _status = RefusedException.Check(await client.StatusAsync(stop)).Document ?? _status;
             var endpoint = Endpoints.ElementAt(turn % Endpoints.Count());
             using var answer = await SendAsync(HttpMethod.Post, $"http://{endpoint}/backup", _options.Timeout, stop);
-            if (answer is { IsSuccessStatusCode: true } && await ViewOfAsync(answer, stop) is { Shards: not null } view)
+            if (answer is { IsSuccessStatusCode: true } && await SnapshotOfAsync(answer, stop) is { Shards: not null } snapshot)
             {
-                return (view, endpoint);
+                return (snapshot, endpoint);
             }
 
             var error = answer is null ? null : await RefusedException.ErrorOfAsync(answer, stop);
@@ -96,7 +97,8 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
         }
     }
 
-    private async ValueTask<bool> TryFetchAsync(ulong clusterId, BackupViewDocument view, KeptShardDocument shard, CancellationToken stop)
+    private async ValueTask<bool> TryFetchAsync(
+        ulong clusterId, BackupSnapshotDocument snapshot, KeptShardDocument shard, CancellationToken stop)
     {
         var isOnly = only is not null
             && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
@@ -106,13 +108,14 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
             foreach (var node in nodes.ToArray())
             {
                 var http = AddressesOf(known => known.Id == node).Concat(_options.Endpoints).First();
-                if (await source.TryFetchAsync(node, http, new BackupShard(clusterId, shard.Shard), view.View, backup, stop) is not { } why)
+                if (await source.TryFetchAsync(
+                    node, http, new BackupShard(clusterId, shard.Shard), snapshot.View, backup, stop) is not { } why)
                 {
                     return true;
                 }
 
                 _reason = $"shard {shard.Shard} could not be read: node {node}: {why}";
-                if (source.IsViewGone)
+                if (source.IsSnapshotGone)
                 {
                     nodes.Remove(node);
                 }
@@ -125,20 +128,20 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
     }
 
     // Nodes renew a view only while they send. The store may keep us waiting between two shards too.
-    private async Task RenewAsync(BackupViewDocument view, HostPort first, PeriodicTimer timer)
+    private async Task RenewAsync(BackupSnapshotDocument snapshot, HostPort first, PeriodicTimer timer)
     {
         while (await timer.WaitForNextTickAsync())
         {
-            await TellAsync(HttpMethod.Post, view, first);
+            await TellAsync(HttpMethod.Post, snapshot, first);
         }
     }
 
     // Also after Ctrl+C. If it fails, the view ends by itself.
-    private async Task TellAsync(HttpMethod method, BackupViewDocument view, HostPort first)
+    private async Task TellAsync(HttpMethod method, BackupSnapshotDocument snapshot, HostPort first)
     {
         foreach (var endpoint in Endpoints.Prepend(first).Distinct().Take(2))
         {
-            using var answer = await SendAsync(method, $"http://{endpoint}/backup?view={view.View}", NotifyTimeout, default);
+            using var answer = await SendAsync(method, $"http://{endpoint}/backup?view={snapshot.View}", NotifyTimeout, default);
             if (answer is { IsSuccessStatusCode: true })
             {
                 return;
@@ -160,11 +163,11 @@ internal sealed class ViewFetcher(FlotillaClient client, ShardSource source, Bac
         }
     }
 
-    private static async Task<BackupViewDocument?> ViewOfAsync(HttpResponseMessage answer, CancellationToken stop)
+    private static async Task<BackupSnapshotDocument?> SnapshotOfAsync(HttpResponseMessage answer, CancellationToken stop)
     {
         try
         {
-            return await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupViewDocument, stop);
+            return await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupSnapshotDocument, stop);
         }
         catch (JsonException)
         {

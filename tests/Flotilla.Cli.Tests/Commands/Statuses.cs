@@ -7,7 +7,7 @@ using Grid = Flotilla.Cli.Output.Grid;
 namespace Flotilla.Cli.Tests.Commands;
 
 /// <summary>The commands <c>status</c> and <c>monitor</c>.</summary>
-public sealed class Views
+public sealed class Statuses
 {
     [Fact]
     public async Task Status_shows_nodes_and_shards_as_lines_with_tabs_when_nobody_looks()

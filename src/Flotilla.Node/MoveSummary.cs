@@ -13,7 +13,7 @@ namespace Flotilla.Node;
 /// <param name="RecordsTotal">Records to move, about; 0 if not known.</param>
 /// <param name="Bytes">Bytes that the present leader has sent; 0 at the target.</param>
 /// <param name="BeganMs">The shard's log time at the beginning of the move, in milliseconds since the Unix epoch; 0 if not known.</param>
-public sealed record MoveView(
+public sealed record MoveSummary(
     ShardId Other,
     bool IsIncoming,
     string Stage,
@@ -28,12 +28,12 @@ public sealed record MoveView(
         ["offering", "comparing", "staging", "catching-up", "prepared", "frozen", "ending"];
 
     /// <summary>Converts the moves of a descriptor.</summary>
-    internal static IReadOnlyList<MoveView> Of(IReadOnlyCollection<MoveProgress> outgoing, IReadOnlyCollection<MoveProgress> incoming) =>
+    internal static IReadOnlyList<MoveSummary> Of(IReadOnlyCollection<MoveProgress> outgoing, IReadOnlyCollection<MoveProgress> incoming) =>
         outgoing.Count + incoming.Count == 0
             ? []
             : [.. outgoing.Select(static m => Of(m, isIncoming: false)), .. incoming.Select(static m => Of(m, isIncoming: true))];
 
-    private static MoveView Of(MoveProgress move, bool isIncoming) => new(
+    private static MoveSummary Of(MoveProgress move, bool isIncoming) => new(
         move.Other.Shard,
         isIncoming,
         NameOf(move.Phase),

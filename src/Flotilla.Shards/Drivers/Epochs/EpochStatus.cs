@@ -32,7 +32,7 @@ public enum EpochPhase
 /// <param name="Missing">On the leader: the voters that it waits for or, after a forced switch, whose writes may be lost.</param>
 /// <param name="Keys">The number of keys in this replica's overlay.</param>
 /// <param name="Bytes">The size of this overlay, in bytes.</param>
-public sealed record EpochView(
+public sealed record EpochStatus(
     ShardMode Mode, RegisterKind? Kind, EpochPhase Phase, RegisterEpoch Epoch, Instant Since,
     IReadOnlyList<NodeId> Missing, long Keys, long Bytes);
 

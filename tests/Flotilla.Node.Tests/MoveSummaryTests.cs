@@ -4,7 +4,7 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Tests;
 
 /// <summary>What operators see of moving slots.</summary>
-public sealed class MoveViewTests
+public sealed class MoveSummaryTests
 {
     private const string Ended = "flotilla_moves_ended_total";
     private const string Frozen = "flotilla_move_frozen_seconds";
@@ -29,8 +29,8 @@ public sealed class MoveViewTests
         var (leaves, comes) = (MovesOf(cluster[1], 1)[0], MovesOf(cluster[2], 2)[0]);
         Assert.True(leaves is { Slots: > 0 and <= 1024, RecordsTotal: > 0 and <= 200, BeganMs: > 0 }, $"{leaves}");
         Assert.True(comes.Slots == leaves.Slots && comes.BeganMs >= leaves.BeganMs, $"{leaves} {comes}");
-        Assert.Equal("catching-up", Assert.Single(cluster[cluster.LeaderOf(new ShardId(1))].Gateway.View.Local[0].Moves!).Stage);
-        Assert.All(cluster.Running, i => Assert.Equal(Slot.Count, cluster[i].Gateway.View.Local[0].Slots));
+        Assert.Equal("catching-up", Assert.Single(cluster[cluster.LeaderOf(new ShardId(1))].Gateway.Status.Local[0].Moves!).Stage);
+        Assert.All(cluster.Running, i => Assert.Equal(Slot.Count, cluster[i].Gateway.Status.Local[0].Slots));
 
         await cluster[0].RemoveShardAsync(2);
         await Claim.WithinAsync(0.4, () => cluster.Running.All(i => MovesOf(cluster[i], 1).Count == 0), "the moves are over");
@@ -47,10 +47,10 @@ public sealed class MoveViewTests
         await cluster.HaveSharesAsync(SlotShares.Shrinking, 1, 2);
         await Claim.WithinAsync(0.5, () => MovesOf(cluster[0], 1).Count + MovesOf(cluster[0], 2).Count == 0, "all is settled");
         var frozen = measured.All.FindAll(static one => one.Name == Frozen);
-        Assert.Equal(Math.Ceiling(cluster[0].ViewOf(2).SlotCount() / 1024.0), measured.SumOf(Ended, "done"));
+        Assert.Equal(Math.Ceiling(cluster[0].StatusOf(2).SlotCount() / 1024.0), measured.SumOf(Ended, "done"));
         Assert.Equal(measured.SumOf(Ended, "done"), frozen.Count);
         Assert.All(frozen, static one => Assert.InRange(one.Value, 0, 0.02));
     }
 
-    private static IReadOnlyList<MoveView> MovesOf(WholeNode node, int shard) => node.ViewOf(shard)?.Moves ?? [];
+    private static IReadOnlyList<MoveSummary> MovesOf(WholeNode node, int shard) => node.StatusOf(shard)?.Moves ?? [];
 }

@@ -7,22 +7,22 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Gateways.Backups;
 
 /// <summary>A replica's answer to a step of a view. <paramref name="Slots"/> counts those of its shard.</summary>
-internal readonly record struct ViewReply(ChangeCode Code, string? Detail = null, int Slots = 0);
+internal readonly record struct BackupSnapshotReply(ChangeCode Code, string? Detail = null, int Slots = 0);
 
 /// <summary>Carries the steps of views between processes. Thread-safe, and never throws.</summary>
-internal sealed class ViewPeers(ClusterState cluster, PeerTransport transport)
+internal sealed class BackupSnapshotPeers(ClusterState cluster, PeerTransport transport)
 {
     /// <summary>Executes a step that another process has sent, and answers it.</summary>
-    public static async Task ServeAsync(KeptViews views, PeerSession session, CallRequest request, ShardChange step)
+    public static async Task ServeAsync(KeptSnapshots snapshots, PeerSession session, CallRequest request, ShardChange step)
     {
-        var reply = new ViewReply(ChangeCode.Done);
-        if (step.Kind <= ChangeKind.ViewKeep)
+        var reply = new BackupSnapshotReply(ChangeCode.Done);
+        if (step.Kind <= ChangeKind.BackupKeep)
         {
-            reply = await views.StepAsync(request.Shard, step.Kind, step.Index.Value);
+            reply = await snapshots.StepAsync(request.Shard, step.Kind, step.Index.Value);
         }
         else
         {
-            views.Hear(step.Kind, step.Index.Value);
+            snapshots.Hear(step.Kind, step.Index.Value);
         }
 
         var change = new ChangeReply(reply.Code, Index: new LogIndex((ulong)reply.Slots));
@@ -30,15 +30,15 @@ internal sealed class ViewPeers(ClusterState cluster, PeerTransport transport)
     }
 
     /// <summary>Asks another node, once.</summary>
-    public async Task<ViewReply> RequestAsync(NodeId node, ShardRoute route, ChangeKind step, ulong id)
+    public async Task<BackupSnapshotReply> RequestAsync(NodeId node, ShardRoute route, ChangeKind step, ulong id)
     {
         if (transport.LinkOf(node)?.Session is not { } session || !session.Remote.Release.Reads(FormatLevel.Transactions))
         {
             return new(ChangeCode.Unreachable);
         }
 
-        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(KeptViews.RoundMs));
-        var request = CallRequest.ChangeOf(0, route.Shard, KeptViews.RoundMs, new ShardChange(step, default, Index: new LogIndex(id)));
+        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(KeptSnapshots.RoundMs));
+        var request = CallRequest.ChangeOf(0, route.Shard, KeptSnapshots.RoundMs, new ShardChange(step, default, Index: new LogIndex(id)));
         var (outcome, reply) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered && reply.Change is { } change
             ? new(change.Code, reply.Detail, (int)change.Index.Value)

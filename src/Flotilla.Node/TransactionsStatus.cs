@@ -5,7 +5,7 @@ using Flotilla.Topology;
 namespace Flotilla.Node;
 
 /// <summary>A replica's transactions of several shards: see <see cref="TransactionsDocument"/>.</summary>
-public sealed record TransactionsView(long Committed, long Conflicts, int Open, (Instant Since, ShardId WaitsFor)? Oldest)
+public sealed record TransactionsStatus(long Committed, long Conflicts, int Open, (Instant Since, ShardId WaitsFor)? Oldest)
 {
     /// <summary>An election and the abort of an overdue part together take less, in milliseconds.</summary>
     private const int StuckMs = 5_000;
@@ -16,7 +16,7 @@ public sealed record TransactionsView(long Committed, long Conflicts, int Open, 
         : new(Committed, Conflicts, Open);
 
     /// <summary>The stuck transactions. Only leaders report them, because a follower may just be behind.</summary>
-    internal static IEnumerable<StatusProblem> Problems(IEnumerable<ReplicaView> replicas) =>
+    internal static IEnumerable<StatusProblem> Problems(IEnumerable<ReplicaStatus> replicas) =>
         from replica in replicas
         let now = replica.Transactions?.Now
         where replica.Role == Role.Leader && now?.OldestMs >= StuckMs

@@ -6,14 +6,14 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Tests;
 
 /// <summary>A backup never holds half a transaction.</summary>
-public sealed class BackupViewTests
+public sealed class BackupSnapshotTests
 {
     [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Raft), InlineData(ShardMode.Sync), InlineData(ShardMode.Chain)]
     public async Task Transfers_wait_only_for_a_moment_and_another_node_replaces_one_that_dies(ShardMode mode)
     {
         var cluster = await StartAsync();
         await cluster[0].SwitchAsync(mode);
-        var creating = AfterAsync(0.05, cluster.HttpTo(2).CreateViewAsync);
+        var creating = AfterAsync(0.05, cluster.HttpTo(2).CreateSnapshotAsync);
         Assert.InRange((await cluster[0].TransferDuringAsync(Claim.PassAsync(0.2))).TotalMilliseconds, 0, 150);
         Assert.True(creating.IsCompleted);
         await cluster[2].KillAsync();
@@ -27,7 +27,7 @@ public sealed class BackupViewTests
         using var http = cluster.HttpTo(1);
         await cluster[0].AddShardAsync(4);
         await BackUpDuringAsync(cluster.HaveSharesAsync(SlotShares.Growing, 1, 2, 3, 4));
-        var early = await http.CreateViewAsync();
+        var early = await http.CreateSnapshotAsync();
         await cluster[0].RemoveShardAsync(1);
         await BackUpDuringAsync(cluster.HaveSharesAsync(SlotShares.Growing, 2, 3, 4));
         await cluster.RestoreAsync(early);
@@ -37,7 +37,7 @@ public sealed class BackupViewTests
             var transfers = cluster[0].TransferDuringAsync(moves, clients: 1);
             while (!transfers.IsCompleted)
             {
-                await cluster.RestoreAsync(await AfterAsync(0.1, http.CreateViewAsync));
+                await cluster.RestoreAsync(await AfterAsync(0.1, http.CreateSnapshotAsync));
             }
 
             await transfers;
@@ -49,18 +49,18 @@ public sealed class BackupViewTests
     public async Task A_view_is_whole_or_refused_if_transactions_do_not_pause()
     {
         var cluster = await StartAsync();
-        foreach (var shard in cluster[0].Gateway.View.Shards)
+        foreach (var shard in cluster[0].Gateway.Status.Shards)
         {
             await cluster[0].Changes.TransferAsync(shard.Shard, SimulatedCluster.Id(0), MembershipSteps.ChangeTimeout).IsDoneAsync();
         }
 
         var (process, router) = await cluster.StartRouterAsync();
         using var http = SimulatedCluster.HttpTo(router.Http);
-        await cluster.RestoreAsync(await http.CreateViewAsync());
+        await cluster.RestoreAsync(await http.CreateSnapshotAsync());
         cluster.World.Network.Cut(process.Host, cluster[0].Host);
         for (var round = 0; round < 4; round++)
         {
-            var creating = http.CreateViewAsync();
+            var creating = http.CreateSnapshotAsync();
             await cluster[0].TransferDuringAsync(Claim.PassAsync(0.4), clients: 1);
             await cluster.RestoreAsync(await creating);
         }
@@ -73,7 +73,7 @@ public sealed class BackupViewTests
         await cluster[0].SwitchAsync(mode, seconds: 3);
         await cluster[1].Gateway.WriteAsync(cluster[0].AccountIn(1), "5");
         await cluster[2].Gateway.WriteAsync(cluster[0].AccountIn(2), "-5");
-        Assert.Equal(5, (await cluster.RestoreAsync(await cluster.HttpTo(0).CreateViewAsync()))[cluster[0].AccountIn(1)]);
+        Assert.Equal(5, (await cluster.RestoreAsync(await cluster.HttpTo(0).CreateSnapshotAsync()))[cluster[0].AccountIn(1)]);
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -81,16 +81,16 @@ public sealed class BackupViewTests
     {
         var cluster = await StartAsync();
         using var http = cluster.HttpTo(0);
-        var views = await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => http.CreateViewAsync()));
+        var snapshots = await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => http.CreateSnapshotAsync()));
         Assert.Equal(HttpStatusCode.TooManyRequests, (await http.PostAsync("/backup", null)).StatusCode);
-        await AfterAsync(20, () => cluster.BalancesAsync(0, $"/backup?shard=1&view={views[0].View}"));
-        await http.PostAsync($"/backup?view={views[1].View}", null);
-        await AfterAsync(20, () => cluster.RestoreAsync(views[0]));
-        await cluster.RestoreAsync(views[1]);
+        await AfterAsync(20, () => cluster.BalancesAsync(0, $"/backup?shard=1&view={snapshots[0].View}"));
+        await http.PostAsync($"/backup?view={snapshots[1].View}", null);
+        await AfterAsync(20, () => cluster.RestoreAsync(snapshots[0]));
+        await cluster.RestoreAsync(snapshots[1]);
         await Claim.PassAsync(0.01);
-        foreach (var view in views)
+        foreach (var snapshot in snapshots)
         {
-            Assert.Equal(HttpStatusCode.NotFound, (await http.GetAsync($"/backup?shard=1&view={view.View}&node=n2")).StatusCode);
+            Assert.Equal(HttpStatusCode.NotFound, (await http.GetAsync($"/backup?shard=1&view={snapshot.View}&node=n2")).StatusCode);
         }
     }
 
@@ -111,7 +111,7 @@ public sealed class BackupViewTests
         var cluster = await StartAsync();
         await Claim.PassAsync(3);
         var applied = cluster[0].Applied().ToArray();
-        await cluster.RestoreAsync(await cluster.HttpTo(0).CreateViewAsync());
+        await cluster.RestoreAsync(await cluster.HttpTo(0).CreateSnapshotAsync());
         await Claim.PassAsync(0.2);
         Assert.Equal(applied, cluster[0].Applied());
     }

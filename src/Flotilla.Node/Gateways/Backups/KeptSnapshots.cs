@@ -10,10 +10,12 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Gateways.Backups;
 
 /// <summary>
-/// Executes the steps of <see cref="ViewCoordinator"/> at the replicas here, and keeps their states while a backup reads the view at any
+/// Executes the steps of <see cref="BackupSnapshotCoordinator"/> at the replicas here, and keeps their states while a backup reads the view
+/// at any
 /// node. Nothing of it enters a log, so it also works with full disks. Thread-safe.
 /// </summary>
-internal sealed class KeptViews(ClusterState cluster, RecordWriter records, ViewPeers peers) : PeriodicTask("the expiry of backup views")
+internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, BackupSnapshotPeers peers)
+    : PeriodicTask("the expiry of backup views")
 {
     /// <summary>The longest time for a step and its messages. A hold ends so long after the last step.</summary>
     public const int RoundMs = 1_500;
@@ -22,7 +24,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
     private const int LifeMs = 30_000;
 
     /// <summary>Each view keeps old records on the disk, and the changes of one checkpoint in memory.</summary>
-    private const int MaxViews = 4;
+    private const int MaxSnapshots = 4;
 
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(5);
 
@@ -30,30 +32,30 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
     private readonly List<Kept> _kept = [];
 
     /// <summary>Executes Check, Hold, Mark or Keep.</summary>
-    public async Task<ViewReply> StepAsync(ShardId shard, ChangeKind step, ulong id)
+    public async Task<BackupSnapshotReply> StepAsync(ShardId shard, ChangeKind step, ulong id)
     {
         if (cluster.Table.Of(shard) is not { Serving: { } local } route)
         {
             return new(ChangeCode.NotLeader, $"node {cluster.Self} has no replica of it that votes");
         }
 
-        if ((step == ChangeKind.ViewCheck ? Add(id, local) : Find(id, shard)) is not { } kept)
+        if ((step == ChangeKind.BackupCheck ? Add(id, local) : Find(id, shard)) is not { } kept)
         {
-            return step == ChangeKind.ViewCheck
-                ? new(ChangeCode.Busy, $"{MaxViews} backups are under way; one that was interrupted counts for {LifeMs / 1000} s")
+            return step == ChangeKind.BackupCheck
+                ? new(ChangeCode.Busy, $"{MaxSnapshots} backups are under way; one that was interrupted counts for {LifeMs / 1000} s")
                 : new(ChangeCode.NotReady, $"node {cluster.Self} has started again");
         }
 
         var reader = new ReplicaReader(route, local, NodeClock.Now.PlusMs(StepMs));
-        if (step != ChangeKind.ViewCheck)
+        if (step != ChangeKind.BackupCheck)
         {
             _ = local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, NodeClock.Now.PlusMs(RoundMs)));
         }
 
         var refusal = await (step switch
         {
-            ChangeKind.ViewCheck => CheckAsync(reader),
-            ChangeKind.ViewKeep => KeepAsync(reader, kept),
+            ChangeKind.BackupCheck => CheckAsync(reader),
+            ChangeKind.BackupKeep => KeepAsync(reader, kept),
             _ => MarkAsync(reader, kept),
         });
         return new(refusal is null ? ChangeCode.Done : ChangeCode.NotReady, refusal, kept.Mark?.Slots.Count ?? 0);
@@ -67,7 +69,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
             foreach (var kept in _kept.Where(kept => kept.Id == id))
             {
                 _ = kept.Local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, until: default));
-                kept.Until = news == ChangeKind.ViewDrop ? default : NodeClock.Now.PlusMs(LifeMs);
+                kept.Until = news == ChangeKind.BackupDrop ? default : NodeClock.Now.PlusMs(LifeMs);
             }
 
             RemoveExpired();
@@ -113,11 +115,11 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
         {
             read = [.. _kept.Where(static kept => kept.WasRead && kept.Until != default).Select(static kept => kept.Id).Distinct()];
             _kept.ForEach(static kept => kept.WasRead = kept.IsLent);
-            read.ForEach(id => Hear(ChangeKind.ViewRenew, id));
+            read.ForEach(id => Hear(ChangeKind.BackupRenew, id));
             RemoveExpired();
         }
 
-        read.ForEach(id => peers.TellAll(ChangeKind.ViewRenew, id));
+        read.ForEach(id => peers.TellAll(ChangeKind.BackupRenew, id));
         return new(Period);
     }
 
@@ -167,7 +169,7 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
     {
         lock (_gate)
         {
-            if (_kept.Where(kept => kept.Id != id).DistinctBy(static kept => kept.Id).Count() >= MaxViews)
+            if (_kept.Where(kept => kept.Id != id).DistinctBy(static kept => kept.Id).Count() >= MaxSnapshots)
             {
                 return null;
             }
@@ -213,14 +215,14 @@ internal sealed class KeptViews(ClusterState cluster, RecordWriter records, View
         public bool WasRead { get; set; }
     }
 
-    private sealed class Loan(KeptViews views, Kept kept) : IDisposable
+    private sealed class Loan(KeptSnapshots snapshots, Kept kept) : IDisposable
     {
         public void Dispose()
         {
-            lock (views._gate)
+            lock (snapshots._gate)
             {
                 kept.IsLent = false;
-                views.RemoveExpired();
+                snapshots.RemoveExpired();
             }
         }
     }

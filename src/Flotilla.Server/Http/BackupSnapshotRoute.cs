@@ -6,7 +6,7 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Server.Http;
 
 /// <summary><c>POST /backup</c> makes a view. With <c>?view=…</c> it renews one, and DELETE ends it.</summary>
-internal static class BackupViewRoute
+internal static class BackupSnapshotRoute
 {
     /// <summary>The error for a malformed name.</summary>
     public const string BadName = "\"view\" must be the 16 hexadecimal digits that POST /backup has returned.";
@@ -16,11 +16,11 @@ internal static class BackupViewRoute
         name.Length == 16 && ulong.TryParse(name, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) ? id : null;
 
     /// <summary>Answers a request.</summary>
-    public static Task Answer(HttpExchange exchange, RequestTarget target, IBackupViews views)
+    public static Task Answer(HttpExchange exchange, RequestTarget target, IBackupSnapshots snapshots)
     {
         if (exchange.Verb == Verbs.Post && target.Query.IsEmpty)
         {
-            return CreateAsync(exchange, views);
+            return CreateAsync(exchange, snapshots);
         }
 
         if (!QueryParameters.TryParse(target.Query, Parameters.View, strict: true, out var query, out var problem)
@@ -29,22 +29,24 @@ internal static class BackupViewRoute
             return exchange.Fail(Problems.BadRequest, problem ?? BadName);
         }
 
-        Action<ulong> tell = exchange.Verb == Verbs.Post ? views.Renew : views.Drop;
+        Action<ulong> tell = exchange.Verb == Verbs.Post ? snapshots.Renew : snapshots.Drop;
         tell(id);
         return exchange.SendNothing(204);
     }
 
-    private static async Task CreateAsync(HttpExchange exchange, IBackupViews views)
+    private static async Task CreateAsync(HttpExchange exchange, IBackupSnapshots snapshots)
     {
         exchange.Act = "a view";
-        var view = await views.CreateAsync();
-        if (view.Code != ResultCode.Ok)
+        var snapshot = await snapshots.CreateAsync();
+        if (snapshot.Code != ResultCode.Ok)
         {
-            await exchange.Fail(Problems.Of(view.Code), view.Detail);
+            await exchange.Fail(Problems.Of(snapshot.Code), snapshot.Detail);
             return;
         }
 
-        var shards = view.Shards.Select(static kept => new KeptShardDocument(kept.Shard.Value, [.. kept.Nodes.Select(node => $"{node}")]));
-        await exchange.Send(200, new BackupViewDocument($"{view.Id:x16}", [.. shards]), DocumentsJson.Default.BackupViewDocument);
+        var shards =
+            snapshot.Shards.Select(static kept => new KeptShardDocument(kept.Shard.Value, [.. kept.Nodes.Select(node => $"{node}")]));
+        await exchange.Send(
+            200, new BackupSnapshotDocument($"{snapshot.Id:x16}", [.. shards]), DocumentsJson.Default.BackupSnapshotDocument);
     }
 }

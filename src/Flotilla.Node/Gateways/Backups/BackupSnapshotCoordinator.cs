@@ -19,17 +19,19 @@ namespace Flotilla.Node.Gateways.Backups;
 /// <item><b>Hold only makes success likely.</b> If it ends early, or misses a leader, a mark changes and all begins again.</item>
 /// </list>
 /// </remarks>
-internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, KeptViews? here, TimeSpan timeout) : IBackupViews
+internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnapshotPeers peers, KeptSnapshots? here, TimeSpan timeout)
+    : IBackupSnapshots
 {
     private const int ShortestPauseMs = 50;
 
     /// <summary>How long a round waits for the other replicas of a shard once one has succeeded.</summary>
     private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200);
 
-    private static readonly ChangeKind[] Rounds = [ChangeKind.ViewCheck, ChangeKind.ViewHold, ChangeKind.ViewMark, ChangeKind.ViewKeep];
+    private static readonly ChangeKind[] Rounds =
+        [ChangeKind.BackupCheck, ChangeKind.BackupHold, ChangeKind.BackupMark, ChangeKind.BackupKeep];
 
     /// <inheritdoc/>
-    public async Task<BackupView> CreateAsync()
+    public async Task<BackupSnapshot> CreateAsync()
     {
         if (cluster.Table.Shards.Count > 0 && cluster.Level < FormatLevel.Transactions)
         {
@@ -40,14 +42,14 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
         while (true)
         {
             var (id, begun) = (Machine.Current.UniqueNumber(), NodeClock.Now);
-            var view = await TryCreateAsync(id);
-            TellAll(view.Code == ResultCode.Ok ? ChangeKind.ViewRelease : ChangeKind.ViewDrop, id);
+            var snapshot = await TryCreateAsync(id);
+            TellAll(snapshot.Code == ResultCode.Ok ? ChangeKind.BackupRelease : ChangeKind.BackupDrop, id);
 
             // Transactions get at least as much time as the attempt has taken from them.
             var pauseMs = ShortestPauseMs + (int)NodeClock.Now.MsSince(begun);
-            if (view.Code != ResultCode.NoQuorum || NodeClock.Now.PlusMs(2 * pauseMs) >= deadline)
+            if (snapshot.Code != ResultCode.NoQuorum || NodeClock.Now.PlusMs(2 * pauseMs) >= deadline)
             {
-                return view;
+                return snapshot;
             }
 
             await Machine.Current.Delay(pauseMs);
@@ -55,12 +57,12 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
     }
 
     /// <inheritdoc/>
-    public void Renew(ulong view) => TellAll(ChangeKind.ViewRenew, view);
+    public void Renew(ulong snapshotId) => TellAll(ChangeKind.BackupRenew, snapshotId);
 
     /// <inheritdoc/>
-    public void Drop(ulong view) => TellAll(ChangeKind.ViewDrop, view);
+    public void Drop(ulong snapshotId) => TellAll(ChangeKind.BackupDrop, snapshotId);
 
-    private async Task<BackupView> TryCreateAsync(ulong id)
+    private async Task<BackupSnapshot> TryCreateAsync(ulong id)
     {
         Keepers[] shards = [.. cluster.Table.Shards.Select(
             static route => new Keepers(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], default))];
@@ -83,10 +85,10 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
     /// <summary>Returns the replicas at which a step has succeeded in time.</summary>
     private async Task<Keepers> RequestAsync(Keepers shard, ChangeKind step, ulong id)
     {
-        Task<ViewReply>[] requested = [.. shard.Nodes.Select(node => node == cluster.Self && here is not null
+        Task<BackupSnapshotReply>[] requested = [.. shard.Nodes.Select(node => node == cluster.Self && here is not null
             ? here.StepAsync(shard.Route.Shard, step, id)
             : peers.RequestAsync(node, shard.Route, step, id))];
-        var failure = new ViewReply(ChangeCode.Unreachable, "none of its voters answers");
+        var failure = new BackupSnapshotReply(ChangeCode.Unreachable, "none of its voters answers");
         await foreach (var reply in Waits.Each(requested))
         {
             if (reply.Code == ChangeCode.Done)
@@ -101,7 +103,7 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
         return new(shard.Route, [], failure);
     }
 
-    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<ViewReply>[] requested)
+    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<BackupSnapshotReply>[] requested)
     {
         var successful = new List<NodeId>();
         foreach (var (node, reply) in nodes.Zip(requested))
@@ -121,5 +123,5 @@ internal sealed class ViewCoordinator(ClusterState cluster, ViewPeers peers, Kep
         peers.TellAll(news, id);
     }
 
-    private sealed record Keepers(ShardRoute Route, IReadOnlyList<NodeId> Nodes, ViewReply Reply);
+    private sealed record Keepers(ShardRoute Route, IReadOnlyList<NodeId> Nodes, BackupSnapshotReply Reply);
 }

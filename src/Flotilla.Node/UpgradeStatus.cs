@@ -8,7 +8,7 @@ namespace Flotilla.Node;
 /// <param name="Level">The lowest format level of any shard.</param>
 /// <param name="Newest">The highest level that any node reads. The upgrade ends there.</param>
 /// <param name="InTheWay">Why the shards can't be raised to that level now, one sentence for each process; empty if they can.</param>
-public sealed record UpgradeView(int Level, int Newest, IReadOnlyList<string> InTheWay)
+public sealed record UpgradeStatus(int Level, int Newest, IReadOnlyList<string> InTheWay)
 {
     /// <summary>Every shard is at the newest level.</summary>
     public bool IsFinished => Level >= Newest;
@@ -18,9 +18,9 @@ public sealed record UpgradeView(int Level, int Newest, IReadOnlyList<string> In
     /// <param name="shards">The shards. A node that is down and no member does not block the upgrade: if it returns, it is told
     /// to upgrade.</param>
     /// <param name="routers">The connected routers.</param>
-    public static UpgradeView Of(
-        IReadOnlyList<NodeView> nodes,
-        IReadOnlyList<ShardView> shards,
+    public static UpgradeStatus Of(
+        IReadOnlyList<NodeStatus> nodes,
+        IReadOnlyList<ShardStatus> shards,
         IReadOnlyList<(NodeId Name, Release Release)> routers)
     {
         var newest = nodes
@@ -42,6 +42,6 @@ public sealed record UpgradeView(int Level, int Newest, IReadOnlyList<string> In
             .Select(process =>
                 $"{process.Name} runs release {process.Release}, which reads format levels up to {process.Release.Newest} "
                     + $"and not {newest}: upgrade it");
-        return new UpgradeView(shards.Select(static shard => shard.Level).DefaultIfEmpty(newest).Min(), newest, [.. down, .. old]);
+        return new UpgradeStatus(shards.Select(static shard => shard.Level).DefaultIfEmpty(newest).Min(), newest, [.. down, .. old]);
     }
 }

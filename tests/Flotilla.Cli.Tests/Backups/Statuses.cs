@@ -8,7 +8,7 @@ using Flotilla.Topology;
 namespace Flotilla.Cli.Tests.Backups;
 
 /// <summary>Backups of clusters with transactions.</summary>
-public sealed class Views
+public sealed class Statuses
 {
     [Fact]
     public async Task A_backup_whose_view_is_lost_begins_again_and_keeps_nothing_of_it()
@@ -19,7 +19,7 @@ public sealed class Views
         NodeDocument[] nodes = [new("n1", server.Address.ToString(), null, null, true)];
         server.Status = new("n1", false, $"{Samples.ClusterId:x16}", nodes, [shard, shard with { Id = 2 }], 0);
         var requested = new ConcurrentQueue<string>();
-        server.BackupView = request =>
+        server.BackupSnapshot = request =>
         {
             requested.Enqueue(request);
             return request switch

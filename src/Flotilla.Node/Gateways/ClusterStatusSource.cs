@@ -11,15 +11,15 @@ namespace Flotilla.Node.Gateways;
 /// <param name="cluster">The shards and nodes.</param>
 /// <param name="network">The streams to other processes.</param>
 /// <param name="survey">What placement knows of the nodes.</param>
-internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, FleetSurvey survey)
+internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport network, FleetSurvey survey)
 {
     /// <summary>What placement knows of the nodes.</summary>
     public FleetSurvey Survey => survey;
 
-    /// <inheritdoc cref="ClusterView.Placement"/>
+    /// <inheritdoc cref="ClusterStatus.Placement"/>
     public required Func<PlacementDocument?> Placement { get; init; }
 
-    /// <inheritdoc cref="ClusterView.Quotas"/>
+    /// <inheritdoc cref="ClusterStatus.Quotas"/>
     public Func<QuotaTable> Quotas { get; init; } = static () => QuotaTable.Empty;
 
     /// <summary>The process has no replicas.</summary>
@@ -31,20 +31,20 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
     /// <summary>The problems of this process.</summary>
     public required Func<IEnumerable<StatusProblem>> Problems { get; init; }
 
-    /// <summary>See <see cref="ClusterView.LastBackup"/>.</summary>
+    /// <summary>See <see cref="ClusterStatus.LastBackup"/>.</summary>
     public Func<LastBackupDocument?>? LastBackup { get; init; }
 
-    /// <summary>See <see cref="ClusterView.StalledBecause"/>.</summary>
+    /// <summary>See <see cref="ClusterStatus.StalledBecause"/>.</summary>
     public Func<string?>? StalledBecause { get; init; }
 
     /// <summary>How full the memory is; null for a router.</summary>
-    public Func<MemoryView>? Memory { get; init; }
+    public Func<MemoryStatus>? Memory { get; init; }
 
     /// <summary>The cluster began with one node. While it has no other one, nobody misses copies.</summary>
     public bool BeganAlone { get; init; }
 
     /// <summary>The present view.</summary>
-    public ClusterView Now
+    public ClusterStatus Now
     {
         get
         {
@@ -54,9 +54,9 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
             var preferred = table.PreferredLeaders;
             var shards = table.Shards.Select(route => Shard(route, preferred.GetValueOrDefault(route.Shard))).ToArray();
             var replicas = BeganAlone && nodes.Count == 1 ? null : survey.Replicas;
-            return new ClusterView(
+            return new ClusterStatus(
                 cluster.Self, IsRouter, table.ClusterId, nodes, shards,
-                [.. table.Shards.Select(static route => route.Local?.View).OfType<ReplicaView>()], AgeMs(), [.. Problems()])
+                [.. table.Shards.Select(static route => route.Local?.Status).OfType<ReplicaStatus>()], AgeMs(), [.. Problems()])
             {
                 Routers = cluster.Routers,
                 StalledBecause = StalledBecause?.Invoke(),
@@ -71,7 +71,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
                 Quotas = Quotas(),
                 Upgrade = shards.Length == 0
                     ? null
-                    : UpgradeView.Of(
+                    : UpgradeStatus.Of(
                         nodes,
                         shards,
                         [.. processes.Where(static process => process.IsRouter).Select(static process => (process.Node, process.Release))]),
@@ -81,9 +81,9 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
 
     private bool LacksReplica(ShardRoute route) => route.Local is null && route.Voters.Contains(cluster.Self);
 
-    private List<NodeView> Nodes(RoutingTable table, IReadOnlyList<Hello> processes)
+    private List<NodeStatus> Nodes(RoutingTable table, IReadOnlyList<Hello> processes)
     {
-        var nodes = new List<NodeView>();
+        var nodes = new List<NodeStatus>();
         foreach (var (id, addresses) in cluster.Nodes)
         {
             if (IsGone(table, id))
@@ -92,7 +92,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
             }
 
             var isSelf = id == cluster.Self;
-            nodes.Add(new NodeView(id, addresses.Http, addresses.Rpc ?? "", addresses.Redis?.Single, cluster.IsAlive(id))
+            nodes.Add(new NodeStatus(id, addresses.Http, addresses.Rpc ?? "", addresses.Redis?.Single, cluster.IsAlive(id))
             {
                 RespCluster = addresses.Redis?.Cluster,
                 RespSentinel = addresses.Redis?.Sentinel,
@@ -107,7 +107,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
         return nodes;
     }
 
-    private ShardView Shard(ShardRoute route, NodeId preferred)
+    private ShardStatus Shard(ShardRoute route, NodeId preferred)
     {
         var leader = route.Leader;
         var members = route.Members;
@@ -115,7 +115,7 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
 
         // A leader that is down is shown as none. Its name would tell the operator that the shard serves.
         var shown = !leader.Leader.IsNone && cluster.IsAlive(leader.Leader) ? leader.Leader : default;
-        return new ShardView(
+        return new ShardStatus(
             route.Shard,
             ClusterState.NameOf(facts.State),
             ClusterState.NameOf(facts.Mode),
@@ -126,10 +126,10 @@ internal sealed class ClusterViews(ClusterState cluster, PeerTransport network, 
             facts.InSync ?? members.Voters,
             [.. facts.Slots.Ranges().Select(static range => ((int)range.First.Value, (int)range.Last.Value))],
             facts.Version.ToString(),
-            route.Local?.View.Moves ?? facts.Moves)
+            route.Local?.Status.Moves ?? facts.Moves)
         {
             Preferred = preferred,
-            Transfers = shown.IsNone ? [] : [.. facts.Transfers.Select(TransferView.Of)],
+            Transfers = shown.IsNone ? [] : [.. facts.Transfers.Select(TransferSummary.Of)],
             IsOpen = facts.IsOpen,
             Level = members.Level,
             Ring = facts.Ring.Version,

@@ -204,7 +204,7 @@ internal static class NodeMetrics
     /// <summary>Sets <see cref="LoopLagSeconds"/>.</summary>
     public static void IsLate(int ms) => _loopLagMs = ms;
 
-    /// <summary>Records how much space the disk has. Only <see cref="Replicas.Disk.DiskWatch"/> calls it.</summary>
+    /// <summary>Records how much space the disk has. Only <see cref="Replicas.Disk.DiskMonitor"/> calls it.</summary>
     public static void SawDisk(long freeBytes, long reserveBytes, bool isLow) => _disk = new DiskSpace(freeBytes, reserveBytes, isLow);
 
     /// <summary>

@@ -44,7 +44,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     private readonly ClusterAccess _access;
     private readonly NodeMeters _meters;
     private readonly Reports _reports;
-    private readonly ClockWatch _clocks;
+    private readonly ClockMonitor _clocks;
     private readonly ClusterClock _agreedClock;
     private readonly Discovery _discovery;
     private int _ended;
@@ -109,7 +109,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
                 static () => default));
         Problems.Register(_ => _meters.Problems);
         _reports = new Reports(_self, isRouter: true, _meters, () => _transport.Links);
-        _clocks = new ClockWatch(_self, _transport, _agreedClock, _log);
+        _clocks = new ClockMonitor(_self, _transport, _agreedClock, _log);
         _discovery = new Discovery(this);
     }
 

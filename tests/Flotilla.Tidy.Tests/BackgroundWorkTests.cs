@@ -11,7 +11,7 @@ public sealed partial class BackgroundWorkTests
     /// <summary>Threads of their own, and work on the thread pool that blocks. Each catches every exception at its top.</summary>
     private static readonly string[] Threads =
     [
-        "src/Flotilla.Cli/Commands/InputWatch.cs",
+        "src/Flotilla.Cli/Commands/InputMonitor.cs",
         "src/Flotilla.Extensions/Locks/HeldLeases.cs",
         "src/Flotilla.Machines/Linux/ProgramFiles.cs",
         "src/Flotilla.Machines/Real/HeapHeadroom.cs",

@@ -8,11 +8,11 @@ public sealed class PinnedPhraseTests
 {
     // A phrase that begins with a quotation mark must be at the start of its text.
     [Theory]
-    [InlineData("Node/Replicas/Disk/DiskWatch.cs", "\"the disk of node {node} is nearly full", 1)]
+    [InlineData("Node/Replicas/Disk/DiskMonitor.cs", "\"the disk of node {node} is nearly full", 1)]
     [InlineData("Node/Operations/DivergedShards.cs", "its replicas differ", 1)]
     [InlineData("Node/Access/SecurityWarnings.cs", "its certificate", 2)]
     [InlineData("Node/Access/SecurityWarnings.cs", "all certificates", 1)]
-    [InlineData("Node/Operations/Meters/StrainWatch.cs", "Flotilla(\"hot-keys\")", 1)]
+    [InlineData("Node/Operations/Meters/StrainMonitor.cs", "Flotilla(\"hot-keys\")", 1)]
     [InlineData("Server/Insight/SizePage.cs", "The total is right", 1)]
     [InlineData("Server/Requests/Problems.cs", " Nothing was ", 1)]
     [InlineData("Scripts/ScriptRun.cs", "\"ERR the script was stopped, and nothing was written: \"", 1)]

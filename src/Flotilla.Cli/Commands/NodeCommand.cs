@@ -135,7 +135,7 @@ internal sealed class NodeCommand : CliCommand
     {
         var shell = invocation.Shell;
         invocation.CheckVariables(HasData(options));
-        using var stop = InputWatch.Start(invocation.Get(ExitWithInput), shell, options.Lab.Take);
+        using var stop = InputMonitor.Start(invocation.Get(ExitWithInput), shell, options.Lab.Take);
         await shell.Runner.RunNodeAsync(options, shell.Err, stop.Token);
         return ExitCode.Done;
     }

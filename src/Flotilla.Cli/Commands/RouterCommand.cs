@@ -40,7 +40,7 @@ internal sealed class RouterCommand : CliCommand
         var options = Read(invocation);
         var shell = invocation.Shell;
         invocation.CheckVariables(hasData: true);
-        using var stop = InputWatch.Start(invocation.Get(NodeCommand.ExitWithInput), shell, options.Lab.Take);
+        using var stop = InputMonitor.Start(invocation.Get(NodeCommand.ExitWithInput), shell, options.Lab.Take);
         await shell.Runner.RunRouterAsync(options, shell.Err, stop.Token);
         return ExitCode.Done;
     }

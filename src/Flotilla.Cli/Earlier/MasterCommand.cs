@@ -75,7 +75,7 @@ internal sealed class MasterCommand : CliCommand
         NodeFlags.CheckReach(invocation, ("--http", listen));
         var shell = invocation.Shell;
         var log = TextWriter.Synchronized(shell.Err);
-        using var stop = InputWatch.Start(invocation.Get(NodeCommand.ExitWithInput), shell);
+        using var stop = InputMonitor.Start(invocation.Get(NodeCommand.ExitWithInput), shell);
         Task latecomers;
         try
         {

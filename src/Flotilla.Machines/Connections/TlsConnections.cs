@@ -115,7 +115,7 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
             throw;
         }
 
-        _ = TrustWatch.FollowAsync(credentials, set, handshake.Trusted, EndAsUntrusted, closed);
+        _ = TrustMonitor.FollowAsync(credentials, set, handshake.Trusted, EndAsUntrusted, closed);
         return ConnectionSecurity.Of(handshake, credentials, from?.Address);
 
         void EndAsUntrusted()

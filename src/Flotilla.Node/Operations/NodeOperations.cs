@@ -19,7 +19,7 @@ namespace Flotilla.Node.Operations;
 /// <summary>The commands of operators at this node, and all that it does by itself: adding replicas, moving leaders, and so on.</summary>
 internal sealed class NodeOperations : IAsyncDisposable
 {
-    private readonly RollbackWatch _rollback;
+    private readonly RollbackMonitor _rollback;
     private readonly List<PeriodicTask> _tasks;
 
     /// <summary>Creates the tasks. None runs before <see cref="Start"/>.</summary>
@@ -34,7 +34,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         var access = new ClusterAccess(cluster, sender);
         var changes = new ClusterChanges(cluster, transport, gossip.Comparisons, statusSource, access, Changes);
         (ClusterChanges, Access) = (changes, access);
-        _rollback = new RollbackWatch(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
+        _rollback = new RollbackMonitor(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
         var directory = new DirectorySize(state.UsedBytes);
         var meters = new NodeMeters(new MeterSources(
             () => statusSource.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
@@ -61,7 +61,7 @@ internal sealed class NodeOperations : IAsyncDisposable
             new AccessHandover(cluster, Changes),
             new QuotaKeeper(cluster, access, sender, replicas.Disk),
             new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, changes),
-            new ClockWatch(options.NodeId, transport, replicas.Clock, log),
+            new ClockMonitor(options.NodeId, transport, replicas.Clock, log),
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
             new ShardController(cluster, gossip, replicas, state.Flags.Replicas, isSingle, log),
             new LevelKeeper(cluster, replicas.Host, Changes),

@@ -38,7 +38,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private readonly PeerTransport _network;
     private readonly ILogger _log;
     private readonly Action<Exception> _fail;
-    private readonly DiskWatch _disk;
+    private readonly DiskMonitor _disk;
     private readonly WalWriter _wal;
     private readonly SnapshotWorker _snapshots;
     private readonly OutgoingStreams _outgoing;
@@ -46,7 +46,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     private readonly HeardPulses _heard = new();
     private readonly LoopLagMonitor _loopLag;
     private readonly MoveCourier _courier;
-    private readonly ProgressWatch _progress;
+    private readonly ProgressMonitor _progress;
     private readonly MemberBudgets _budgets;
     private volatile string? _noRegisterWritesBecause;
 
@@ -67,7 +67,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         var budget = MemoryBudget.OfProcess;
         _loopLag = new LoopLagMonitor(options.NodeId, log);
         Clock = new ClusterClock(options.NodeId, network);
-        _disk = new DiskWatch(options.NodeId, state.FreeBytes, options.DiskReserveBytes, log)
+        _disk = new DiskMonitor(options.NodeId, state.FreeBytes, options.DiskReserveBytes, log)
         {
             IsInPlace = state.IsInPlace,
             MeasureTotal = state.TotalBytes,
@@ -95,14 +95,14 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         Eraser = new ReplicaEraser(Host, _wal, _snapshots, Records, log);
         Records.Writer.KeepLevel = Host.Record.TryKeepLevel;
         _budgets = new MemberBudgets(state.MemberBudgets);
-        Memory = new MemoryWatch(options.NodeId, budget, () => Host.Replicas, network, log)
+        Memory = new MemoryMonitor(options.NodeId, budget, () => Host.Replicas, network, log)
         {
             Disk = () => (_disk.RecordBytes, _disk.UsableSpace),
             Members = _budgets,
         };
         _courier = new MoveCourier(cluster, network, Host.Of);
         Handover = new Handover(cluster, network, Host.Loops);
-        _progress = new ProgressWatch(cluster, _disk, Handover, Stalls, log);
+        _progress = new ProgressMonitor(cluster, _disk, Handover, Stalls, log);
         state.Problems.Register(Problems);
         state.Problems.Register(_ => SkewedShards.ProblemsOf(Host.Replicas));
         gossip.Begin(Host.Recover());
@@ -122,7 +122,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public ReplicaEraser Eraser { get; }
 
     /// <summary>The room on the disk.</summary>
-    public DiskWatch Disk => _disk;
+    public DiskMonitor Disk => _disk;
 
     /// <summary>How long the writes of the log take.</summary>
     public SyncTimes SyncTimes => _wal.SyncTimes;
@@ -131,7 +131,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public LocalRecords Records { get; }
 
     /// <summary>How full this node's memory is, and that of others.</summary>
-    public MemoryWatch Memory { get; }
+    public MemoryMonitor Memory { get; }
 
     /// <summary>The clocks of this node and the others.</summary>
     public ClusterClock Clock { get; }

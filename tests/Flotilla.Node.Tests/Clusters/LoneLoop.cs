@@ -37,7 +37,7 @@ internal sealed class LoneLoop : IDisposable
         _wal = Wal.Open(new SimulatedDisk(), new WalOptions { SegmentBytes = 1 << 20 });
         _writer = new WalWriter(
             _wal, _node.Fail, static () => true, new LogUpkeep(1 << 20, 0, static () => 0, static () => long.MaxValue));
-        var disk = new DiskWatch(voters[0], static () => long.MaxValue, 0, NullLogger.Instance);
+        var disk = new DiskMonitor(voters[0], static () => long.MaxValue, 0, NullLogger.Instance);
         _records = new(new RecordStores(new SimulatedRecordDisk(new SimulatedDisk())), disk, new(NullLogger.Instance), _node.Fail);
         var files = new SimulatedDisk();
         _snapshots = new SnapshotWorker(

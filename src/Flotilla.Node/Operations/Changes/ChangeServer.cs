@@ -362,7 +362,7 @@ internal sealed class ChangeServer(
                 adoption?.Detail ?? $"node {id} can't be reached, and its RPC address is not known: give it");
         }
 
-        if (MemoryWatch.BytesOf(local.Status) is var bytes && replicas.Memory.FreeSpaceAt(id) is var space && bytes > space)
+        if (MemoryMonitor.BytesOf(local.Status) is var bytes && replicas.Memory.FreeSpaceAt(id) is var space && bytes > space)
         {
             return (
                 new ChangeReply(ChangeCode.Refused, known),

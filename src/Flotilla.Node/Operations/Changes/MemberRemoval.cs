@@ -101,7 +101,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         var members = local.Members;
         var shard = survey.Of(route, ShardMembers.Of(default, members), node => members.Find(node)?.Incarnation ?? default) with
         {
-            Bytes = MemoryWatch.BytesOf(local.Status),
+            Bytes = MemoryMonitor.BytesOf(local.Status),
         };
         var fleet = survey.Take();
         var mayFindSuccessor = shard.Drained.Contains(voter)

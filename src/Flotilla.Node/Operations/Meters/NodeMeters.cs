@@ -52,7 +52,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private readonly Lock _gate = new();
     private readonly ShardHistory _history = new();
     private readonly LoadMeter _load = new(sources.Loops);
-    private readonly StrainWatch _strain = new();
+    private readonly StrainMonitor _strain = new();
     private readonly List<NodeSample> _stretch = [];
     private readonly Queue<NodeSample> _past = [];
     private readonly Queue<Incident> _incidents = [];
@@ -66,7 +66,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private IReadOnlyList<StatusProblem> _problems = [];
     private IReadOnlyList<NodeId> _silent = [];
 
-    /// <summary>The warnings of <see cref="StrainWatch"/>.</summary>
+    /// <summary>The warnings of <see cref="StrainMonitor"/>.</summary>
     public IEnumerable<StatusProblem> Problems => _strains;
 
     /// <summary>Returns the report with the past since a time, in seconds since 1970; null during the first second.</summary>

@@ -102,7 +102,7 @@ internal sealed class Placer(
         var named = local.Members;
         var members = survey.Of(route, ShardMembers.Of(default, configuration), node => named.Find(node)?.Incarnation ?? default) with
         {
-            Bytes = MemoryWatch.BytesOf(local.Status),
+            Bytes = MemoryMonitor.BytesOf(local.Status),
             Refusing = [.. _refusals.Keys.Where(refusal => refusal.Shard == route.Shard).Select(static refusal => refusal.Node)],
         };
         return new LedShard(route, local, configuration, isCommitted && !configuration.IsJoint, members);

@@ -21,6 +21,6 @@ internal sealed record SurveyedShard(ShardMembership Shard, bool IsAsync)
         return routes.ConvertAll(route => new SurveyedShard(
             survey.Of(route) with { Bytes = BytesOf(route) ?? usualBytes }, route.Facts is { Mode: ShardMode.Async, IsOpen: true }));
 
-        static long? BytesOf(ShardRoute route) => route.ReadsHere && route.Local is { } local ? MemoryWatch.BytesOf(local.Status) : null;
+        static long? BytesOf(ShardRoute route) => route.ReadsHere && route.Local is { } local ? MemoryMonitor.BytesOf(local.Status) : null;
     }
 }

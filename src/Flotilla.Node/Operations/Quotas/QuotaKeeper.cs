@@ -16,7 +16,7 @@ namespace Flotilla.Node.Operations.Quotas;
 /// Gives the replicas here what their quotas need from the cluster: the newest table, its confirmation, the room on the voters' disks, and
 /// the reads at the followers. It rests while there is no quota.
 /// </summary>
-internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, ChangeSender sender, DiskWatch disk)
+internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, ChangeSender sender, DiskMonitor disk)
     : PeriodicTask("the upkeep of quotas")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(100);

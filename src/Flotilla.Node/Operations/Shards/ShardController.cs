@@ -160,7 +160,7 @@ internal sealed class ShardController(
 
     private IReadOnlyList<ShardLogEntry> Steps(Replica replica, HostedReplica hosted, ShardKey key, OwnershipView view, bool mayActivate)
     {
-        var overlayPerSlot = MemoryWatch.OverlayOf(hosted.Status) / Math.Max(1, hosted.Status.Slots);
+        var overlayPerSlot = MemoryMonitor.OverlayOf(hosted.Status) / Math.Max(1, hosted.Status.Slots);
 
         // Without bookmarks, an election would lose all of a large move.
         var scansOnce = replica.Moves.IsCostlyToScan && replica.Raft.Level >= FormatLevel.Bookmarks;

@@ -100,7 +100,7 @@ internal sealed partial class WalWriter
                     return _noSpace is { } failure ? Stall.Fails("writing the log", failure) : Stall.Hangs("writing the log");
                 }
 
-                var readHangs = _reads.First is { } oldest && now.MsSince(oldest.Value) > ProgressWatch.HangsAfterMs;
+                var readHangs = _reads.First is { } oldest && now.MsSince(oldest.Value) > ProgressMonitor.HangsAfterMs;
                 return readHangs ? Stall.Hangs("reading the log") : null;
             }
         }

@@ -34,7 +34,7 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
 
     /// <summary>A work item begins a step that reads or writes about so many bytes.</summary>
     public void BeginStep(long bytes = 0) =>
-        Volatile.Write(ref _overdueAtUs, NodeClock.Now.PlusMs(ProgressWatch.HangsAfterMs + (bytes / LeastBytesPerMs)).Microseconds);
+        Volatile.Write(ref _overdueAtUs, NodeClock.Now.PlusMs(ProgressMonitor.HangsAfterMs + (bytes / LeastBytesPerMs)).Microseconds);
 
     /// <summary>Adds a work item, or drops it if the lane has ended.</summary>
     public void Add(Action work) => Add(() =>

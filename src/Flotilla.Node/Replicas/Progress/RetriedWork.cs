@@ -47,7 +47,7 @@ internal sealed class RetriedWork(string what)
         {
             _triedAt = NodeClock.Now;
             _failsSince ??= _triedAt;
-            if (_triedAt.MsSince(_failsSince.Value) >= ProgressWatch.FailsForMs)
+            if (_triedAt.MsSince(_failsSince.Value) >= ProgressMonitor.FailsForMs)
             {
                 _stall = Stall.Fails(what, failure);
             }

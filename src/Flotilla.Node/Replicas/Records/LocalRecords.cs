@@ -19,7 +19,7 @@ internal sealed class LocalRecords : IAsyncDisposable
     /// <param name="disk">The state of their disk.</param>
     /// <param name="obstacles">Gets the failures that are tried again.</param>
     /// <param name="fatal">Called when the node can't continue.</param>
-    public LocalRecords(RecordStores stores, DiskWatch disk, Obstacles obstacles, Action<Exception> fatal)
+    public LocalRecords(RecordStores stores, DiskMonitor disk, Obstacles obstacles, Action<Exception> fatal)
     {
         (Stores, _obstacles, _fatal) = (stores, obstacles, fatal);
         Space = disk;
@@ -30,7 +30,7 @@ internal sealed class LocalRecords : IAsyncDisposable
 
     public RecordStores Stores { get; }
 
-    public DiskWatch Space { get; }
+    public DiskMonitor Space { get; }
 
     public RecordReaders Readers { get; }
 

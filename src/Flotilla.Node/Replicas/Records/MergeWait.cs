@@ -35,7 +35,7 @@ internal sealed class MergeWait
     /// <param name="space">The room on their disk.</param>
     /// <param name="lane">The lane.</param>
     /// <param name="queuedAt">Since when the commit waits, also behind others.</param>
-    public async Task WaitAsync(IRecordDisk disk, DiskWatch space, WorkLane lane, Instant queuedAt)
+    public async Task WaitAsync(IRecordDisk disk, DiskMonitor space, WorkLane lane, Instant queuedAt)
     {
         if (disk.Backlog == MergeBacklog.Usual)
         {
@@ -79,10 +79,10 @@ internal sealed class MergeWait
     {
         if (failure is not null)
         {
-            return idleMs >= ProgressWatch.FailsForMs ? Stall.Fails(What, failure) : null;
+            return idleMs >= ProgressMonitor.FailsForMs ? Stall.Fails(What, failure) : null;
         }
 
-        return idleMs >= ProgressWatch.HangsAfterMs ? Stall.Hangs(What) : null;
+        return idleMs >= ProgressMonitor.HangsAfterMs ? Stall.Hangs(What) : null;
     }
 
     private static Exception? TryMeasure(IRecordDisk disk, ref long bytes)

@@ -51,7 +51,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         {
             lock (_gate)
             {
-                var overdue = NodeClock.Now.PlusMs(-ProgressWatch.FailsForMs);
+                var overdue = NodeClock.Now.PlusMs(-ProgressMonitor.FailsForMs);
                 var old = _unanswered.TakeWhile(job => job.Since < overdue).ToList();
                 if (old.Find(job => job.FailsSince < overdue) is { Failure: { } failure })
                 {

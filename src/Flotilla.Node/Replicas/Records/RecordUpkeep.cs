@@ -15,7 +15,7 @@ namespace Flotilla.Node.Replicas.Records;
 /// <param name="writer">Says whether they change.</param>
 /// <param name="disk">Says whether the disk is nearly full.</param>
 /// <param name="failed">Gets damage.</param>
-internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, DiskWatch disk, Action<Exception> failed)
+internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, DiskMonitor disk, Action<Exception> failed)
     : PeriodicTask("the check of the records on disk")
 {
     private const long CheckedBytesPerTick = 16 << 20;

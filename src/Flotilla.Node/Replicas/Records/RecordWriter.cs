@@ -20,7 +20,7 @@ namespace Flotilla.Node.Replicas.Records;
 /// <item>Checkpoints that wait directly behind each other become one commit. So more loops add no more files to a backlog.</item>
 /// </list>
 /// </remarks>
-internal sealed class RecordWriter(RecordStores stores, DiskWatch disk, Obstacles obstacles, Action<Exception> failed) : IAsyncDisposable
+internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstacles obstacles, Action<Exception> failed) : IAsyncDisposable
 {
     private const string Writing = "writing records to the disk";
 

@@ -149,7 +149,7 @@ internal sealed class DialledStream : StreamConnection
             {
                 await tls.AuthenticateAsClientAsync(handshake.Options, CancellationToken.None);
                 var shown = tls.RemoteCertificate as X509Certificate2;
-                _ = TrustWatch.FollowAsync(credentials, set, shown?.RawData, Abort, Closed);
+                _ = TrustMonitor.FollowAsync(credentials, set, shown?.RawData, Abort, Closed);
                 return shown is null ? new ConnectionSecurity { IsTls = true }
                     : new ConnectionSecurity(credentials, DateOfMaking.Of(shown)) { IsTls = true, Identity = Identity.Of(shown) };
             });

@@ -5,7 +5,7 @@ namespace Flotilla.Cli.Commands;
 /// input, and the kernel closes it with the parent. Lines on standard input are messages for the child. (PR_SET_PDEATHSIG would
 /// watch the parent's thread, not its process.)
 /// </summary>
-internal static class InputWatch
+internal static class InputMonitor
 {
     /// <summary>
     /// Returns a source that is cancelled when the shell is told to stop and, if <paramref name="watch"/>, when standard input ends.

@@ -13,7 +13,7 @@ namespace Flotilla.Node.Replicas.Progress;
 /// <item>Each part repeats its own work, and reports a <see cref="Stall"/> while that keeps failing or hangs. Slow work is none.</item>
 /// <item>During a stall the node hands over its leaderships, accepts none, is not ready, and names the cause.</item>
 /// <item>All that ends when the work succeeds.</item>
-/// <item>A lack of space on a low disk is left to <see cref="DiskWatch"/>. That node stays ready, because deletes must reach it.</item>
+/// <item>A lack of space on a low disk is left to <see cref="DiskMonitor"/>. That node stays ready, because deletes must reach it.</item>
 /// </list>
 /// </remarks>
 /// <param name="cluster">Gets this node's reluctance to lead.</param>
@@ -21,7 +21,8 @@ namespace Flotilla.Node.Replicas.Progress;
 /// <param name="handover">Hands over leaderships.</param>
 /// <param name="stalls">Returns the stall of each part, or null for it, causes before their consequences. It must not block.</param>
 /// <param name="log">Gets the beginning and the end of a stall.</param>
-internal sealed class ProgressWatch(ClusterState cluster, DiskWatch disk, Handover handover, Func<IEnumerable<Stall?>> stalls, ILogger log)
+internal sealed class ProgressMonitor(
+    ClusterState cluster, DiskMonitor disk, Handover handover, Func<IEnumerable<Stall?>> stalls, ILogger log)
     : PeriodicTask("the check of the node's progress")
 {
     /// <summary>Work stalls if its attempts fail for so long.</summary>

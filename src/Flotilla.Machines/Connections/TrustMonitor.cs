@@ -7,7 +7,7 @@ namespace Flotilla.Machines.Connections;
 /// Ends a connection whose other side shows a certificate that is no longer trusted, after the files were replaced. Otherwise whoever has a
 /// stolen key could keep a connection open, and use it for ever.
 /// </summary>
-internal static class TrustWatch
+internal static class TrustMonitor
 {
     /// <summary>Follows the files until the connection has ended. Never throws.</summary>
     /// <param name="credentials">What this process trusts. Somebody else must look at them from time to time.</param>

@@ -6,7 +6,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Network;
 
 /// <summary>Compares the clocks of all nodes every two seconds, and logs which are wrong (<see cref="ClockComparison"/>).</summary>
-internal sealed class ClockWatch(NodeId self, PeerTransport transport, ClusterClock agreed, ILogger log)
+internal sealed class ClockMonitor(NodeId self, PeerTransport transport, ClusterClock agreed, ILogger log)
     : PeriodicTask("the comparison of clocks")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(2);

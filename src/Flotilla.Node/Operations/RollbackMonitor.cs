@@ -31,7 +31,7 @@ namespace Flotilla.Node.Operations;
 /// <param name="changes">Sends commands to the shards' leaders.</param>
 /// <param name="gossip">Tells the other nodes that this one should be added to no shard.</param>
 /// <param name="log">The log.</param>
-internal sealed class RollbackWatch(
+internal sealed class RollbackMonitor(
     NodeId self, RollbackFiles files, ReplicaHost host, PeerTransport transport, ClusterState cluster, IClusterChanges changes,
     Gossip gossip, ILogger log)
     : PeriodicTask("the check of the data directory")

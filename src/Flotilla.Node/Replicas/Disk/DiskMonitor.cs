@@ -26,7 +26,7 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <param name="freeBytes">Returns the free bytes of the disk.</param>
 /// <param name="reserve">Bytes that must be free. The disk is full at half of them.</param>
 /// <param name="log">The log for changes of the state.</param>
-internal sealed class DiskWatch(NodeId node, Func<long> freeBytes, long reserve, ILogger log)
+internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserve, ILogger log)
     : PeriodicTask("the check of the free disk space")
 {
     private const int PeriodMs = 1000;

@@ -9,7 +9,7 @@ namespace Flotilla.Node.Operations.Meters;
 /// Says why a process answers slowly: its processors are overloaded, or its disk is slow. A busy process that answers quickly has no
 /// problem, and neither has one that is slow for a moment. Not thread-safe.
 /// </summary>
-internal sealed class StrainWatch
+internal sealed class StrainMonitor
 {
     private const int Seconds = 10;
     private const int MostSeconds = 8;

@@ -13,7 +13,7 @@ namespace Flotilla.Node.Replicas.Memory;
 /// Gives the memory that is left to the caches, and guards against full memory (docs/operate/plan.md). It measures how much of its budget
 /// this node uses, tells the other nodes, and knows which nodes are full. The replicas decide what to refuse.
 /// </summary>
-internal sealed class MemoryWatch : PeriodicTask
+internal sealed class MemoryMonitor : PeriodicTask
 {
     private const double TolerableExcessMs = 10_000;
 
@@ -38,7 +38,7 @@ internal sealed class MemoryWatch : PeriodicTask
     /// <param name="replicas">The replicas here.</param>
     /// <param name="transport">Sends the fill level to other nodes.</param>
     /// <param name="log">The log for warnings about full memory.</param>
-    public MemoryWatch(
+    public MemoryMonitor(
         NodeId node,
         MemoryBudget budget,
         Func<IReadOnlyCollection<HostedReplica>> replicas,

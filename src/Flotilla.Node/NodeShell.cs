@@ -91,7 +91,7 @@ public sealed partial class NodeShell : IAsyncDisposable
 
         _cluster = new ClusterState(options.NodeId, _transport.IsAlive)
         {
-            ChecksRights = options.Auth.Mode == AuthMode.On,
+            ChecksPermissions = options.Auth.Mode == AuthMode.On,
             FirstNodes = [.. state.Genesis.Members.Select(static member => member.Node)],
         };
         _cluster.LearnTraits(options.NodeId, options.Zone is null ? default : new(options.Zone) { ReplaceAfter = options.ReplaceAfter });

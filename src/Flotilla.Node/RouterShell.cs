@@ -71,7 +71,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         Problems.Register(_transport.Guard.Problems);
         Problems.Register(Obstacles.ProblemsOf);
         Problems.Register(Obstacles.SourceOf("connecting to nodes", () => _transport.Refusal));
-        _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksRights = options.Auth.Mode == AuthMode.On };
+        _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksPermissions = options.Auth.Mode == AuthMode.On };
         _transport.Guard.DirectoryOf = _cluster.DirectoryOf;
         _gossip = new Gossip(_cluster, _transport, new GossipOptions(0, null, 0, 0), GossipTable.Empty, saver: null, _log);
         var survey = new FleetSurvey(_cluster, _transport, node => _cluster.TraitsOf(node)?.ReplaceAfter, _cluster.MaintenanceLeftOf)

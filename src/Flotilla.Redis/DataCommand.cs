@@ -117,7 +117,7 @@ public sealed record DataCommand : CommandSpec
 
     /// <summary>The keys, or beginnings of keys, that a user must be allowed to read or to write, without the database's prefix.</summary>
     /// <param name="arguments">All arguments, with the name.</param>
-    public IEnumerable<(ReadOnlyMemory<byte> Prefix, bool IsWrite)> NeededRights(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
+    public IEnumerable<(ReadOnlyMemory<byte> Prefix, bool IsWrite)> NeededPermissions(IReadOnlyList<ReadOnlyMemory<byte>> arguments)
     {
         if (IsOfDatabase)
         {

@@ -45,7 +45,7 @@ public static class Growth
         }
 
         return IsPossible(command, arguments, exists)
-            ? command.NeededRights(arguments).Where(static key => key.IsWrite)
+            ? command.NeededPermissions(arguments).Where(static key => key.IsWrite)
                 .Select(static key => (key.Prefix, (ReadOnlyMemory<byte>?)null))
             : [];
     }

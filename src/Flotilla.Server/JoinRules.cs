@@ -33,7 +33,7 @@ internal static class JoinRules
         if (authorizer is not null && BearerToken.Of(call.Header("authorization")) is { } token)
         {
             var caller = authorizer.Identify(last: null, call.Security, token, call.PeerAddress);
-            if (!caller.Has(RightKind.Operate))
+            if (!caller.Has(PermissionKind.Operate))
             {
                 // In mode log too: the node would stay admitted.
                 var reason = caller.Problem ?? $"{caller} needs the right operate to let a node in.";

@@ -85,7 +85,7 @@ public sealed class AccessTests
         var all = await AllAsync(cluster);
         using var audit = new AuditLog(path: null, NullLogger.Instance);
         await Claim.WithinAsync(News, () => all.All(static a => a.State.IsKnown), "everybody knows that there are no users");
-        await new UserChanges(all[0]).SetAsync("shop", [Right.Parse("read", out _)!], Timeout);
+        await new UserChanges(all[0]).SetAsync("shop", [Permission.Parse("read", out _)!], Timeout);
         foreach (var at in cutFromLeader < 0 ? all : [all[2]])
         {
             var token = (await new UserChanges(at).AddTokenAsync("shop", life: null, Timeout)).Token!;

@@ -138,7 +138,7 @@ public sealed class InsightTests
         {
             await using var node = await RealNode.StartAsync(folder, static o => o with { Auth = new(AuthMode.On), SlowRequest = default });
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
-            await CheckRightsAsync(node);
+            await CheckPermissionsAsync(node);
         }
         finally
         {
@@ -146,7 +146,7 @@ public sealed class InsightTests
         }
     }
 
-    private static async Task CheckRightsAsync(Server.NodeHost node)
+    private static async Task CheckPermissionsAsync(Server.NodeHost node)
     {
         using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false }) { BaseAddress = new Uri($"http://{node.Http}") };
         using var redis = await RedisConnection.OpenAsync(node.Resp!.Value);
@@ -172,7 +172,7 @@ public sealed class InsightTests
         async Task SignInAsync(string name, string right)
         {
             var (users, timeout) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
-            await users.SetAsync(name, [Right.Parse(right, out _)!], timeout);
+            await users.SetAsync(name, [Permission.Parse(right, out _)!], timeout);
             var token = (await users.AddTokenAsync(name, life: null, timeout)).Token!;
             http.DefaultRequestHeaders.Authorization = new("Bearer", token);
             Assert.Equal("+OK", await redis.CallAsync("AUTH", token));

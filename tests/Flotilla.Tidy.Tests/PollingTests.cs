@@ -30,7 +30,7 @@ public sealed partial class PollingTests
         "Node.Tests/InsightTests.cs",
         "Node.Tests/Parts/LastPromisesTests.cs",
         "Node.Tests/Redis/BlockingTests.cs",
-        "Node.Tests/Redis/RightsTests.cs",
+        "Node.Tests/Redis/PermissionsTests.cs",
         "Server.Tests/Http/BatchTests.cs",
         "Server.Tests/Http/ConnectionLimitTests.cs",
         "Server.Tests/Http/HostingTests.cs",

@@ -63,8 +63,9 @@ internal sealed class BackedUpUsers
     {
         get
         {
-            var rights = _users.SelectMany(static user => user.Rights).Select(static text => Right.Parse(text, out _));
-            if (rights.Any(static right => right?.NeedsUpgrade == true) || _users.Any(static user => user.RedisDatabase is not null))
+            var permissions = _users.SelectMany(static user => user.Rights).Select(static text => Permission.Parse(text, out _));
+            if (permissions.Any(static permission => permission?.NeedsUpgrade == true)
+                || _users.Any(static user => user.RedisDatabase is not null))
             {
                 return FormatLevel.LimitedUsers;
             }

@@ -31,7 +31,7 @@ internal sealed class UserCommand : CliCommand
 
     private readonly Argument<string> _step = new("STEP") { Description = "list, set, token, revoke or remove" };
     private readonly Argument<string?> _name = new("NAME") { Description = "The user", Arity = ArgumentArity.ZeroOrOne };
-    private readonly Argument<string[]> _rights = new("RIGHT")
+    private readonly Argument<string[]> _permissions = new("RIGHT")
     {
         Description = "set: all rights that the user has from now on. read=PREFIX, write=PREFIX (also reads), backup, operate or admin; "
             + "without a prefix, read= and write= are for all keys. channels=PREFIX or no-channels limits the Redis channels. "
@@ -57,7 +57,7 @@ internal sealed class UserCommand : CliCommand
     {
         Add(_step);
         Add(_name);
-        Add(_rights);
+        Add(_permissions);
         Use(Database, Out, Ttl, KeepNewest, Certificates);
         Use(CommonFlags.Client);
     }
@@ -66,13 +66,13 @@ internal sealed class UserCommand : CliCommand
     public override async Task<int> RunAsync(Invocation invocation)
     {
         var step = invocation.Argument(_step)!;
-        var (name, rights) = (invocation.Argument(_name), invocation.Argument(_rights) ?? []);
+        var (name, permissions) = (invocation.Argument(_name), invocation.Argument(_permissions) ?? []);
         if (step is not ("list" or "set" or "token" or "revoke" or "remove"))
         {
             throw new UsageException($"there is no user command '{step}': list, set, token, revoke or remove");
         }
 
-        if (string.IsNullOrEmpty(name) != step is "list" || rights.Length > 0 != step is "set")
+        if (string.IsNullOrEmpty(name) != step is "list" || permissions.Length > 0 != step is "set")
         {
             throw new UsageException(step switch
             {
@@ -99,7 +99,7 @@ internal sealed class UserCommand : CliCommand
         }
 
         // A word of its own: a right that somebody forgot to type must not end all others.
-        var sent = rights is [None] ? [] : Array.ConvertAll(rights, RightOf);
+        var sent = permissions is [None] ? [] : Array.ConvertAll(permissions, PermissionOf);
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         return step switch
         {
@@ -115,7 +115,7 @@ internal sealed class UserCommand : CliCommand
     }
 
     /// <summary>A right as the server reads it: <c>read a/</c> for <c>read=a/</c>.</summary>
-    private static string RightOf(string text) => text.Split('=', 2) switch
+    private static string PermissionOf(string text) => text.Split('=', 2) switch
     {
         [("read" or "write" or "channels") and var what, var prefix] => prefix.Length > 0 ? $"{what} {prefix}" : what,
         ["no-channels" or "backup" or "operate" or "admin"] => text,
@@ -126,7 +126,8 @@ internal sealed class UserCommand : CliCommand
                 + "or none alone is needed"),
     };
 
-    private static string RightsOf(IReadOnlyCollection<string> rights) => rights.Count == 0 ? None : string.Join(", ", rights);
+    private static string PermissionsOf(IReadOnlyCollection<string> permissions) =>
+        permissions.Count == 0 ? None : string.Join(", ", permissions);
 
     private static async Task<int> ListAsync(Invocation invocation, FlotillaClient client)
     {
@@ -148,7 +149,7 @@ internal sealed class UserCommand : CliCommand
         var grid = new Grid("users", hasDatabases ? [.. columns, "Redis database"] : columns);
         foreach (var user in found.Users)
         {
-            string[] cells = [user.Name, RightsOf(user.Rights), user.Tokens.ToString(CultureInfo.InvariantCulture)];
+            string[] cells = [user.Name, PermissionsOf(user.Rights), user.Tokens.ToString(CultureInfo.InvariantCulture)];
             cells = mayEnd ? [.. cells, string.Join(", ", (user.Ends ?? []).Select(static end => end ?? "never"))] : cells;
             grid.Add(hasDatabases ? [.. cells, user.RedisDatabase ?? "-"] : cells);
         }
@@ -157,10 +158,10 @@ internal sealed class UserCommand : CliCommand
         return ExitCode.Done;
     }
 
-    private static async Task<int> SetAsync(Invocation invocation, FlotillaClient client, string name, string[] rights)
+    private static async Task<int> SetAsync(Invocation invocation, FlotillaClient client, string name, string[] permissions)
     {
         var database = invocation.TryGet(Database, out var given) ? given?.Name ?? "0" : null;
-        var result = await client.SetUserAsync(name, new RightsDocument(rights) { RedisDatabase = database }, invocation.Shell.Stop);
+        var result = await client.SetUserAsync(name, new RightsDocument(permissions) { RedisDatabase = database }, invocation.Shell.Stop);
         if (result.Document is not { Rights: not null } user)
         {
             return Explain(invocation, result.Outcome, result.Error);
@@ -173,7 +174,7 @@ internal sealed class UserCommand : CliCommand
         else
         {
             var more = user.RedisDatabase is null ? "" : $"; Redis database {user.RedisDatabase}";
-            invocation.Shell.Out.WriteLine(Printable.Field($"{user.Name}: {RightsOf(user.Rights)}{more}"));
+            invocation.Shell.Out.WriteLine(Printable.Field($"{user.Name}: {PermissionsOf(user.Rights)}{more}"));
         }
 
         if (given is not null && user.RedisDatabase is null)

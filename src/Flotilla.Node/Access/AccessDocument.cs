@@ -89,7 +89,7 @@ internal sealed record StoredUser
     /// <summary>The name, as certificates and tokens have it.</summary>
     public required string Name { get; init; }
 
-    /// <summary>The rights, as <see cref="Right"/> writes them.</summary>
+    /// <summary>The rights, as <see cref="Permission"/> writes them.</summary>
     public IReadOnlyList<string> Rights { get; init; } = [];
 
     /// <summary>The tokens, as <see cref="StoredToken"/> writes them; the newest is the last one.</summary>

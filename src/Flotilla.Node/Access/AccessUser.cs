@@ -12,12 +12,14 @@ public sealed class AccessUser
         Name = user.Name;
 
         // A right of a later release allows nothing here.
-        Rights = [.. user.Rights.Select(static text => Right.Parse(text, out _)).OfType<Right>()];
+        Permissions = [.. user.Rights.Select(static text => Permission.Parse(text, out _)).OfType<Permission>()];
         Tokens = [.. user.Tokens.Select(StoredToken.Parse).OfType<StoredToken>()];
         RedisDatabase = user.RedisDatabase is { } name ? RedisDatabase.Named(name) : null;
-        OnlyBacksUp = Has(RightKind.Backup) && Rights.All(static right => right.Kind is RightKind.Backup or RightKind.NoChannels);
-        Channels = OnlyBacksUp || Has(RightKind.Channels) || Has(RightKind.NoChannels)
-            ? [.. Rights.Where(static right => right.Kind == RightKind.Channels).Select(static right => right.PrefixBytes)]
+        OnlyBacksUp = Has(PermissionKind.Backup)
+            && Permissions.All(static permission => permission.Kind is PermissionKind.Backup or PermissionKind.NoChannels);
+        Channels = OnlyBacksUp || Has(PermissionKind.Channels) || Has(PermissionKind.NoChannels)
+            ? [.. Permissions.Where(
+            static permission => permission.Kind == PermissionKind.Channels).Select(static permission => permission.PrefixBytes)]
             : null;
     }
 
@@ -25,7 +27,7 @@ public sealed class AccessUser
     public string Name { get; }
 
     /// <summary>What the user may do.</summary>
-    public ImmutableArray<Right> Rights { get; }
+    public ImmutableArray<Permission> Permissions { get; }
 
     /// <summary>The tokens; the newest is the last one. Some may have ended.</summary>
     public ImmutableArray<StoredToken> Tokens { get; }
@@ -40,8 +42,9 @@ public sealed class AccessUser
     public ImmutableArray<ReadOnlyMemory<byte>>? Channels { get; }
 
     /// <summary>Whether the user has a right for the whole cluster.</summary>
-    public bool Has(RightKind kind) =>
-        Rights.Any(right => right.Kind == kind || (right.Kind, kind) is (RightKind.Operate, RightKind.Backup));
+    public bool Has(PermissionKind kind) =>
+        Permissions.Any(
+            permission => permission.Kind == kind || (permission.Kind, kind) is (PermissionKind.Operate, PermissionKind.Backup));
 
     /// <summary>Whether the user may use all channels that begin with a prefix.</summary>
     public bool MayUseChannels(ReadOnlyMemory<byte> prefix) => Channels?.Any(own => prefix.Span.StartsWith(own.Span)) ?? true;
@@ -49,9 +52,9 @@ public sealed class AccessUser
     /// <summary>Whether the user may read or write all keys that begin with a prefix.</summary>
     public bool May(bool isWrite, ReadOnlySpan<byte> prefix)
     {
-        foreach (var right in Rights)
+        foreach (var permission in Permissions)
         {
-            if (right.Covers(isWrite, prefix))
+            if (permission.Covers(isWrite, prefix))
             {
                 return true;
             }

@@ -12,7 +12,7 @@ internal static class Admissions
     /// an operator has added it, or it has shown a join token.
     /// </summary>
     public static bool MayHoldReplicas(this ClusterState cluster, NodeId node) =>
-        !cluster.ChecksRights
+        !cluster.ChecksPermissions
         || cluster.FirstNodes.Contains(node)
         || cluster.Table.Shards.Any(route => route.Members.Contains(node))
         || AccessRules.Of(cluster.Access.State).Admits(node.Value);

@@ -113,21 +113,22 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     /// Decides about a request that concerns the whole cluster. Null: the caller may do it. Changes of users are refused in mode log too.
     /// </summary>
     /// <param name="caller">Who sends it.</param>
-    /// <param name="right">What it needs; null for any known user.</param>
+    /// <param name="permission">What it needs; null for any known user.</param>
     /// <param name="what">The request, for the audit log.</param>
-    public AuthRefusal? Check(Caller caller, RightKind? right, string what)
+    public AuthRefusal? Check(Caller caller, PermissionKind? permission, string what)
     {
         ArgumentNullException.ThrowIfNull(caller);
-        return IsTrustedProcess(caller) || (caller.User is { } user && (right is null || user.Has(right.Value)) && IsCurrent(caller))
+        return IsTrustedProcess(caller)
+            || (caller.User is { } user && (permission is null || user.Has(permission.Value)) && IsCurrent(caller))
             ? null
             : Refuse(
                 caller, what, null,
-                right is null ? "has no rights here" : $"needs the right {right.Value.ToString().ToLowerInvariant()}",
-                isAlways: right == RightKind.Admin);
+                permission is null ? "has no rights here" : $"needs the right {permission.Value.ToString().ToLowerInvariant()}",
+                isAlways: permission == PermissionKind.Admin);
     }
 
     /// <summary>Whether a request for records would pass without a line in the audit log. It writes none.</summary>
-    public bool HasRight(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix) =>
+    public bool HasPermission(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix) =>
         caller is not null && (IsTrustedProcess(caller) || (caller.User?.May(isWrite, prefix) == true && IsCurrent(caller)));
 
     /// <summary>Decides about a request for records. Null: the caller may do it.</summary>
@@ -137,17 +138,18 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     /// <param name="what">The request, for the audit log.</param>
     public AuthRefusal? Check(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix, string what)
     {
-        if (HasRight(caller, isWrite, prefix))
+        if (HasPermission(caller, isWrite, prefix))
         {
             return null;
         }
 
-        var (right, rights) = (isWrite ? "write" : "read", caller?.User?.Rights ?? []);
+        var (permission, permissions) = (isWrite ? "write" : "read", caller?.User?.Permissions ?? []);
         var key = Encoding.UTF8.GetString(prefix[..Math.Min(prefix.Length, ShownKeyBytes)]) + (prefix.Length > ShownKeyBytes ? "…" : "");
         var named = prefix.IsEmpty ? "all keys" : $"\"{JavaScriptEncoder.UnsafeRelaxedJsonEscaping.Encode(key)}\"";
         return Refuse(
             caller, what, prefix.ToArray(),
-            $"needs the right {right} for {named}; the rights are: {(rights.Length == 0 ? "none" : string.Join(", ", rights))}");
+            $"needs the right {permission} for {named}; the rights are: "
+            + $"{(permissions.Length == 0 ? "none" : string.Join(", ", permissions))}");
     }
 
     /// <summary>Decides about a request that names no key, but is for users of records, such as a script. Null: it may pass.</summary>
@@ -155,8 +157,9 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     /// <param name="what">The request, for the audit log.</param>
     public AuthRefusal? CheckAnyKey(Caller? caller, string what)
     {
-        var rights = caller?.User?.Rights ?? [];
-        return HasRight(caller, isWrite: false, []) || rights.Any(right => HasRight(caller, isWrite: false, right.PrefixBytes.Span))
+        var permissions = caller?.User?.Permissions ?? [];
+        return HasPermission(caller, isWrite: false, [])
+            || permissions.Any(permission => HasPermission(caller, isWrite: false, permission.PrefixBytes.Span))
             ? null
             : Refuse(caller, what, null, "needs the right read or write for some keys");
     }
@@ -171,7 +174,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         var narrow = new List<ReadOnlyMemory<byte>>();
         if (Mode == AuthMode.On && caller.User is { } user && !user.May(isWrite, prefix.Span))
         {
-            var allowed = user.Rights.Select(static right => right.PrefixBytes)
+            var allowed = user.Permissions.Select(static permission => permission.PrefixBytes)
                 .Where(one => one.Span.StartsWith(prefix.Span) && user.May(isWrite, one.Span)).ToList();
             allowed.Sort(static (a, b) => a.Span.SequenceCompareTo(b.Span));
             foreach (var one in allowed.Where(one => narrow.Count == 0 || !one.Span.StartsWith(narrow[^1].Span)))
@@ -185,7 +188,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
 
     /// <summary>Writes down a request beyond a limit of its user. Returns whether it is refused: in mode log it is not.</summary>
     public bool RefusesBeyondLimit(Caller caller, string what, byte[]? channel) =>
-        Refuse(caller, what, channel, $"has only the rights {string.Join(", ", caller?.User?.Rights ?? [])}") is not null;
+        Refuse(caller, what, channel, $"has only the rights {string.Join(", ", caller?.User?.Permissions ?? [])}") is not null;
 
     /// <summary>Writes down a change of the cluster or its users.</summary>
     /// <param name="caller">Who made it.</param>

@@ -43,7 +43,7 @@ public sealed class Caller
     public bool IsProcess => Identity is { Kind: not IdentityKind.User };
 
     /// <summary>Whether the caller has a right for the whole cluster.</summary>
-    public bool Has(RightKind kind) => IsProcess || User?.Has(kind) == true;
+    public bool Has(PermissionKind kind) => IsProcess || User?.Has(kind) == true;
 
     /// <inheritdoc/>
     public override string ToString() => Identity?.ToString() ?? "nobody";

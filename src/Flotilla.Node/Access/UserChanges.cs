@@ -62,10 +62,10 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         (user?.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) != false);
 
     /// <summary>Creates a user, or replaces the rights of one. The database is as in <see cref="RightsDocument"/>.</summary>
-    public Task<UserChange> SetAsync(string name, IReadOnlyList<Right> rights, TimeSpan timeout, string? redisDatabase = null) =>
+    public Task<UserChange> SetAsync(string name, IReadOnlyList<Permission> permissions, TimeSpan timeout, string? redisDatabase = null) =>
         ChangeAsync(name, timeout, (_, user) => (user ?? new StoredUser { Name = name }) with
         {
-            Rights = [.. rights.Select(static right => right.ToString())],
+            Rights = [.. permissions.Select(static permission => permission.ToString())],
             RedisDatabase = redisDatabase == "0" ? null : redisDatabase ?? user?.RedisDatabase,
         });
 

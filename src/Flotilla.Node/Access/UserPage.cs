@@ -19,7 +19,7 @@ internal sealed class UserPage
         Document = document;
         Users = document.Users.DistinctBy(static user => user.Name, StringComparer.Ordinal)
             .ToFrozenDictionary(static user => user.Name, static user => new AccessUser(user), StringComparer.Ordinal);
-        HasAdmin = Users.Values.Any(static user => user.Has(RightKind.Admin));
+        HasAdmin = Users.Values.Any(static user => user.Has(PermissionKind.Admin));
         FreeSpace = FreeSpaceOf(document, bytes);
     }
 

@@ -296,5 +296,5 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public IReadOnlyList<NodeId> FirstNodes { get; init; } = [];
 
     /// <summary>Rights are checked.</summary>
-    public bool ChecksRights { get; set; }
+    public bool ChecksPermissions { get; set; }
 }

@@ -14,7 +14,7 @@ internal static class RedisFunctions
     {
         { "call", static call => CallAsync(call, raises: true) },
         { "pcall", static call => CallAsync(call, raises: false) },
-        { "acl_check_cmd", CheckRights },
+        { "acl_check_cmd", CheckPermissions },
         { "error_reply", static call => Tables.With("err", OnlyString(call) is { } text ? WithCode(text) : WrongArguments) },
         { "status_reply", static call => OnlyString(call) is { } text ? Tables.With("ok", text) : Tables.With("err", WrongArguments) },
         { "sha1hex", Sha },
@@ -101,7 +101,7 @@ internal static class RedisFunctions
         }
     }
 
-    private static LuaValue CheckRights(Call call) => CommandRefusal(call, out var command) is { } refusal ? throw Error(refusal)
+    private static LuaValue CheckPermissions(Call call) => CommandRefusal(call, out var command) is { } refusal ? throw Error(refusal)
         : ScriptRun.Current.Host.Allows(command) ?? throw Error("Invalid command passed to redis.acl_check_cmd()");
 
     private static LuaValue Sha(Call call)

@@ -96,7 +96,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
             }
 
             user = caller.Identity!.Value.Name;
-            obstacle = caller.Has(RightKind.Operate) ? null : $"{user} cannot change the cluster: the right operate is missing.";
+            obstacle = caller.Has(PermissionKind.Operate) ? null : $"{user} cannot change the cluster: the right operate is missing.";
         }
         else
         {

@@ -39,7 +39,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     {
         ArgumentNullException.ThrowIfNull(services);
         // Asked before the request is read: strangers must not use up the memory for requests.
-        services.Admission = (call, bytes) => (bytes > RequestMemory.Small ? Refusal(call, right: null) : null)
+        services.Admission = (call, bytes) => (bytes > RequestMemory.Small ? Refusal(call, permission: null) : null)
             ?? MemoryRefusal(call, bytes);
         Add(services, "Get", GetRequest.Parser, GetAsync);
         Add(services, "GetMany", GetManyRequest.Parser, GetManyAsync);
@@ -50,7 +50,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         Add(services, "Expire", ExpireRequest.Parser, ExpireAsync);
         Add(services, "Batch", BatchRequest.Parser, BatchAsync, maxBytes: MaxBatchBytes);
         Add(services, "Scan", Contracts.Protos.ScanRequest.Parser, ScanAsync);
-        Add(services, "AddNode", AddNodeRequest.Parser, AddNodeAsync, RightKind.Operate);
+        Add(services, "AddNode", AddNodeRequest.Parser, AddNodeAsync, PermissionKind.Operate);
         services.ServerStreaming<MonitorRequest, MonitorEvent>(Service + "Monitor", MonitorRequest.Parser, MonitorAsync);
     }
 
@@ -277,7 +277,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
     private async Task<RpcStatus> MonitorAsync(MonitorRequest request, RpcStreamWriter<MonitorEvent> writer, RpcCall call)
     {
-        if (Refusal(call, right: null) is { } refusal)
+        if (Refusal(call, permission: null) is { } refusal)
         {
             return refusal;
         }
@@ -297,8 +297,8 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         {
             await _monitor.StreamAsync(
                 TimeSpan.FromMilliseconds(request.IntervalMs == 0 ? 1000 : request.IntervalMs), writer,
-                () => served.Authorizer is not { Mode: AuthMode.On } || Refusal(call, right: null) is null, call.Cancellation);
-            return Refusal(call, right: null) ?? RpcStatus.Ok;
+                () => served.Authorizer is not { Mode: AuthMode.On } || Refusal(call, permission: null) is null, call.Cancellation);
+            return Refusal(call, permission: null) ?? RpcStatus.Ok;
         }
         finally
         {
@@ -311,14 +311,14 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     /// <param name="name">The method's name in <c>kv.proto</c>.</param>
     /// <param name="parser">Reads its request.</param>
     /// <param name="handler">Answers the call.</param>
-    /// <param name="right">The right that it needs; null for any known user. The gateway decides about keys.</param>
+    /// <param name="permission">The right that it needs; null for any known user. The gateway decides about keys.</param>
     /// <param name="maxBytes">The longest request.</param>
     private void Add<TRequest, TResponse>(
         RpcServices services,
         string name,
         MessageParser<TRequest> parser,
         Func<TRequest, RpcCall, ValueTask<RpcReply<TResponse>>> handler,
-        RightKind? right = null,
+        PermissionKind? permission = null,
         int maxBytes = RpcFraming.DefaultMaxMessageBytes)
         where TRequest : class, IMessage<TRequest>
         where TResponse : class, IMessage<TResponse> =>
@@ -326,12 +326,12 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
             Service + name, parser,
             served.Authorizer is null
                 ? handler
-                : (request, call) => Refusal(call, right) is { } refusal ? new(refusal) : handler(request, call),
+                : (request, call) => Refusal(call, permission) is { } refusal ? new(refusal) : handler(request, call),
             maxBytes);
 
-    private RpcStatus? Refusal(RpcCall call, RightKind? right) =>
-        served.Authorizer is { } authorizer && authorizer.Check(CallerOf(call)!, right, call.Path) is { } refusal ? KvStatus.Of(refusal)
-            : null;
+    private RpcStatus? Refusal(RpcCall call, PermissionKind? permission) =>
+        served.Authorizer is { } authorizer && authorizer.Check(CallerOf(call)!, permission, call.Path) is { } refusal
+            ? KvStatus.Of(refusal) : null;
 
     /// <summary>Who calls; null if rights are not checked.</summary>
     private Caller? CallerOf(RpcCall call)

@@ -27,7 +27,7 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
         frames.Write(output, BackupFrameKind.Shard, shard.Encode());
         while (await _disk.Run(() => Task.FromResult(blocks.TryWrite(_block))))
         {
-            if (AbortsWithoutRights())
+            if (AbortsWithoutPermissions())
             {
                 return;
             }
@@ -50,7 +50,7 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
         while (keys.Count > 0)
         {
             var work = await _disk.Run(() => Task.FromResult(ReadValues(keys)));
-            if (AbortsWithoutRights())
+            if (AbortsWithoutPermissions())
             {
                 return;
             }
@@ -81,15 +81,15 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
         return work;
     }
 
-    private bool AbortsWithoutRights()
+    private bool AbortsWithoutPermissions()
     {
-        var hasLostRights = exchange.HasLostRights();
-        if (hasLostRights)
+        var hasLostPermissions = exchange.HasLostPermissions();
+        if (hasLostPermissions)
         {
             exchange.Abort();
         }
 
-        return hasLostRights;
+        return hasLostPermissions;
     }
 
     private async Task<bool> TryFlushAsync(int work)

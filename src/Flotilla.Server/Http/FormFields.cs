@@ -45,7 +45,7 @@ internal sealed class FormFields
             {
                 var text = Encoding.UTF8.GetString(read.Buffer);
                 body.AdvanceTo(read.Buffer.End);
-                exchange.ThrowIfRightsAreLost();
+                exchange.ThrowIfPermissionsAreLost();
                 return (fields, fields.Add(text));
             }
 

@@ -109,7 +109,7 @@ internal sealed class HttpExchange
     }
 
     /// <summary>Why the caller may not use the route; null if it may. The gateway decides about keys.</summary>
-    public AuthRefusal? CheckRights(Authorizer authorizer)
+    public AuthRefusal? CheckPermissions(Authorizer authorizer)
     {
         var info = Routes.All[(int)Route];
         var what = $"{Method} {info.Template}";
@@ -117,15 +117,15 @@ internal sealed class HttpExchange
         {
             RouteAccess.Open => null,
             RouteAccess.AllRecords => authorizer.Check(Caller, isWrite: true, [], what),
-            RouteAccess.Backup => authorizer.Check(Caller!, RightKind.Backup, what),
-            RouteAccess.Operate => authorizer.Check(Caller!, RightKind.Operate, what),
-            RouteAccess.Admin => authorizer.Check(Caller!, RightKind.Admin, what),
-            _ => authorizer.Check(Caller!, right: null, what),
+            RouteAccess.Backup => authorizer.Check(Caller!, PermissionKind.Backup, what),
+            RouteAccess.Operate => authorizer.Check(Caller!, PermissionKind.Operate, what),
+            RouteAccess.Admin => authorizer.Check(Caller!, PermissionKind.Admin, what),
+            _ => authorizer.Check(Caller!, permission: null, what),
         };
     }
 
     /// <summary>Whether the right for the route has ended since the request began. The client decides how long a request takes.</summary>
-    public bool HasLostRights()
+    public bool HasLostPermissions()
     {
         if (Authorizer is not { } authorizer || Caller is not { } before)
         {
@@ -134,14 +134,14 @@ internal sealed class HttpExchange
 
         // In mode log, each check of the same caller would repeat a line of the audit log.
         Caller = authorizer.Renew(before);
-        return (authorizer.Mode == AuthMode.On || Caller != before) && CheckRights(authorizer) is not null;
+        return (authorizer.Mode == AuthMode.On || Caller != before) && CheckPermissions(authorizer) is not null;
     }
 
-    /// <summary>For the end of a body: refuses the request if <see cref="HasLostRights"/>.</summary>
+    /// <summary>For the end of a body: refuses the request if <see cref="HasLostPermissions"/>.</summary>
     /// <exception cref="BadHttpRequestException">The request gets 401 or 403.</exception>
-    public void ThrowIfRightsAreLost()
+    public void ThrowIfPermissionsAreLost()
     {
-        if (HasLostRights())
+        if (HasLostPermissions())
         {
             throw new BadHttpRequestException("The rights have ended while the body arrived.", Caller!.Identity is null ? 401 : 403);
         }

@@ -105,7 +105,7 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         }
 
         await (document is null ? exchange.Fail(Problems.Overloaded, $"{MaxAtOnce} such requests are under way here. Try again later.")
-            : exchange.HasLostRights() || !VisiblePrefixes.Of(served.Authorizer, exchange.Caller, visible.Prefix).Includes(visible)
+            : exchange.HasLostPermissions() || !VisiblePrefixes.Of(served.Authorizer, exchange.Caller, visible.Prefix).Includes(visible)
                 ? exchange.Fail(Problems.Forbidden, "Your rights have changed during this request. Send it again.")
             : Reply(exchange, document, type));
     }

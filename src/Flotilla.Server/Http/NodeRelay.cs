@@ -96,7 +96,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
                 while (await ReadAsync(body, part, exchange.Gone) is > 0 and var count)
                 {
                     // The other node knows only this one, not the client.
-                    if (exchange.HasLostRights() || (await output.WriteAsync(part.AsMemory(0, count), exchange.Gone)).IsCompleted)
+                    if (exchange.HasLostPermissions() || (await output.WriteAsync(part.AsMemory(0, count), exchange.Gone)).IsCompleted)
                     {
                         exchange.Abort();
                         return;

@@ -75,7 +75,8 @@ internal sealed class OperationRoutes(
 
     private static string[]? WritablePrefixesOf(HttpExchange exchange) =>
         exchange is { Authorizer.Mode: AuthMode.On, Caller.User: { } user } && !user.May(isWrite: true, [])
-            ? [.. user.Rights.Where(static right => right.Kind == RightKind.Write).Select(static right => right.Prefix)]
+            ? [.. user.Permissions.Where(
+            static permission => permission.Kind == PermissionKind.Write).Select(static permission => permission.Prefix)]
             : null;
 
     private RaftStatusDocument RaftStatus() =>

@@ -139,7 +139,7 @@ internal sealed class ServedRoutes(
         exchange.Authorizer = authorizer;
         exchange.Caller = authorizer.Identify(
             exchange.Caller, exchange.Security, BearerToken.Of(exchange.Headers.Authorization), exchange.ClientAddress);
-        var refusal = isAsset ? null : exchange.CheckRights(authorizer);
+        var refusal = isAsset ? null : exchange.CheckPermissions(authorizer);
         return refusal is null ? null : (Problems.Of(refusal.Code), refusal.Detail);
     }
 

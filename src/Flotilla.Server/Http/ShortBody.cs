@@ -30,7 +30,7 @@ internal static class ShortBody
             {
                 var answer = parse(read.Buffer);
                 body.AdvanceTo(read.Buffer.End);
-                exchange.ThrowIfRightsAreLost();
+                exchange.ThrowIfPermissionsAreLost();
                 return answer;
             }
 

@@ -42,7 +42,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
     private UserDocument Document(AccessUser user)
     {
         StoredToken[] valid = [.. users!.ValidTokens(user)];
-        return new UserDocument(user.Name, [.. user.Rights.Select(static right => right.ToString())], valid.Length)
+        return new UserDocument(user.Name, [.. user.Permissions.Select(static permission => permission.ToString())], valid.Length)
         {
             Ends = Array.Exists(valid, static token => token.Ends is not null) ? [.. valid.Select(static token => Time(token.Ends))] : null,
             RedisDatabase = user.RedisDatabase?.Name,
@@ -88,24 +88,24 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         var (document, problem) = await ReadAsync(
             exchange, UserDocumentsJson.Default.RightsDocument,
             "The body must be {\"rights\": [\"read PREFIX\", \"write PREFIX\", \"operate\", \"admin\"]}.");
-        if (document is null || RightsOf(document.Rights, out problem) is not { } rights)
+        if (document is null || PermissionsOf(document.Rights, out problem) is not { } permissions)
         {
             return (null, problem);
         }
 
         var database = document.RedisDatabase;
-        if ((LevelRefusal(rights) ?? DatabaseRefusal(database)) is { } refusal)
+        if ((LevelRefusal(permissions) ?? DatabaseRefusal(database)) is { } refusal)
         {
             return refusal;
         }
 
-        exchange.Act = $"{name}: {string.Join(", ", rights)}" + (database is null ? "" : $"; Redis database {database}");
-        return (await users!.SetAsync(name, rights, Timeout, database), null);
+        exchange.Act = $"{name}: {string.Join(", ", permissions)}" + (database is null ? "" : $"; Redis database {database}");
+        return (await users!.SetAsync(name, permissions, Timeout, database), null);
     }
 
     // Once one shard has the level, no process of an earlier release can connect.
-    private (UserChange? Change, string? Problem)? LevelRefusal(List<Right> rights) =>
-        rights.Find(static right => right.NeedsUpgrade) is { } unknown
+    private (UserChange? Change, string? Problem)? LevelRefusal(List<Permission> permissions) =>
+        permissions.Find(static permission => permission.NeedsUpgrade) is { } unknown
             && gateway.Status.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
             ? (new UserChange(UserChanges.NeedsUpgrade($"the right {unknown}"), null), null)
             : null;
@@ -158,12 +158,12 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
 
         foreach (var user in backup.Users ?? [])
         {
-            if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || RightsOf(user.Rights, out problem) is not { } rights)
+            if (user is not { Name: { } name } || !Genesis.IsNodeId(name) || PermissionsOf(user.Rights, out problem) is not { } permissions)
             {
                 return (null, problem ?? Needed);
             }
 
-            if ((LevelRefusal(rights) ?? DatabaseRefusal(user.RedisDatabase)) is { } refusal)
+            if ((LevelRefusal(permissions) ?? DatabaseRefusal(user.RedisDatabase)) is { } refusal)
             {
                 return refusal;
             }
@@ -173,22 +173,22 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         return (new UserChange(await users!.RestoreAsync(backup, Timeout), null), null);
     }
 
-    private static List<Right>? RightsOf(IReadOnlyList<string?>? texts, out string? problem)
+    private static List<Permission>? PermissionsOf(IReadOnlyList<string?>? texts, out string? problem)
     {
         problem = texts is null ? "\"rights\" must be a list." : null;
-        var rights = new List<Right>();
+        var permissions = new List<Permission>();
         foreach (var text in texts ?? [])
         {
-            if (Right.Parse(text ?? "", out var wrong) is not { } right)
+            if (Permission.Parse(text ?? "", out var wrong) is not { } permission)
             {
                 problem = $"A right is wrong: {wrong}.";
                 return null;
             }
 
-            rights.Add(right);
+            permissions.Add(permission);
         }
 
-        return problem is null ? rights : null;
+        return problem is null ? permissions : null;
     }
 
     private static Task<(T? Document, string? Problem)> ReadAsync<T>(

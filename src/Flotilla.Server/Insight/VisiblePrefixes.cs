@@ -13,13 +13,13 @@ internal sealed record VisiblePrefixes(byte[] Prefix, byte[][] Readable, string?
     /// <summary>The sight of a caller who has passed the gate.</summary>
     public static VisiblePrefixes Of(Authorizer? authorizer, Caller? caller, byte[] prefix)
     {
-        if (authorizer is not { Mode: AuthMode.On } || caller!.Has(RightKind.Operate))
+        if (authorizer is not { Mode: AuthMode.On } || caller!.Has(PermissionKind.Operate))
         {
             return new(prefix, [prefix], null);
         }
 
         var readable =
-            authorizer.PrefixesFor(caller, isWrite: false, prefix).Where(one => authorizer.HasRight(caller, isWrite: false, one.Span));
+            authorizer.PrefixesFor(caller, isWrite: false, prefix).Where(one => authorizer.HasPermission(caller, isWrite: false, one.Span));
         return new(prefix, [.. readable.Select(static one => one.ToArray())], caller.User?.Name ?? "");
     }
 

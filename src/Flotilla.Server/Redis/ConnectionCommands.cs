@@ -180,9 +180,9 @@ internal static class ConnectionCommands
     }
 
     /// <summary>Answers with an error if the client may not do something that concerns the whole cluster.</summary>
-    internal static bool Refuses(RedisClient client, string what, RightKind? right = RightKind.Operate)
+    internal static bool Refuses(RedisClient client, string what, PermissionKind? permission = PermissionKind.Operate)
     {
-        if (client.Served.Authorizer is not { } authorizer || authorizer.Check(client.Caller!, right, what) is not { } refusal)
+        if (client.Served.Authorizer is not { } authorizer || authorizer.Check(client.Caller!, permission, what) is not { } refusal)
         {
             return false;
         }

@@ -77,5 +77,5 @@ internal sealed record Audience(int Number, ReadOnlyMemory<byte> Key)
         Number < client.DatabaseCount
         && Key.Span[..RedisDatabase.PrefixLength(Key.Span)].SequenceEqual((client.DatabaseOf(Number)?.Prefix ?? default).Span)
         && (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
-        || authorizer.HasRight(client.Caller, isWrite: false, Key.Span));
+        || authorizer.HasPermission(client.Caller, isWrite: false, Key.Span));
 }

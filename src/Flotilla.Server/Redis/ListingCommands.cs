@@ -173,7 +173,7 @@ internal static class ListingCommands
     /// <summary>False, and without effect, if the database is sharded or large, or if the client may write only a part of it.</summary>
     private static async ValueTask<bool> TryFlushAtOnceAsync(RedisClient client, RespCommand command)
     {
-        if (client.Database is null || client.Served.Authorizer?.HasRight(client.Caller, isWrite: true, client.Prefix.Span) == false)
+        if (client.Database is null || client.Served.Authorizer?.HasPermission(client.Caller, isWrite: true, client.Prefix.Span) == false)
         {
             return false;
         }

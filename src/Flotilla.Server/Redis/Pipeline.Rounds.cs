@@ -29,7 +29,7 @@ internal sealed partial class Pipeline
         {
             if (command.Data.IsLogged || command.Dispatch != DispatchKind.SubBatch || command.IsAnswered
                 || command.Count > RedisBatch.MaxArguments
-                || (_client.Served.Authorizer is not null && !_client.HasRights(in command)))
+                || (_client.Served.Authorizer is not null && !_client.HasPermissions(in command)))
             {
                 return default;
             }

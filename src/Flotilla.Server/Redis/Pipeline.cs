@@ -118,7 +118,7 @@ internal sealed partial class Pipeline
     private DispatchKind DispatchOf(in QueuedCommand command) =>
         (_client.Database is null && PlainRequests.Knows(command.Data) && _client.LevelOf(command.Slot) < FormatLevel.RedisDatabases)
         || command is { SplitAt: > 0, Data.Joining: Joining.Values } ? DispatchKind.Plain
-        : _client.HasUsualSizes(in command) && _client.HasRights(in command) ? DispatchKind.SubBatch
+        : _client.HasUsualSizes(in command) && _client.HasPermissions(in command) ? DispatchKind.SubBatch
         : DispatchKind.Alone;
 
     /// <summary>Replaces a command by one for each key, if it allows that. In a database every command is atomic instead.</summary>

@@ -44,7 +44,7 @@ internal static class PubSubCommand
         await ((subcommand, command.Count) switch
         {
             ("channels" or "numsub" or "numpat" or "shardchannels" or "shardnumsub", _)
-                when ConnectionCommands.Refuses(client, $"pubsub {subcommand}", right: null) => default,
+                when ConnectionCommands.Refuses(client, $"pubsub {subcommand}", permission: null) => default,
             ("channels" or "shardchannels", 2 or 3) =>
                 ListAsync(client, Topic.Channels, command.Count == 3 ? command[2] : "*"u8.ToArray(), isSharded),
             ("numpat", 2) => ListAsync(client, Topic.Patterns, "*"u8.ToArray(), isSharded),

@@ -111,7 +111,7 @@ internal sealed class Publishing(RedisClient client)
     private async ValueTask PublishAsync()
     {
         // Each refusal is a reply, and a line of the audit log.
-        while (Any && ConnectionCommands.Refuses(client, "publish", right: null))
+        while (Any && ConnectionCommands.Refuses(client, "publish", permission: null))
         {
             _messages.RemoveAt(0);
             EndReply();

@@ -37,9 +37,9 @@ internal sealed partial class RedisClient
 
     private bool LacksTls => !_security.IsTls && _server.Options.Credentials is { AlsoPlain: false };
 
-    private bool AwaitsRights => _server.IsLoading && _server.Options.Audit is not null;
+    private bool AwaitsPermissions => _server.IsLoading && _server.Options.Audit is not null;
 
-    private bool IsStranger => LacksTls || AwaitsRights || !IsSignedIn;
+    private bool IsStranger => LacksTls || AwaitsPermissions || !IsSignedIn;
 
     /// <summary>Signs in with a token, if it is valid and the user's.</summary>
     /// <param name="authorizer">Knows the tokens.</param>
@@ -172,7 +172,7 @@ internal sealed partial class RedisClient
     /// know its users yet. An error would be worse, because libraries give up after it.
     /// </summary>
     private bool NeedsNode(RedisCommand entry, RespCommand command) => _server.IsLoading
-        ? entry.Publishes || (AwaitsRights && entry.IsServedWhileLoading && entry.Name != "quit")
+        ? entry.Publishes || (AwaitsPermissions && entry.IsServedWhileLoading && entry.Name != "quit")
         : entry.IsNoAuth && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2)) && !_server.Options.KnowsUsers();
 
     /// <summary>Waits until the node serves and knows its users. False if it does not in time: then the connection ends.</summary>
@@ -196,7 +196,8 @@ internal sealed partial class RedisClient
 
     /// <summary>Why a valid command is not carried out now; null if it is.</summary>
     private string? Refusal(RedisCommand entry, RespCommand command) =>
-        SignInRefusal(entry) ?? UserLimits.Refusal(Served.Authorizer, _caller, entry, command) ?? EarlyRights.Refusal(this, entry, command)
+        SignInRefusal(entry) ?? UserLimits.Refusal(Served.Authorizer, _caller, entry, command)
+            ?? EarlyPermissions.Refusal(this, entry, command)
         ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadRefusal(entry)
         ?? Subscriptions.Refusal(entry)
         ?? (Ends.IsCluster && !IsLoading ? ClusterPortRefusal(entry) ?? ClusterCommands.Refusal(this, entry, command) : null)
@@ -212,7 +213,7 @@ internal sealed partial class RedisClient
         // The gate writes the audit log. In mode log the command goes on, and one that needs a right is written down later.
         if (authorizer.Mode == AuthMode.On || !(entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
         {
-            _ = authorizer.Check(_caller!, right: null, entry.Name);
+            _ = authorizer.Check(_caller!, permission: null, entry.Name);
         }
 
         return authorizer.Mode != AuthMode.On ? null

@@ -70,17 +70,17 @@ internal sealed partial class RedisClient
     }
 
     /// <summary>Whether it certainly has the rights for a command. If not, the gateway decides, and writes the audit log.</summary>
-    public bool HasRights(in QueuedCommand command)
+    public bool HasPermissions(in QueuedCommand command)
     {
         var (authorizer, caller, data) = (Served.Authorizer, Caller, command.Data);
-        if (authorizer is null || authorizer.HasRight(caller, data.IsWrite, Prefix.Span))
+        if (authorizer is null || authorizer.HasPermission(caller, data.IsWrite, Prefix.Span))
         {
             return true;
         }
 
         for (var (keys, i) = (command.Positions, 0); i < keys.Count; i++)
         {
-            if (!authorizer.HasRight(caller, data.IsWrite, RedisDatabase.KeyOf(Prefix, command[keys[i]]).Span))
+            if (!authorizer.HasPermission(caller, data.IsWrite, RedisDatabase.KeyOf(Prefix, command[keys[i]]).Span))
             {
                 return false;
             }

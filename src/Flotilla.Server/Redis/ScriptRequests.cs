@@ -49,20 +49,23 @@ internal static class ScriptRequests
     public static ReadOnlyMemory<byte>[] Around(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         [command.IsWrite ? Eval : EvalReadOnly, "return redis.pcall(unpack(ARGV))"u8.ToArray(), "0"u8.ToArray(), .. arguments];
 
-    /// <summary>The <see cref="ScriptRights"/> of a client.</summary>
-    public static ReadOnlyMemory<byte> RightsOf(RedisClient client)
+    /// <summary>The <see cref="ScriptPermissions"/> of a client.</summary>
+    public static ReadOnlyMemory<byte> PermissionsOf(RedisClient client)
     {
         var caller = client.Caller;
         if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
-            || (caller?.User?.Channels is null && authorizer.HasRight(caller, isWrite: true, client.Prefix.Span)))
+            || (caller?.User?.Channels is null && authorizer.HasPermission(caller, isWrite: true, client.Prefix.Span)))
         {
             return default;
         }
 
-        var rights = (caller?.User?.Rights ?? []).Where(static right => right.Kind is RightKind.Read or RightKind.Write)
-            .Select(static right => (MayWrite: right.Kind == RightKind.Write, Prefix: Encoding.UTF8.GetBytes(right.Prefix)));
+        var permissions =
+            (caller?.User?.Permissions ?? []).Where(static permission => permission.Kind is PermissionKind.Read or PermissionKind.Write)
+            .Select(static permission =>
+                (MayWrite: permission.Kind == PermissionKind.Write, Prefix: Encoding.UTF8.GetBytes(permission.Prefix)));
         var channels = caller?.User is { } user ? user.Channels : [];
-        return ScriptRights.Of([.. rights.Where(right => authorizer.HasRight(caller, right.MayWrite, right.Prefix))], channels);
+        return ScriptPermissions.Of(
+            [.. permissions.Where(permission => authorizer.HasPermission(caller, permission.MayWrite, permission.Prefix))], channels);
     }
 
     /// <summary>Publishes the messages of a <see cref="ScriptReply"/>, and writes the rest.</summary>
@@ -84,15 +87,16 @@ internal static class ScriptRequests
     }
 
     /// <summary>Why a client may not ask which scripts exist; null if it may, because it may run or manage them.</summary>
-    public static AuthRefusal? CheckExists(RedisClient client) => client.Caller is { User: { } user } caller && user.Has(RightKind.Operate)
-        ? client.Served.Authorizer?.Check(caller, RightKind.Operate, "script exists")
+    public static AuthRefusal? CheckExists(RedisClient client) =>
+        client.Caller is { User: { } user } caller && user.Has(PermissionKind.Operate)
+        ? client.Served.Authorizer?.Check(caller, PermissionKind.Operate, "script exists")
         : client.Served.Authorizer?.CheckAnyKey(client.Caller, "script exists");
 
     private static async ValueTask LoadAsync(RedisClient client, RespCommand command)
     {
         if (client.Served.Authorizer?.CheckAnyKey(client.Caller, "script load") is { } refusal)
         {
-            client.Reply.WriteError(EarlyRights.ErrorOf(refusal));
+            client.Reply.WriteError(EarlyPermissions.ErrorOf(refusal));
             return;
         }
 
@@ -114,7 +118,7 @@ internal static class ScriptRequests
     {
         if (CheckExists(client) is { } refusal)
         {
-            client.Reply.WriteError(EarlyRights.ErrorOf(refusal));
+            client.Reply.WriteError(EarlyPermissions.ErrorOf(refusal));
             return;
         }
 

@@ -30,7 +30,7 @@ internal static class SlowLogCommands
             : client.Transaction.IsRunning && count is < 0 or > UsualCount // Nothing else bounds the reply to EXEC.
                 ? $"ERR in a transaction the count is at most {UsualCount}"
             : null;
-        if (error is not null || ConnectionCommands.Refuses(client, "slowlog get", right: null))
+        if (error is not null || ConnectionCommands.Refuses(client, "slowlog get", permission: null))
         {
             return error is null ? default : client.Fail(error);
         }
@@ -60,7 +60,7 @@ internal static class SlowLogCommands
 
     private static ValueTask Count(RedisClient client, RespCommand command)
     {
-        if (!ConnectionCommands.Refuses(client, "slowlog len", right: null))
+        if (!ConnectionCommands.Refuses(client, "slowlog len", permission: null))
         {
             client.Reply.WriteInteger(EntriesFor(client).Count());
         }

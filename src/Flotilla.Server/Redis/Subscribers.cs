@@ -103,7 +103,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             if (!_isReviewing)
             {
                 _isReviewing = true;
-                _ = ReviewRightsAsync();
+                _ = ReviewPermissionsAsync();
             }
         }
     }
@@ -286,13 +286,13 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     }
 
     /// <summary>Runs while there are subscribers.</summary>
-    private async Task ReviewRightsAsync()
+    private async Task ReviewPermissionsAsync()
     {
         while (true)
         {
             await Task.Yield();
             await Machine.Current.Delay(ReviewInterval);
-            Array.ForEach(AllClients(), static client => client.ReviewRights());
+            Array.ForEach(AllClients(), static client => client.ReviewPermissions());
             lock (_gate)
             {
                 if (_clients.Count == 0)

@@ -130,7 +130,7 @@ internal sealed class Subscriptions(RedisClient client)
 
         if (Count > 0)
         {
-            CheckRights();
+            CheckPermissions();
         }
 
         for (; left > 0; left--)
@@ -143,7 +143,7 @@ internal sealed class Subscriptions(RedisClient client)
 
             if (await release is null)
             {
-                CheckRights();
+                CheckPermissions();
                 await WriteAsync(First());
             }
             else if (First().Missed is not null)
@@ -159,7 +159,7 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>Has the client's task check its rights, if they may have changed. Any thread.</summary>
-    public void ReviewRights()
+    public void ReviewPermissions()
     {
         if (client.Served.Authorizer is { Mode: AuthMode.On } authorizer && (_checked is not { } known || authorizer.Renew(known) != known))
         {
@@ -241,7 +241,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    private void CheckRights()
+    private void CheckPermissions()
     {
         const string What = "receive messages";
         if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
@@ -253,7 +253,7 @@ internal sealed class Subscriptions(RedisClient client)
         var hasLostChannel = caller != _checked && caller.User?.Channels is not null
             && !Enum.GetValues<Kind>().All(AreAllowed);
         if (hasLostChannel ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
-            : authorizer.Check(caller, right: null, What) is not null)
+            : authorizer.Check(caller, permission: null, What) is not null)
         {
             throw new IOException("The rights of this subscriber have ended.");
         }
@@ -327,7 +327,7 @@ internal sealed class Subscriptions(RedisClient client)
 
     private static ValueTask SubscribeAsync(RedisClient client, RespCommand command)
     {
-        if (ConnectionCommands.Refuses(client, "subscribe", right: null) || IsInTransaction(client, command))
+        if (ConnectionCommands.Refuses(client, "subscribe", permission: null) || IsInTransaction(client, command))
         {
             return default;
         }

@@ -371,7 +371,7 @@ internal sealed class Transaction
         var isEarlier = !hasScripts && client.Database is null && data.Length <= RedisBatch.MaxCommands
             && slot is { } only && client.LevelOf(only) < FormatLevel.RedisDatabases;
         var head = client.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
-        head = hasScripts ? head with { Rights = ScriptRequests.RightsOf(client) } : head;
+        head = hasScripts ? head with { Permissions = ScriptRequests.PermissionsOf(client) } : head;
 
         // Something must run to find out whether the records have changed.
         var commands = data.Length > 0 ? Array.ConvertAll(data, static one => DataRequests.ArgumentsOf(one.Command))
@@ -405,7 +405,7 @@ internal sealed class Transaction
                 : ScriptRequests.WithText(arguments, one.Data, one.Script))];
             answer = await LongReplies.TryReserveForWriteAsync(client, RedisBatch.MaxReplyBytes)
                 ? await DataRequests.ExecuteAsync(
-                    client, RedisBatch.Of(commands, watched, head with { Rights = ScriptRequests.RightsOf(client) }))
+                    client, RedisBatch.Of(commands, watched, head with { Permissions = ScriptRequests.PermissionsOf(client) }))
                 : DataRequests.NoMemory;
         }
 

@@ -106,7 +106,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
         Authorizer authorizer, Caller? caller, ReadOnlyMemory<byte> database, DataCommand command, ReadOnlyMemory<byte>[] arguments)
     {
         var hasKeys = false;
-        foreach (var (prefix, isWrite) in command.NeededRights(arguments))
+        foreach (var (prefix, isWrite) in command.NeededPermissions(arguments))
         {
             hasKeys = true;
             if (authorizer.Check(caller, isWrite, RedisDatabase.KeyOf(database, prefix).Span, command.Name) is { } refusal)

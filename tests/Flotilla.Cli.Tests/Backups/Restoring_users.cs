@@ -13,9 +13,9 @@ public sealed class Restoring_users
     [Fact]
     public async Task Each_request_fits_and_the_administrator_who_restores_is_replaced_last()
     {
-        var rights = string.Join(',', Enumerable.Repeat($"\"read {new string('p', 1000)}\"", 30));
+        var permissions = string.Join(',', Enumerable.Repeat($"\"read {new string('p', 1000)}\"", 30));
         var pages = Enumerable.Range(0, 30).Select(i => AccessPage.Of(
-            i, 1, Samples.Bytes($$"""{"revoked":{"user:u{{i}}":1},"users":[{"name":"u{{i}}","rights":[{{rights}}]}]}""")));
+            i, 1, Samples.Bytes($$"""{"revoked":{"user:u{{i}}":1},"users":[{"name":"u{{i}}","rights":[{{permissions}}]}]}""")));
         await using var server = await ScriptedServer.StartAsync();
         server.Other = static _ => """{"users":[{"name":"u0","rights":["admin"],"tokens":1}]}""";
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = new ManualClock() });

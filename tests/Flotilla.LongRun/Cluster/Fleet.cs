@@ -122,9 +122,9 @@ internal sealed class Fleet(string program, string work, string results, Journal
         ]);
     }
 
-    private async Task AddUserAsync(string name, params string[] rights)
+    private async Task AddUserAsync(string name, params string[] permissions)
     {
-        await AsAdminAsync(["user", "set", name, .. rights]);
+        await AsAdminAsync(["user", "set", name, .. permissions]);
         await AsAdminAsync("user", "token", name, "--out", TokenOf(name));
     }
 

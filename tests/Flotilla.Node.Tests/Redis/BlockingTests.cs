@@ -219,13 +219,13 @@ public sealed class BlockingTests
             using var other = await RedisConnection.OpenAsync(node.Resp!.Value);
             foreach (var (name, client) in new[] { ("ann", waiter), ("bob", other) })
             {
-                await users.SetAsync(name, [Right.Parse("write", out _)!], timeout);
+                await users.SetAsync(name, [Permission.Parse("write", out _)!], timeout);
                 Assert.Equal("+OK", await client.CallAsync("AUTH", (await users.AddTokenAsync(name, life: null, timeout)).Token!));
             }
 
             await waiter.WriteAsync("PING\r\nBLPOP q 0\r\n");
             Assert.Equal("+PONG", await waiter.ReadAsync()); // It is sent when the wait begins.
-            await users.SetAsync("ann", [Right.Parse("read", out _)!], timeout);
+            await users.SetAsync("ann", [Permission.Parse("read", out _)!], timeout);
             Assert.Equal(":1 *[$q $a]", await CallAsync(other, "RPUSH q a, BLPOP q 0"));
             Assert.Equal(("-NOPERM", "-NOPERM"), (Shown(await waiter.ReadAsync()), await CallAsync(waiter, "BLPOP q 0")));
         }

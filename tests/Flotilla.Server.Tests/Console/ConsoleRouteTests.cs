@@ -98,7 +98,7 @@ public sealed class ConsoleRouteTests
             new Uri(door.Door.Url + "/console/events"), TestContext.Current.CancellationToken));
         Assert.Equal(("ann", "ann cannot change the cluster: the right operate is missing."), await HelloAsync(stream));
 
-        await access.Users.SetAsync("ann", [Right.Parse("operate", out _)!], FakeAccess.Timeout);
+        await access.Users.SetAsync("ann", [Permission.Parse("operate", out _)!], FakeAccess.Timeout);
         Assert.Equal(("ann", null), await HelloAsync(stream));
 
         await access.Users.RevokeAsync("ann", exceptNewest: false, FakeAccess.Timeout);

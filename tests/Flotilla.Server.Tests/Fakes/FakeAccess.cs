@@ -37,9 +37,9 @@ internal sealed class FakeAccess : IAccess
         new(new AuthOptions(mode, maxAge), this, new AuditLog(auditLog, NullLogger.Instance), Clock);
 
     /// <summary>Creates a user, and returns a token.</summary>
-    public async Task<string> AddAsync(string name, params string[] rights)
+    public async Task<string> AddAsync(string name, params string[] permissions)
     {
-        await Users.SetAsync(name, [.. rights.Select(static text => Right.Parse(text, out _)!)], Timeout);
+        await Users.SetAsync(name, [.. permissions.Select(static text => Permission.Parse(text, out _)!)], Timeout);
         return (await Users.AddTokenAsync(name, null, Timeout)).Token!;
     }
 

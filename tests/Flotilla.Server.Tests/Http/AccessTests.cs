@@ -68,16 +68,16 @@ public sealed class AccessTests : IDisposable
     }
 
     [Theory, InlineData("backup"), InlineData("channels a/"), InlineData("no-channels")]
-    public async Task A_limit_is_neither_set_nor_restored_while_an_earlier_release_could_ignore_it(string right)
+    public async Task A_limit_is_neither_set_nor_restored_while_an_earlier_release_could_ignore_it(string permission)
     {
         var root = Bearer(await _access.AddAsync("root", "admin"));
         await using var door = await StartAsync();
         foreach (var (level, count) in new[] { (FormatLevel.LimitedUsers - 1, 0), (FormatLevel.LimitedUsers, 2) })
         {
             door.Gateway.Status = door.Gateway.Status with { Shards = [door.Gateway.Status.Shards[0] with { Level = level }] };
-            await door.SendAsync("PUT", "/users/ann", $$"""{"rights":["{{right}}"]}""", headers: root);
-            await door.SendAsync("PUT", "/users", $$"""{"users":[{"name":"bob","rights":["{{right}}"]}]}""", headers: root);
-            Assert.Equal(count, _access.Users.All.Users.Count(user => user.Rights is [var only] && $"{only}" == right));
+            await door.SendAsync("PUT", "/users/ann", $$"""{"rights":["{{permission}}"]}""", headers: root);
+            await door.SendAsync("PUT", "/users", $$"""{"users":[{"name":"bob","rights":["{{permission}}"]}]}""", headers: root);
+            Assert.Equal(count, _access.Users.All.Users.Count(user => user.Permissions is [var only] && $"{only}" == permission));
         }
     }
 

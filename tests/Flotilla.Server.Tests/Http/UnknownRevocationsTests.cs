@@ -23,10 +23,10 @@ public sealed class UnknownRevocationsTests
             Identity = new Identity(IdentityKind.Node, name),
         };
         AuthCode? expected = counts ? null : AuthCode.Unknown;
-        Assert.Equal(expected, authorizer.Check(authorizer.Identify(null, security, null, null), RightKind.Operate, "recover")?.Code);
+        Assert.Equal(expected, authorizer.Check(authorizer.Identify(null, security, null, null), PermissionKind.Operate, "recover")?.Code);
         Assert.Equal(expected, authorizer.Check(authorizer.Identify(null, security, null, null), isWrite: false, "k"u8, "get")?.Code);
 
         access.State = access.State with { IsKnown = true };
-        Assert.Null(authorizer.Check(authorizer.Identify(null, security, null, null), RightKind.Operate, "recover"));
+        Assert.Null(authorizer.Check(authorizer.Identify(null, security, null, null), PermissionKind.Operate, "recover"));
     }
 }

@@ -129,27 +129,28 @@ public sealed class UserTests
         var (old, other) = (Of(node, now), Of(new Identity(IdentityKind.Node, "n2"), now));
         var authorizer = _access.Authorizer();
         var caller = authorizer.Identify(null, old, null, null);
-        Assert.Null(authorizer.Check(caller, RightKind.Admin, "users"));
+        Assert.Null(authorizer.Check(caller, PermissionKind.Admin, "users"));
 
         Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([node], Timeout)).Code);
-        Assert.Contains("revoked", authorizer.Check(authorizer.Renew(caller), RightKind.Admin, "users")!.Detail, StringComparison.Ordinal);
+        Assert.Contains(
+            "revoked", authorizer.Check(authorizer.Renew(caller), PermissionKind.Admin, "users")!.Detail, StringComparison.Ordinal);
         Assert.NotNull(PeerRules.Refusal(PeerCodec.StreamPath, old, credentials));
         Assert.Null(PeerRules.Refusal(PeerCodec.StreamPath, other, credentials));
         Assert.Null(PeerRules.Refusal(PeerCodec.StreamPath, Of(node, now.AddSeconds(1)), credentials));
 
         // The same for a user, whose tokens stay valid.
         var admin = authorizer.Identify(null, Of(user, now), null, null);
-        Assert.True(admin.Has(RightKind.Admin));
+        Assert.True(admin.Has(PermissionKind.Admin));
         Assert.Equal(ChangeCode.Done, (await Users.RevokeCertificatesAsync([user], Timeout)).Code);
-        Assert.False(authorizer.Renew(admin).Has(RightKind.Admin));
-        Assert.True(authorizer.Identify(null, Of(user, now.AddSeconds(1)), null, null).Has(RightKind.Admin));
+        Assert.False(authorizer.Renew(admin).Has(PermissionKind.Admin));
+        Assert.True(authorizer.Identify(null, Of(user, now.AddSeconds(1)), null, null).Has(PermissionKind.Admin));
 
         // It outlasts the user, and an older revocation does not replace a newer one.
         await _access.AddAsync("root", "admin");
         await Users.RemoveAsync("admin", Timeout);
         await Users.RestoreAsync(new([], new Dictionary<string, long>(StringComparer.Ordinal) { ["user:admin"] = 5 }), Timeout);
         await _access.AddAsync("admin", "admin");
-        Assert.False(authorizer.Identify(null, Of(user, now), null, null).Has(RightKind.Admin));
+        Assert.False(authorizer.Identify(null, Of(user, now), null, null).Has(PermissionKind.Admin));
     }
 
     [Fact]
@@ -177,7 +178,7 @@ public sealed class UserTests
             IsTls = true,
             Identity = new Identity(IdentityKind.Node, "n3"),
         };
-        AuthRefusal? Check() => authorizer.Check(authorizer.Identify(null, node, null, null), RightKind.Admin, "users");
+        AuthRefusal? Check() => authorizer.Check(authorizer.Identify(null, node, null, null), PermissionKind.Admin, "users");
         Assert.Equal(AuthCode.Unknown, Check()?.Code);
 
         // No time replaces the list.
@@ -243,5 +244,5 @@ public sealed class UserTests
         authorizer.Identify(null, new ConnectionSecurity { IsTls = true }, token.AsMemory(), null);
 
     private async Task<ChangeAnswer> SetAsync(string name, string right) =>
-        (await Users.SetAsync(name, [Right.Parse(right, out _)!], Timeout)).Answer;
+        (await Users.SetAsync(name, [Permission.Parse(right, out _)!], Timeout)).Answer;
 }

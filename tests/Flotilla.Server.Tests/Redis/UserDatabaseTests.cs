@@ -38,6 +38,6 @@ public sealed class UserDatabaseTests : RedisTest
         Assert.Equal("+OK *[$b] -NOPERM", await CallAsync(client, "SELECT 1", "KEYS *", "FLUSHDB"));
 
         Task SetAsync(string? database) => access.Users.SetAsync(
-            "ann", [Right.Parse("read", out _)!, Right.Parse("write {redis:shop}", out _)!], FakeAccess.Timeout, database);
+            "ann", [Permission.Parse("read", out _)!, Permission.Parse("write {redis:shop}", out _)!], FakeAccess.Timeout, database);
     }
 }

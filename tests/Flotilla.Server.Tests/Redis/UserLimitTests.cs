@@ -27,10 +27,10 @@ public sealed class UserLimitTests : RedisTest
     [InlineData("backup", "PUBLISH a x,SUBSCRIBE a,SCRIPT LOAD return,EVAL return 0,QUIT", "-NOPERM -NOPERM -NOPERM -NOPERM +OK")]
     [InlineData("backup,no-channels", "SCRIPT LOAD return", "-NOPERM")]
     [InlineData("no-channels", "PUBLISH b x,MULTI,PUBLISH b x,EXEC", ":0 +OK +QUEUED *[:0]", AuthMode.Log)]
-    public async Task Commands_beyond_a_limit_are_refused(string rights, string commands, string replies, AuthMode mode = AuthMode.On)
+    public async Task Commands_beyond_a_limit_are_refused(string permissions, string commands, string replies, AuthMode mode = AuthMode.On)
     {
         await ServeAsync(mode);
-        Assert.Equal(replies, await CallAsync(await SignInAsync("ann", rights.Split(',')), commands.Split(',')));
+        Assert.Equal(replies, await CallAsync(await SignInAsync("ann", permissions.Split(',')), commands.Split(',')));
     }
 
     [Fact]
@@ -72,7 +72,7 @@ public sealed class UserLimitTests : RedisTest
         };
         await ServeAsync();
         _ = await CallAsync(await SignInAsync("ann", "write", "channels a/"), "SELECT 1", "EVAL return 0");
-        Assert.Equal(ScriptRights.Of([(true, [])], ["a/"u8.ToArray()]), head.Rights.ToArray());
+        Assert.Equal(ScriptPermissions.Of([(true, [])], ["a/"u8.ToArray()]), head.Permissions.ToArray());
     }
 
     private async Task ServeAsync(AuthMode mode = AuthMode.On)
@@ -81,10 +81,10 @@ public sealed class UserLimitTests : RedisTest
         Server.Serve(new Served(Store, _access.Authorizer(mode)));
     }
 
-    private async Task<RedisConnection> SignInAsync(string name, params string[] rights)
+    private async Task<RedisConnection> SignInAsync(string name, params string[] permissions)
     {
         var client = await OpenAsync();
-        Assert.Equal("+OK", await client.CallAsync("AUTH", await _access.AddAsync(name, rights)));
+        Assert.Equal("+OK", await client.CallAsync("AUTH", await _access.AddAsync(name, permissions)));
         return client;
     }
 }

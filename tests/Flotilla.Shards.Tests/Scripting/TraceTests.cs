@@ -78,7 +78,8 @@ public sealed class TraceTests
     [InlineData("'scan', 0", false)]
     public void Each_command_needs_the_rights_for_its_keys(string command, bool isAllowed)
     {
-        _shard.Replicas.Head = _shard.Replicas.Head with { Rights = ScriptRights.Of([(true, B("{redis:1}w")), (false, B("{redis:1}r"))]) };
+        _shard.Replicas.Head =
+            _shard.Replicas.Head with { Permissions = ScriptPermissions.Of([(true, B("{redis:1}w")), (false, B("{redis:1}r"))]) };
         Assert.Equal(isAllowed ? ":1|" : "_|", _shard.Run($"return redis.acl_check_cmd({command})"));
         Assert.StartsWith(isAllowed ? "_|" : "-ERR ACL failure", _shard.Run($"redis.call({command})"), StringComparison.Ordinal);
     }
@@ -86,7 +87,7 @@ public sealed class TraceTests
     [Fact]
     public void Rights_for_keys_and_for_channels_do_not_stand_in_for_each_other()
     {
-        _shard.Replicas.Head = _shard.Replicas.Head with { Rights = ScriptRights.Of([(true, B("w"))], [B("{redis:1}")]) };
+        _shard.Replicas.Head = _shard.Replicas.Head with { Permissions = ScriptPermissions.Of([(true, B("w"))], [B("{redis:1}")]) };
         Assert.Equal(":1|", _shard.Run("return redis.acl_check_cmd('publish', '{redis:1}a', 'x')"));
         Assert.Contains("No permissions to access a channel", _shard.Run("redis.call('publish', 'w', 'x')"), StringComparison.Ordinal);
         Assert.Contains("No permissions to access a key", _shard.Run("redis.call('get', 'a')"), StringComparison.Ordinal);

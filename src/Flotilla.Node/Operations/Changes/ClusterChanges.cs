@@ -85,7 +85,7 @@ internal sealed class ClusterChanges(
             return answer;
         }
 
-        var admitted = cluster.ChecksRights ? await _document.AdmitAsync(node.Value, AdmissionTimeout) : answer;
+        var admitted = cluster.ChecksPermissions ? await _document.AdmitAsync(node.Value, AdmissionTimeout) : answer;
         return (admitted.Code == ChangeCode.Done ? await FillsShardsAsync(node, end) : admitted) with { IsAdmitted = true };
     }
 

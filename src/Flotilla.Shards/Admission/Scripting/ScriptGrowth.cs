@@ -54,6 +54,6 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
     private static bool ChangesInPlace(DataCommand command) =>
         command.Name is "incr" or "decr" or "incrby" or "decrby" or "hincrby" or "lset";
 
-    private bool NamesKeyWithoutSpace(ScriptCall call) => call.Command.NeededRights(call.Arguments)
+    private bool NamesKeyWithoutSpace(ScriptCall call) => call.Command.NeededPermissions(call.Arguments)
         .Any(key => key.IsWrite && shortage.Covers(RedisDatabase.KeyOf(records.Prefix, key.Prefix)));
 }

@@ -20,7 +20,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private const int MaxChanges = 250_000;
     private const int BytesPerChange = 200;
     private const long MicrosecondsPerSecond = 1_000_000;
-    private const string NoRight = "ERR ACL failure in script: No permissions to access a ";
+    private const string NoPermission = "ERR ACL failure in script: No permissions to access a ";
     private const string OtherSlot = "Script attempted to access keys that do not hash to the same slot. Declare a key and give all "
         + "one hash tag, or use a database, where any keys go together: SELECT 1, or --resp-database";
 
@@ -34,8 +34,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private IEnumerator<Pause>? _steps; // Those of the present command, if it pauses within itself.
     private long _work; // of the present command since its last pause
 
-    /// <summary>See <see cref="ScriptRights"/>.</summary>
-    public required ReadOnlyMemory<byte> Rights { get; init; }
+    /// <summary>See <see cref="ScriptPermissions"/>.</summary>
+    public required ReadOnlyMemory<byte> Permissions { get; init; }
 
     public required bool MayWrite { get; init; }
 
@@ -114,7 +114,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     }
 
     public bool? Allows(ReadOnlyMemory<byte>[] command) =>
-        ScriptCommands.Find(command[0].Span) is { } known && known.Accepts(command.Length) ? HasRights(known, command) : null;
+        ScriptCommands.Find(command[0].Span) is { } known && known.Accepts(command.Length) ? HasPermissions(known, command) : null;
 
     /// <summary>The trace of a script that is done. It counts only if nothing is <see cref="Exceeded"/> afterwards.</summary>
     public ScriptTrace End(ReadOnlySpan<byte> reply)
@@ -232,7 +232,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private string? RefusalOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         !command.Accepts(arguments.Length) ? "ERR Wrong number of args calling Redis command from script"
         : command.IsWrite && !MayWrite ? "ERR Write commands are not allowed from read-only scripts."
-        : !HasRights(command, arguments) ? NoRight + (ScriptCommands.Publishes(command) ? "channel" : "key")
+        : !HasPermissions(command, arguments) ? NoPermission + (ScriptCommands.Publishes(command) ? "channel" : "key")
         : null;
 
     // Why a command can't run, although a single Redis would run it. That stops the script.
@@ -287,14 +287,15 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         return false;
     }
 
-    private bool HasRights(DataCommand command, ReadOnlyMemory<byte>[] arguments)
+    private bool HasPermissions(DataCommand command, ReadOnlyMemory<byte>[] arguments)
     {
         if (ScriptCommands.Publishes(command))
         {
-            return !HiddenRange.Contains(arguments[1].Span) && ScriptRights.AllowChannel(Rights, arguments[1].Span);
+            return !HiddenRange.Contains(arguments[1].Span) && ScriptPermissions.AllowChannel(Permissions, arguments[1].Span);
         }
 
-        return Rights.IsEmpty || command.NeededRights(arguments)
-            .All(right => ScriptRights.Allow(Rights, right.IsWrite, RedisDatabase.KeyOf(records.Prefix, right.Prefix).Span));
+        return Permissions.IsEmpty || command.NeededPermissions(arguments)
+            .All(permission =>
+                ScriptPermissions.Allow(Permissions, permission.IsWrite, RedisDatabase.KeyOf(records.Prefix, permission.Prefix).Span));
     }
 }

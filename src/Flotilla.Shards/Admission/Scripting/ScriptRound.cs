@@ -226,7 +226,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             yield break;
         }
 
-        var head = batch.Head with { Rights = default, Guard = HasGuards ? NextGuard(records) : null };
+        var head = batch.Head with { Permissions = default, Guard = HasGuards ? NextGuard(records) : null };
         Result = Result with { Value = RedisBatchCodec.Encode(head, logged, batch.Watched) };
     }
 
@@ -281,7 +281,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
         var host = new ScriptHost(records, _changes, options)
         {
-            Rights = head.Rights,
+            Permissions = head.Permissions,
             MayWrite = call.Command.IsWrite && script.Writes != false,
             Growth = Shortage is null ? null : new ScriptGrowth(records, Shortage, script.AllowsOom),
             NowMicroseconds = microsecondsAt(records.Time.ToWall(records.NowMs)),

@@ -31,8 +31,8 @@ public readonly record struct BatchHead(
     /// <summary>A command is a script, or the trace of one.</summary>
     public bool HasScripts { get; init; }
 
-    /// <summary>The <see cref="ScriptRights"/> for its scripts.</summary>
-    public ReadOnlyMemory<byte> Rights { get; init; }
+    /// <summary>The <see cref="ScriptPermissions"/> for its scripts.</summary>
+    public ReadOnlyMemory<byte> Permissions { get; init; }
 
     /// <summary>What the leader adds when it has run the scripts, since <see cref="FormatLevel.ScriptGuards"/>; otherwise null.</summary>
     public ScriptGuard? Guard { get; init; }

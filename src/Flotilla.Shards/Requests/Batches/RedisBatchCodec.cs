@@ -35,7 +35,7 @@ internal static class RedisBatchCodec
     {
         var size = Encoded.VarintSize((uint)watched.Count) + (head.Form == BatchForm.Earlier ? 0
             : FormAt + 1 + Encoded.BytesSize(head.Prefix.Length) + Encoded.VarintSize((uint)head.ReplyBytes) + 1
-                + (head.HasScripts ? Encoded.BytesSize(head.Rights.Length) : 0)
+                + (head.HasScripts ? Encoded.BytesSize(head.Permissions.Length) : 0)
                 + (head.Guard is null ? 0 : (2 * sizeof(ulong)) + Encoded.VarintSize((ulong)head.Guard.DueMs)));
         foreach (var (key, version) in watched)
         {
@@ -54,7 +54,7 @@ internal static class RedisBatchCodec
             at = Encoded.WriteVarint(bytes, Encoded.WriteBytes(bytes, FormAt + 1, head.Prefix.Span), (uint)head.ReplyBytes);
             var flags = (head.IsResp2 ? Resp2Flag : 0) | (head.HasScripts ? ScriptsFlag : 0) | (head.Guard is null ? 0 : GuardFlag);
             bytes[at++] = (byte)flags;
-            at = head.HasScripts ? Encoded.WriteBytes(bytes, at, head.Rights.Span) : at;
+            at = head.HasScripts ? Encoded.WriteBytes(bytes, at, head.Permissions.Span) : at;
             at = head.Guard is { } guard ? Write(bytes, at, guard) : at;
         }
 
@@ -130,7 +130,7 @@ internal static class RedisBatchCodec
         reader.Require(form <= BatchForm.Aborted, "there is no such form of a Redis batch");
         reader.Require(RedisDatabase.PrefixLength(prefix.Span) == prefix.Length, "there is no such Redis database");
         var head = new BatchHead(form, prefix, replyBytes, IsResp2: (flags & Resp2Flag) != 0);
-        head = (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Rights = reader.Bytes() };
+        head = (flags & ScriptsFlag) == 0 ? head : head with { HasScripts = true, Permissions = reader.Bytes() };
         return (flags & GuardFlag) == 0
             ? head
             : head with { Guard = new ScriptGuard(reader.UInt64(), reader.UInt64(), (long)reader.Varint(long.MaxValue)) };

@@ -6,7 +6,7 @@ using Flotilla.Testing;
 namespace Flotilla.Node.Tests.Redis;
 
 /// <summary>What Redis clients with few rights may do. Tokens need TLS or the loopback address, so the node has real sockets.</summary>
-public sealed class RightsTests
+public sealed class PermissionsTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(1);
 
@@ -120,7 +120,7 @@ public sealed class RightsTests
     }
 
     /// <summary>Runs a test with two clients: one with these rights, and one that may write all keys.</summary>
-    private static async Task WithUserAsync(string[] rights, Func<RedisConnection, RedisConnection, Task> test)
+    private static async Task WithUserAsync(string[] permissions, Func<RedisConnection, RedisConnection, Task> test)
     {
         var folder = Directory.CreateTempSubdirectory("flotilla-rights-");
         try
@@ -129,7 +129,7 @@ public sealed class RightsTests
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             using var ann = await RedisConnection.OpenAsync(node.Resp!.Value);
             using var all = await RedisConnection.OpenAsync(node.Resp!.Value);
-            await SignInAsync(new UserChanges(node.Access), ann, "ann", rights);
+            await SignInAsync(new UserChanges(node.Access), ann, "ann", permissions);
             await SignInAsync(new UserChanges(node.Access), all, "all", ["write", "operate"]);
             await test(ann, all);
         }
@@ -139,9 +139,9 @@ public sealed class RightsTests
         }
     }
 
-    private static async Task SignInAsync(UserChanges users, RedisConnection client, string name, string[] rights)
+    private static async Task SignInAsync(UserChanges users, RedisConnection client, string name, string[] permissions)
     {
-        await users.SetAsync(name, [.. rights.Select(static right => Right.Parse(right, out _)!)], Timeout);
+        await users.SetAsync(name, [.. permissions.Select(static permission => Permission.Parse(permission, out _)!)], Timeout);
         Assert.Equal("+OK", await client.CallAsync("AUTH", (await users.AddTokenAsync(name, life: null, Timeout)).Token!));
     }
 

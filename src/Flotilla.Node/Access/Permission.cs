@@ -3,7 +3,7 @@ using System.Text;
 namespace Flotilla.Node.Access;
 
 /// <summary>What a right is for.</summary>
-public enum RightKind
+public enum PermissionKind
 {
     /// <summary>To read, list and watch records.</summary>
     Read,
@@ -28,64 +28,64 @@ public enum RightKind
 }
 
 /// <summary>A right of a user, with a text such as <c>read PREFIX</c> or <c>operate</c>. Immutable.</summary>
-public sealed class Right
+public sealed class Permission
 {
     /// <summary>The longest prefix, in characters.</summary>
     public const int MaxPrefix = 1024;
 
     private readonly byte[] _prefix;
 
-    private Right(RightKind kind, string prefix)
+    private Permission(PermissionKind kind, string prefix)
     {
         (Kind, Prefix) = (kind, prefix);
         _prefix = Encoding.UTF8.GetBytes(prefix);
     }
 
     /// <summary>What it is for.</summary>
-    public RightKind Kind { get; }
+    public PermissionKind Kind { get; }
 
     /// <summary>Keys or channels that begin with it; empty for all, and for rights about the whole cluster.</summary>
     public string Prefix { get; }
 
     /// <summary>Releases before format level 8 would skip this right, and so give its user all channels.</summary>
-    public bool NeedsUpgrade => Kind is RightKind.Backup or RightKind.Channels or RightKind.NoChannels;
+    public bool NeedsUpgrade => Kind is PermissionKind.Backup or PermissionKind.Channels or PermissionKind.NoChannels;
 
     /// <summary>The prefix as the bytes of keys.</summary>
     internal ReadOnlyMemory<byte> PrefixBytes => _prefix;
 
     /// <summary>Parses a right. Returns null and a reason if it is none.</summary>
-    public static Right? Parse(string text, out string problem)
+    public static Permission? Parse(string text, out string problem)
     {
         ArgumentNullException.ThrowIfNull(text);
         var space = text.IndexOf(' ', StringComparison.Ordinal);
         var (name, prefix) = space < 0 ? (text, "") : (text[..space], text[(space + 1)..]);
-        RightKind? kind = name switch
+        PermissionKind? kind = name switch
         {
-            "read" => RightKind.Read,
-            "write" => RightKind.Write,
-            "operate" => RightKind.Operate,
-            "admin" => RightKind.Admin,
-            "backup" => RightKind.Backup,
-            "channels" => RightKind.Channels,
-            "no-channels" => RightKind.NoChannels,
+            "read" => PermissionKind.Read,
+            "write" => PermissionKind.Write,
+            "operate" => PermissionKind.Operate,
+            "admin" => PermissionKind.Admin,
+            "backup" => PermissionKind.Backup,
+            "channels" => PermissionKind.Channels,
+            "no-channels" => PermissionKind.NoChannels,
             _ => null,
         };
         problem = kind is null ? $"'{name}' is no right: read PREFIX, write PREFIX, channels PREFIX, no-channels, backup, operate or admin"
-            : kind is not (RightKind.Read or RightKind.Write or RightKind.Channels) && prefix.Length > 0
+            : kind is not (PermissionKind.Read or PermissionKind.Write or PermissionKind.Channels) && prefix.Length > 0
                 ? $"{name} is for the whole cluster and takes no prefix"
             : prefix.Length > MaxPrefix ? $"a prefix has at most {MaxPrefix} characters"
             : "";
-        return problem.Length == 0 ? new Right(kind!.Value, prefix) : null;
+        return problem.Length == 0 ? new Permission(kind!.Value, prefix) : null;
     }
 
     /// <summary>Whether this right allows to read or write all keys that begin with <paramref name="prefix"/>.</summary>
     public bool Covers(bool isWrite, ReadOnlySpan<byte> prefix) =>
-        Kind is RightKind.Read or RightKind.Write && (!isWrite || Kind == RightKind.Write) && prefix.StartsWith(_prefix);
+        Kind is PermissionKind.Read or PermissionKind.Write && (!isWrite || Kind == PermissionKind.Write) && prefix.StartsWith(_prefix);
 
     /// <summary>The text.</summary>
     public override string ToString()
     {
-        var name = Kind == RightKind.NoChannels ? "no-channels" : Kind.ToString().ToLowerInvariant();
+        var name = Kind == PermissionKind.NoChannels ? "no-channels" : Kind.ToString().ToLowerInvariant();
         return Prefix.Length == 0 ? name : $"{name} {Prefix}";
     }
 }

@@ -7,7 +7,7 @@ using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Server.Tests.Redis;
 
-public sealed class ScriptRightsTests : RedisTest
+public sealed class ScriptPermissionsTests : RedisTest
 {
     [Fact]
     public async Task Declared_keys_are_checked_here_and_the_rights_for_others_travel_with_the_script()
@@ -27,9 +27,9 @@ public sealed class ScriptRightsTests : RedisTest
         var client = await OpenAsync();
         Assert.Equal("+OK -NOPERM -NOPERM", await CallAsync(client, $"AUTH {token}", "EVAL return 1 r1", "SCRIPT FLUSH"));
         _ = await CallAsync(client, "SELECT 1", "EVAL return 0", "MULTI", "EVAL_RO return 0", "EXEC");
-        var rights = Convert.ToHexString(ScriptRights.Of([(false, "r"u8.ToArray())]));
+        var permissions = Convert.ToHexString(ScriptPermissions.Of([(false, "r"u8.ToArray())]));
         Assert.Equal(
-            [(BatchForm.SubBatch, rights), (BatchForm.Transaction, rights)],
-            heads.Where(static head => head.HasScripts).Select(static head => (head.Form, Convert.ToHexString(head.Rights.Span))));
+            [(BatchForm.SubBatch, permissions), (BatchForm.Transaction, permissions)],
+            heads.Where(static head => head.HasScripts).Select(static head => (head.Form, Convert.ToHexString(head.Permissions.Span))));
     }
 }

@@ -6,7 +6,7 @@ namespace Flotilla.Shards.Requests.Scripting;
 /// A user's keys and channels. They travel with scripts, because only the leader learns which ones these use. No bytes allow everything.
 /// </summary>
 /// <remarks><code>rights = count:varint   count × (use:varint  prefix:bytes)</code></remarks>
-public static class ScriptRights
+public static class ScriptPermissions
 {
     private enum Use
     {
@@ -37,16 +37,17 @@ public static class ScriptRights
     }
 
     /// <summary>Whether all keys that begin with a prefix may be read, or also written.</summary>
-    internal static bool Allow(ReadOnlyMemory<byte> rights, bool isWrite, ReadOnlySpan<byte> prefix) =>
-        Allow(rights, isWrite ? Use.Write : Use.Read, prefix);
+    internal static bool Allow(ReadOnlyMemory<byte> permissions, bool isWrite, ReadOnlySpan<byte> prefix) =>
+        Allow(permissions, isWrite ? Use.Write : Use.Read, prefix);
 
     /// <summary>Whether messages may be published on a channel.</summary>
-    internal static bool AllowChannel(ReadOnlyMemory<byte> rights, ReadOnlySpan<byte> channel) => Allow(rights, Use.Publish, channel);
+    internal static bool AllowChannel(ReadOnlyMemory<byte> permissions, ReadOnlySpan<byte> channel) =>
+        Allow(permissions, Use.Publish, channel);
 
-    private static bool Allow(ReadOnlyMemory<byte> rights, Use wanted, ReadOnlySpan<byte> name)
+    private static bool Allow(ReadOnlyMemory<byte> permissions, Use wanted, ReadOnlySpan<byte> name)
     {
-        var reader = new EncodedReader<MalformedPayloadException>(rights);
-        for (var left = rights.IsEmpty ? 0 : reader.Int32(0, rights.Length); left > 0; left--)
+        var reader = new EncodedReader<MalformedPayloadException>(permissions);
+        for (var left = permissions.IsEmpty ? 0 : reader.Int32(0, permissions.Length); left > 0; left--)
         {
             var use = (Use)reader.Int32(0, (int)Use.Publish);
             if (name.StartsWith(reader.Bytes().Span) && (use == wanted || (use, wanted) is (Use.Write, Use.Read)))
@@ -55,6 +56,6 @@ public static class ScriptRights
             }
         }
 
-        return rights.IsEmpty;
+        return permissions.IsEmpty;
     }
 }

@@ -9,7 +9,7 @@ namespace Flotilla.Server.Redis;
 /// Checks the rights for a command when it arrives, if the check at its execution would be too late: a transaction would run without it,
 /// its script would be stored, or some of its keys would be written. That later check still happens, since rights may end meanwhile.
 /// </summary>
-internal static class EarlyRights
+internal static class EarlyPermissions
 {
     /// <summary>The error for a command whose user lacks a right; null if the command may go on.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
@@ -33,7 +33,7 @@ internal static class EarlyRights
         { Name: "script|load" } => authorizer.CheckAnyKey(client.Caller, "script load"),
         { Name: "script|exists" } => ScriptRequests.CheckExists(client),
         { Name: "script|flush" or "client|list" or "client|kill" or "client|unblock" or "config|set" or "slowlog|reset" } =>
-            authorizer.Check(client.Caller!, RightKind.Operate, entry.Name.Replace('|', ' ')),
+            authorizer.Check(client.Caller!, PermissionKind.Operate, entry.Name.Replace('|', ' ')),
         _ => null,
     };
 }

@@ -5,7 +5,7 @@ using Flotilla.Testing.Servers;
 namespace Flotilla.Shards.Tests.Redis.Comparison;
 
 /// <summary>The rights that commands need, against the ACL of the <c>redis-server</c> on the PATH.</summary>
-public sealed class RightsComparisonTests
+public sealed class PermissionsComparisonTests
 {
     [Fact, Slow]
     public async Task A_key_needs_the_right_to_write_where_it_does_in_Redis()
@@ -33,8 +33,8 @@ public sealed class RightsComparisonTests
                 var renamed = words.Select((word, at) => keys.Contains(at) ? "own" : word).ToArray();
                 renamed[shared] = "shared";
                 var line = string.Join(' ', renamed);
-                var writes = command.NeededRights(Batches.ArgumentsOf(line)).Where(static right => right.IsWrite);
-                var isAllowed = writes.All(static right => Words.Text(right.Prefix) == "own");
+                var writes = command.NeededPermissions(Batches.ArgumentsOf(line)).Where(static permission => permission.IsWrite);
+                var isAllowed = writes.All(static permission => Words.Text(permission.Prefix) == "own");
                 if (isAllowed != (await redis.DoAsync($"ACL DRYRUN ann {line}") == "+OK"))
                 {
                     different.Add(command.Name);

@@ -12,7 +12,7 @@ internal static partial class ConnectionString
         "timeout, connectTimeout, maxConnections, ca, certificate, token, tokenFile, directRouting, autoBatch, exactlyOnce, name";
 
     private const string Commas = "separate addresses and options by commas, as in kv1:8001,kv2:8001,timeout=5s";
-    private const string SignIn = "use token, tokenFile or certificate, which also name the user";
+    private const string Authentication = "use token, tokenFile or certificate, which also name the user";
     private const string HttpPort = "name the HTTP port of a node, as in 127.0.0.1:8001";
 
     /// <summary>The secret part of a token.</summary>
@@ -83,7 +83,7 @@ internal static partial class ConnectionString
     // These are the options of StackExchange.Redis and of SQL databases.
     private static string AdviceFor(string name) => name.ToLowerInvariant() switch
     {
-        "password" or "pwd" or "user" or "username" or "user id" => SignIn,
+        "password" or "pwd" or "user" or "username" or "user id" => Authentication,
         "ssl" or "tls" or "sslhost" or "encrypt" => "for TLS use ca=FILE, or https:// before the addresses",
         "server" or "host" or "port" or "endpoint" or "endpoints" or "data source" => "write addresses without a name, as in kv1:8001",
         "synctimeout" or "asynctimeout" => "use timeout, as in timeout=5s",
@@ -98,7 +98,7 @@ internal static partial class ConnectionString
         var advice = text.AsSpan().ContainsAny("; \t\n") ? Commas
             : text[0] is '"' or '\'' ? "leave out the quotes"
             : scheme.ToLowerInvariant() is not ("http" or "https") ? $"this client speaks HTTP, not {scheme}: {HttpPort}"
-            : rest.Contains('@', StringComparison.Ordinal) ? $"an address can't contain a user or a password; {SignIn}"
+            : rest.Contains('@', StringComparison.Ordinal) ? $"an address can't contain a user or a password; {Authentication}"
             : rest.AsSpan().ContainsAny("/?=") ? $"an address ends with its port; {Commas}"
             : null;
         return advice is not null ? throw Wrong(advice)

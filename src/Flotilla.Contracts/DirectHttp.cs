@@ -26,7 +26,7 @@ internal static class DirectHttp
             PooledConnectionIdleTimeout = TimeSpan.FromSeconds(5),
         };
         var connections = new EarlyResets(through?.Invoke(settings) ?? settings);
-        return new HttpClient(credentials is null ? connections : new SignedIn(credentials, connections)) { Timeout = answer };
+        return new HttpClient(credentials is null ? connections : new AuthenticatingHandler(credentials, connections)) { Timeout = answer };
     }
 
     /// <summary>If a connection is reset as soon as it is open, .NET throws the socket's own exception, which no caller expects.</summary>
@@ -45,7 +45,7 @@ internal static class DirectHttp
         }
     }
 
-    private sealed class SignedIn(Credentials credentials, HttpMessageHandler next) : DelegatingHandler(next)
+    private sealed class AuthenticatingHandler(Credentials credentials, HttpMessageHandler next) : DelegatingHandler(next)
     {
         protected override Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken cancellationToken)
         {

@@ -151,9 +151,9 @@ public sealed class InsightTests
         using var http = new HttpClient(new SocketsHttpHandler { UseProxy = false }) { BaseAddress = new Uri($"http://{node.Http}") };
         using var redis = await RedisConnection.OpenAsync(node.Resp!.Value);
         Assert.Equal("-NOAUTH", await CallAsync(redis, "SLOWLOG GET"));
-        await SignInAsync("bob", "write");
+        await AuthenticateAsync("bob", "write");
         Assert.Equal("+OK +OK", await CallAsync(redis, "SET app/bob/1 v", "SET app/ann/1 v"));
-        await SignInAsync("ann", "read app/ann/");
+        await AuthenticateAsync("ann", "read app/ann/");
         Assert.Equal(
             "$v -NOPERM -NOPERM -NOPERM",
             await CallAsync(redis, "GET app/ann/1", "SLOWLOG RESET", "CONFIG SET slowlog-max-len 1", "SCRIPT SHOW x"));
@@ -166,10 +166,10 @@ public sealed class InsightTests
         using var refused = await http.GetAsync("/sizes?prefix=app/bob/");
         Assert.Equal(HttpStatusCode.Forbidden, refused.StatusCode);
 
-        await SignInAsync("ops", "operate");
+        await AuthenticateAsync("ops", "operate");
         Assert.Equal((2, 2), ((await TrafficAsync(http)).Keys.Count, (await SizesAsync(http)).Keys));
 
-        async Task SignInAsync(string name, string right)
+        async Task AuthenticateAsync(string name, string right)
         {
             var (users, timeout) = (new UserChanges(node.Access), TimeSpan.FromMinutes(1));
             await users.SetAsync(name, [Permission.Parse(right, out _)!], timeout);

@@ -31,7 +31,7 @@ internal sealed class AutoscaleCommand : CliCommand
         Use(OnScale, MinNodes);
         Use(ScaleFlags.Rules);
         Use(ShardsPerNode, CommonFlags.Endpoint, CommonFlags.Timeout);
-        Use(SignIn.Flags);
+        Use(AuthFlags.Flags);
     }
 
     /// <inheritdoc/>

@@ -29,7 +29,7 @@ internal static class CommonFlags
         "--timeout", "TIME", "How long a command tries", Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "10s");
 
     /// <summary>The flags of every command that talks to a cluster.</summary>
-    public static IReadOnlyList<Flag> Client { get; } = [Endpoint, Timeout, Output, .. SignIn.Flags];
+    public static IReadOnlyList<Flag> Client { get; } = [Endpoint, Timeout, Output, .. AuthFlags.Flags];
 
     /// <summary>Client options from the flags.</summary>
     public static FlotillaClientOptions ClientOptions(Invocation invocation)
@@ -38,7 +38,7 @@ internal static class CommonFlags
         return new FlotillaClientOptions
         {
             Endpoints = endpoints,
-            Credentials = SignIn.Read(invocation, endpoints, Readers.IsHttps(invocation.WrittenAnywhere(Endpoint))),
+            Credentials = AuthFlags.Read(invocation, endpoints, Readers.IsHttps(invocation.WrittenAnywhere(Endpoint))),
             Timeout = timeout,
             Name = $"flotilla {invocation.CommandName}",
             TimeProvider = invocation.Shell.Time,
@@ -72,7 +72,7 @@ internal static class CommonFlags
         }
 
         var end = command.IndexOf(' ', program.Length);
-        return command.Insert(end < 0 ? command.Length : end, invocation.Typed([Endpoint, .. SignIn.Flags]));
+        return command.Insert(end < 0 ? command.Length : end, invocation.Typed([Endpoint, .. AuthFlags.Flags]));
     }
 
     /// <summary>True if results are printed as JSON.</summary>

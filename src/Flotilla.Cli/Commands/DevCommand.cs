@@ -272,11 +272,12 @@ internal sealed class DevCommand : CliCommand
         to.WriteLine($"The console shows it all, in a browser: {scheme}://{plan[0].Http}");
         to.WriteLine();
         to.WriteLine("Try, in another terminal:");
-        var signedIn = "";
+        var authenticated = "";
         if (security is not null)
         {
             var (ca, certificate) = (ShellLine.Word(security.Authority), ShellLine.Word(security.Certificate));
-            signedIn = $" --cacert {ca} --cert {certificate} --key {ShellLine.Word(Path.ChangeExtension(security.Certificate, ".key"))}";
+            authenticated =
+                $" --cacert {ca} --cert {certificate} --key {ShellLine.Word(Path.ChangeExtension(security.Certificate, ".key"))}";
             to.WriteLine(OperatingSystem.IsWindows()
                 ? $"  Set-Item env:FLOTILLA_CA {ca}; Set-Item env:FLOTILLA_CERT {certificate}"
                 : $"  export FLOTILLA_CA={ca} FLOTILLA_CERT={certificate}");
@@ -285,8 +286,8 @@ internal sealed class DevCommand : CliCommand
         // Each shell of Windows quotes JSON in another way.
         if (!OperatingSystem.IsWindows())
         {
-            to.WriteLine($"  curl{signedIn} -X PUT {scheme}://{router}/kv/hello -d '{{\"value\":\"world\"}}'");
-            to.WriteLine($"  curl{signedIn} {scheme}://{router}/kv/hello");
+            to.WriteLine($"  curl{authenticated} -X PUT {scheme}://{router}/kv/hello -d '{{\"value\":\"world\"}}'");
+            to.WriteLine($"  curl{authenticated} {scheme}://{router}/kv/hello");
         }
 
         to.WriteLine($"  {ShellLine.Program} put hello world{endpoint}");
@@ -305,8 +306,8 @@ internal sealed class DevCommand : CliCommand
         {
             to.WriteLine($"  {ShellLine.Program} user set ann read=hello{endpoint}");
             to.WriteLine($"  {ShellLine.Program} user token ann --out ann.token{endpoint}");
-            var signedOut = OperatingSystem.IsWindows() ? "Remove-Item env:FLOTILLA_CERT;" : "env -u FLOTILLA_CERT";
-            to.WriteLine($"  {signedOut} {ShellLine.Program} put hello again --token-file ann.token{endpoint}   # refused");
+            var unauthenticated = OperatingSystem.IsWindows() ? "Remove-Item env:FLOTILLA_CERT;" : "env -u FLOTILLA_CERT";
+            to.WriteLine($"  {unauthenticated} {ShellLine.Program} put hello again --token-file ann.token{endpoint}   # refused");
         }
 
         to.WriteLine();

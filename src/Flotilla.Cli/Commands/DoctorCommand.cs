@@ -113,12 +113,12 @@ internal sealed class DoctorCommand : CliCommand
     private static FlotillaClientOptions ClientOptions(Invocation invocation, NodeOptions? node)
     {
         var given = CommonFlags.ClientOptions(invocation);
-        var signsIn = SignIn.Flags.Any(flag => invocation.WrittenAnywhere(flag) is not null);
+        var authenticates = AuthFlags.Flags.Any(flag => invocation.WrittenAnywhere(flag) is not null);
         return given with
         {
             Endpoints = node is null || invocation.Has(CommonFlags.Endpoint) ? given.Endpoints
                 : [AddressCheck.IsAny(node.Http.Host) ? node.Http with { Host = "localhost" } : node.Http],
-            Credentials = signsIn ? given.Credentials : node?.Credentials ?? given.Credentials,
+            Credentials = authenticates ? given.Credentials : node?.Credentials ?? given.Credentials,
             Timeout = invocation.Get(TimeoutFlag),
         };
     }

@@ -50,7 +50,7 @@ internal sealed class KvClientCommand : CliCommand
             "flotilla kvclient --command set --key key1 --val value1", "stores a value",
             "flotilla kvclient --command get --key key1", "reads it; exit code 3 if there is no record",
             "flotilla kvclient --command monitor", "reports leaders, terms and roles until Ctrl-C") =>
-        Use([What, Address, Id, Key, Val, Server, Count, .. SignIn.Flags]);
+        Use([What, Address, Id, Key, Val, Server, Count, .. AuthFlags.Flags]);
 
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
@@ -67,7 +67,7 @@ internal sealed class KvClientCommand : CliCommand
         var options = new RpcChannelOptions
         {
             MaxMessageBytes = RpcFraming.DefaultMaxFrameBytes, // The largest value must fit.
-            Credentials = SignIn.Read(invocation, [server], isHttps: false),
+            Credentials = AuthFlags.Read(invocation, [server], isHttps: false),
         };
         using var channel = new RpcChannel(server, options);
         output.WriteLine($"Connecting to RPC Server {what}");

@@ -101,7 +101,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             if (_stream is null)
             {
                 await ConnectAsync();
-                await SignInAsync();
+                await AuthenticateAsync();
             }
 
             return (await ExchangeAsync(commands, isOptional), CallOutcome.Ok, null);
@@ -164,7 +164,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         }
     }
 
-    private async Task SignInAsync()
+    private async Task AuthenticateAsync()
     {
         List<byte[][]> commands = [];
         if (url.User.Length + url.Password.Length > 0)

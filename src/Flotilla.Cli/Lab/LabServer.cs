@@ -98,7 +98,7 @@ internal sealed class LabServer : IAsyncDisposable
         {
             answer.StatusCode = 204;
         }
-        else if (Key is not null && !IsSignedIn(headers.Authorization.ToString()))
+        else if (Key is not null && !IsAuthenticated(headers.Authorization.ToString()))
         {
             answer.Headers.WWWAuthenticate = "Bearer";
             await SayAsync(
@@ -125,7 +125,7 @@ internal sealed class LabServer : IAsyncDisposable
         }
     }
 
-    private bool IsSignedIn(string authorization) =>
+    private bool IsAuthenticated(string authorization) =>
         CryptographicOperations.FixedTimeEquals(Encoding.UTF8.GetBytes(authorization), Encoding.UTF8.GetBytes($"Bearer {Key}"));
 
     private string? SetClients(string? text)

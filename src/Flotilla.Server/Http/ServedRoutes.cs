@@ -45,7 +45,7 @@ internal sealed class ServedRoutes(
         // Load balancers and Kubernetes may probe without TLS, and monitoring must work when the process is overloaded.
         var isProbe = route is Route.Livez or Route.Readyz;
         var isLimited = !isProbe && route != Route.Metrics;
-        if (!isProbe && SignIn(exchange, info, ConsoleRoutes.IsAsset(target.Path)) is var (kind, detail))
+        if (!isProbe && Authenticate(exchange, info, ConsoleRoutes.IsAsset(target.Path)) is var (kind, detail))
         {
             return exchange.Fail(kind, detail);
         }
@@ -120,7 +120,7 @@ internal sealed class ServedRoutes(
     }
 
     /// <summary>Finds out who sends the request. Returns the error if TLS or the right for its route is missing.</summary>
-    private (ProblemKind Kind, string? Detail)? SignIn(HttpExchange exchange, RouteInfo info, bool isAsset)
+    private (ProblemKind Kind, string? Detail)? Authenticate(HttpExchange exchange, RouteInfo info, bool isAsset)
     {
         if (!exchange.Security.IsTls && options.Credentials is { AlsoPlain: false })
         {

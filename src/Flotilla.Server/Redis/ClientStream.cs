@@ -43,7 +43,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private bool _hasEnded;
 
     /// <summary>The commands that have arrived.</summary>
-    public RespReader Commands { get; } = new(RespLimits.BeforeSignIn);
+    public RespReader Commands { get; } = new(RespLimits.Unauthenticated);
 
     /// <summary>The bytes of commands that wait for the rest of their transaction. They count as a part of a command.</summary>
     public int KeptBytes { get; set; }

@@ -82,14 +82,14 @@ internal static class ConnectionCommands
 
     private static ValueTask Auth(RedisClient client, RespCommand command) =>
         command.Count > 3 ? client.Fail(DataErrors.Syntax)
-        : SignIn(client, command.Count == 3 ? command[1] : default, command[^1]) is { } refusal ? client.Fail(refusal)
+        : Authenticate(client, command.Count == 3 ? command[1] : default, command[^1]) is { } refusal ? client.Fail(refusal)
         : client.ReplyOk();
 
     /// <summary>
     /// A password is a token of a user, which names the user too. Where rights are not checked, any password of Redis's default user is
     /// right, so that programs can send one before rights are turned on.
     /// </summary>
-    private static string? SignIn(RedisClient client, ReadOnlyMemory<byte> user, ReadOnlyMemory<byte> password)
+    private static string? Authenticate(RedisClient client, ReadOnlyMemory<byte> user, ReadOnlyMemory<byte> password)
     {
         const string wrong = "WRONGPASS invalid username-password pair or user is disabled.";
         var name = Encoding.UTF8.GetString(user.Span);
@@ -102,7 +102,7 @@ internal static class ConnectionCommands
         }
 
         var token = Encoding.UTF8.GetString(password.Span);
-        return client.TrySignIn(authorizer, name is "" or "default" ? null : name, token) ? null
+        return client.TryAuthenticate(authorizer, name is "" or "default" ? null : name, token) ? null
             : $"{wrong} The password is a token of flotilla user.";
     }
 
@@ -129,7 +129,7 @@ internal static class ConnectionCommands
         {
             if (Is(command[i], "auth") && i + 2 < command.Count)
             {
-                if (SignIn(client, command[i + 1], command[i + 2]) is { } refusal)
+                if (Authenticate(client, command[i + 1], command[i + 2]) is { } refusal)
                 {
                     return client.Fail(refusal);
                 }

@@ -8,7 +8,7 @@ internal sealed partial class RedisClient
     private static readonly RedisDatabase?[] Numbered =
         [.. Enumerable.Range(0, RedisDatabase.Numbers).Select(static number => RedisDatabase.Named($"{number}"))];
 
-    private (string? Name, RedisDatabase? Database) _signedIn;
+    private (string? Name, RedisDatabase? Database) _authenticated;
 
     /// <summary>Its database; null for the sharded key space. The same object as long as the database is the same.</summary>
     public RedisDatabase? Database => DatabaseOf(DatabaseNumber);
@@ -27,12 +27,12 @@ internal sealed partial class RedisClient
     {
         get
         {
-            if (_caller?.User is { } user && user.Name != _signedIn.Name)
+            if (_caller?.User is { } user && user.Name != _authenticated.Name)
             {
-                _signedIn = (user.Name, user.RedisDatabase);
+                _authenticated = (user.Name, user.RedisDatabase);
             }
 
-            return _signedIn.Database;
+            return _authenticated.Database;
         }
     }
 
@@ -41,7 +41,7 @@ internal sealed partial class RedisClient
         number > 0 ? Numbered[number] : Ends.IsCluster ? null : UserDatabase ?? _server.Options.Database;
 
     /// <summary>Returns to the database of a new connection.</summary>
-    public void ResetDatabase() => (DatabaseNumber, _signedIn) = (0, default);
+    public void ResetDatabase() => (DatabaseNumber, _authenticated) = (0, default);
 
     private string? ClusterPortRefusal(RedisCommand entry) => entry.QueriesShards && UserDatabase is { } database
         ? $"ERR user {User} has the database {database.Name}, and the cluster port has only the sharded one: use the port of --resp"

@@ -33,19 +33,19 @@ internal sealed partial class RedisClient
     /// <summary>The node had not loaded its data when the present commands arrived.</summary>
     public bool IsLoading { get; private set; }
 
-    private bool IsSignedIn => Served.Authorizer is not { Mode: AuthMode.On } || Caller?.Identity is not null;
+    private bool IsAuthenticated => Served.Authorizer is not { Mode: AuthMode.On } || Caller?.Identity is not null;
 
     private bool LacksTls => !_security.IsTls && _server.Options.Credentials is { AlsoPlain: false };
 
     private bool AwaitsPermissions => _server.IsLoading && _server.Options.Audit is not null;
 
-    private bool IsStranger => LacksTls || AwaitsPermissions || !IsSignedIn;
+    private bool IsStranger => LacksTls || AwaitsPermissions || !IsAuthenticated;
 
     /// <summary>Signs in with a token, if it is valid and the user's.</summary>
     /// <param name="authorizer">Knows the tokens.</param>
     /// <param name="user">The user's name; null for any.</param>
     /// <param name="token">The token.</param>
-    public bool TrySignIn(Authorizer authorizer, string? user, string token)
+    public bool TryAuthenticate(Authorizer authorizer, string? user, string token)
     {
         var caller = authorizer.Identify(null, _security, token.AsMemory(), _security.From);
         if (caller.Identity is null || (user is not null && user != caller.Identity.Value.Name))
@@ -106,7 +106,7 @@ internal sealed partial class RedisClient
         if (_failure is null && _stream.Commands.Error is { } error)
         {
             _failure = $"ERR {error}";
-            if (!IsSignedIn)
+            if (!IsAuthenticated)
             {
                 NoteRefusal("Redis connection", error);
             }
@@ -196,14 +196,14 @@ internal sealed partial class RedisClient
 
     /// <summary>Why a valid command is not carried out now; null if it is.</summary>
     private string? Refusal(RedisCommand entry, RespCommand command) =>
-        SignInRefusal(entry) ?? UserLimits.Refusal(Served.Authorizer, _caller, entry, command)
+        AuthenticationRefusal(entry) ?? UserLimits.Refusal(Served.Authorizer, _caller, entry, command)
             ?? EarlyPermissions.Refusal(this, entry, command)
         ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadRefusal(entry)
         ?? Subscriptions.Refusal(entry)
         ?? (Ends.IsCluster && !IsLoading ? ClusterPortRefusal(entry) ?? ClusterCommands.Refusal(this, entry, command) : null)
         ?? Patterns.Refusal(this, entry, command) ?? DataRefusals.Of(this, entry, command);
 
-    private string? SignInRefusal(RedisCommand entry)
+    private string? AuthenticationRefusal(RedisCommand entry)
     {
         if (Served.Authorizer is not { } authorizer || entry.IsNoAuth || Caller!.Identity is not null)
         {

@@ -301,10 +301,10 @@ internal sealed partial class RedisClient : IDisposable
 
     private bool TryRead(out RespCommand command)
     {
-        var (commands, isSignedIn) = (_stream.Commands, IsSignedIn);
-        if (commands.Limits.IsSignedIn != isSignedIn)
+        var (commands, isAuthenticated) = (_stream.Commands, IsAuthenticated);
+        if (commands.Limits.IsAuthenticated != isAuthenticated)
         {
-            commands.Limits = isSignedIn ? _server.Options.CommandLimits : RespLimits.BeforeSignIn;
+            commands.Limits = isAuthenticated ? _server.Options.CommandLimits : RespLimits.Unauthenticated;
         }
 
         return commands.TryRead(out command);

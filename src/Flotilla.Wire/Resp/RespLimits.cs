@@ -10,14 +10,14 @@ public sealed record RespLimits
     public const int HighestCommandBytes = 1 << 30;
 
     /// <summary>Limits for a client that has signed in, or need not.</summary>
-    public static RespLimits SignedIn { get; } = new();
+    public static RespLimits Authenticated { get; } = new();
 
     /// <summary>Limits for a client that must sign in first. They are those of Redis.</summary>
-    public static RespLimits BeforeSignIn { get; } =
-        new() { IsSignedIn = false, MaxArguments = 10, MaxArgumentBytes = 16 << 10, MaxCommandBytes = 256 << 10 };
+    public static RespLimits Unauthenticated { get; } =
+        new() { IsAuthenticated = false, MaxArguments = 10, MaxArgumentBytes = 16 << 10, MaxCommandBytes = 256 << 10 };
 
     /// <summary>Whether the client has signed in. The error for a command that is too large depends on it.</summary>
-    public bool IsSignedIn { get; init; } = true;
+    public bool IsAuthenticated { get; init; } = true;
 
     /// <summary>The most arguments of a command, its name included.</summary>
     public int MaxArguments { get; init => field = Check(value, int.MaxValue); } = 1 << 20;

@@ -340,9 +340,10 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     }
 
     private bool FailLength(long length) =>
-        Fail(Limits.IsSignedIn || length > RespLimits.HighestArgumentBytes ? InvalidLength : "Protocol error: unauthenticated bulk length");
+        Fail(Limits.IsAuthenticated || length > RespLimits.HighestArgumentBytes ? InvalidLength
+            : "Protocol error: unauthenticated bulk length");
 
-    private bool FailCount() => Fail(Limits.IsSignedIn ? InvalidCount : "Protocol error: unauthenticated multibulk length");
+    private bool FailCount() => Fail(Limits.IsAuthenticated ? InvalidCount : "Protocol error: unauthenticated multibulk length");
 
     private bool Fail(string error)
     {

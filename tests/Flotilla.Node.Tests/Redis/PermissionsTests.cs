@@ -109,7 +109,7 @@ public sealed class PermissionsTests
             using var client = await RedisConnection.OpenTlsAsync(node.RespSentinel!.Value.Port, certificates);
             const string Request = "SENTINEL get-master-addr-by-name flotilla";
             Assert.Equal("-NOAUTH", await CallAsync(client, Request));
-            await SignInAsync(new UserChanges(node.Access), client, "ann", ["read own"]);
+            await AuthenticateAsync(new UserChanges(node.Access), client, "ann", ["read own"]);
             await Eventually.IsTrueAsync(
                 async () => await CallAsync(client, Request) == $"*[$127.0.0.1 ${node.Resp!.Value.Port}]", "the node names itself");
         }
@@ -129,8 +129,8 @@ public sealed class PermissionsTests
             await Eventually.IsTrueAsync(() => node.Access.State.IsKnown, "the node knows its users");
             using var ann = await RedisConnection.OpenAsync(node.Resp!.Value);
             using var all = await RedisConnection.OpenAsync(node.Resp!.Value);
-            await SignInAsync(new UserChanges(node.Access), ann, "ann", permissions);
-            await SignInAsync(new UserChanges(node.Access), all, "all", ["write", "operate"]);
+            await AuthenticateAsync(new UserChanges(node.Access), ann, "ann", permissions);
+            await AuthenticateAsync(new UserChanges(node.Access), all, "all", ["write", "operate"]);
             await test(ann, all);
         }
         finally
@@ -139,7 +139,7 @@ public sealed class PermissionsTests
         }
     }
 
-    private static async Task SignInAsync(UserChanges users, RedisConnection client, string name, string[] permissions)
+    private static async Task AuthenticateAsync(UserChanges users, RedisConnection client, string name, string[] permissions)
     {
         await users.SetAsync(name, [.. permissions.Select(static permission => Permission.Parse(permission, out _)!)], Timeout);
         Assert.Equal("+OK", await client.CallAsync("AUTH", (await users.AddTokenAsync(name, life: null, Timeout)).Token!));

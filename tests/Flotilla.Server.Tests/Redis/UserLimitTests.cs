@@ -30,15 +30,15 @@ public sealed class UserLimitTests : RedisTest
     public async Task Commands_beyond_a_limit_are_refused(string permissions, string commands, string replies, AuthMode mode = AuthMode.On)
     {
         await ServeAsync(mode);
-        Assert.Equal(replies, await CallAsync(await SignInAsync("ann", permissions.Split(',')), commands.Split(',')));
+        Assert.Equal(replies, await CallAsync(await AuthenticateAsync("ann", permissions.Split(',')), commands.Split(',')));
     }
 
     [Fact]
     public async Task Listings_leave_out_the_channels_of_others()
     {
         await ServeAsync();
-        _ = await CallAsync(await SignInAsync("bob"), "SUBSCRIBE a/1", "SUBSCRIBE b", "PSUBSCRIBE a/*", "PSUBSCRIBE b*");
-        var ann = await SignInAsync("ann", "channels a/");
+        _ = await CallAsync(await AuthenticateAsync("bob"), "SUBSCRIBE a/1", "SUBSCRIBE b", "PSUBSCRIBE a/*", "PSUBSCRIBE b*");
+        var ann = await AuthenticateAsync("ann", "channels a/");
         Assert.Equal("*[$a/1] :1", await CallAsync(ann, "PUBSUB CHANNELS", "PUBSUB NUMPAT"));
         Assert.Matches("a/1.+:1.+b.+:0", await CallAsync(ann, "PUBSUB NUMSUB a/1 b"));
     }
@@ -47,13 +47,13 @@ public sealed class UserLimitTests : RedisTest
     public async Task A_new_limit_ends_only_the_subscriptions_and_queued_messages_beyond_it(string subscribe)
     {
         await ServeAsync();
-        var (within, beyond, queued) = (await SignInAsync("ann"), await SignInAsync("ann"), await SignInAsync("ann"));
+        var (within, beyond, queued) = (await AuthenticateAsync("ann"), await AuthenticateAsync("ann"), await AuthenticateAsync("ann"));
         _ = await CallAsync(within, "PSUBSCRIBE a/*");
         _ = await CallAsync(beyond, subscribe);
         _ = await CallAsync(queued, "MULTI", "PUBLISH b x");
 
         _ = await _access.AddAsync("ann", "channels a/");
-        _ = await CallAsync(await SignInAsync("bob"), "PUBLISH b secret", "PUBLISH a/1 hello");
+        _ = await CallAsync(await AuthenticateAsync("bob"), "PUBLISH b secret", "PUBLISH a/1 hello");
         Assert.Contains("hello", await within.ReadAsync(), StringComparison.Ordinal);
         Assert.Null(await beyond.ReadAsync());
         Assert.Equal($"*[-{UserLimits.ChangedSinceMulti}]", await queued.CallAsync("EXEC"));
@@ -71,7 +71,7 @@ public sealed class UserLimitTests : RedisTest
             return new(FakeGateway.Answered(ResultCode.Overloaded));
         };
         await ServeAsync();
-        _ = await CallAsync(await SignInAsync("ann", "write", "channels a/"), "SELECT 1", "EVAL return 0");
+        _ = await CallAsync(await AuthenticateAsync("ann", "write", "channels a/"), "SELECT 1", "EVAL return 0");
         Assert.Equal(ScriptPermissions.Of([(true, [])], ["a/"u8.ToArray()]), head.Permissions.ToArray());
     }
 
@@ -81,7 +81,7 @@ public sealed class UserLimitTests : RedisTest
         Server.Serve(new Served(Store, _access.Authorizer(mode)));
     }
 
-    private async Task<RedisConnection> SignInAsync(string name, params string[] permissions)
+    private async Task<RedisConnection> AuthenticateAsync(string name, params string[] permissions)
     {
         var client = await OpenAsync();
         Assert.Equal("+OK", await client.CallAsync("AUTH", await _access.AddAsync(name, permissions)));

@@ -12,7 +12,7 @@ public sealed class RespReaderPropertyTests
     {
         var random = new Random(21);
         var source = new RandomCommands(random);
-        using var reader = new RespReader(RespLimits.SignedIn);
+        using var reader = new RespReader(RespLimits.Authenticated);
         for (var input = 0; input < Inputs; input++)
         {
             var bytes = source.Next();

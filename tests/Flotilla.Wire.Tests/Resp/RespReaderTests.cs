@@ -74,7 +74,7 @@ public sealed class RespReaderTests
     [InlineData("echo \"a\"b\n", "unbalanced quotes in request")]
     public void Errors_have_the_words_of_Redis_and_stay(string bytes, string error)
     {
-        using var reader = new RespReader(RespLimits.SignedIn);
+        using var reader = new RespReader(RespLimits.Authenticated);
         Assert.Equal("[PING]", Read(reader, Ping + bytes));
         Assert.Equal($"Protocol error: {error}", reader.Error);
         Assert.Equal("", Read(reader, Ping + "*x\r\n"));
@@ -87,7 +87,7 @@ public sealed class RespReaderTests
     [InlineData("*1\r\n$", "too big bulk count string")]
     public void A_line_has_at_most_64_KiB(string start, string error)
     {
-        using var reader = new RespReader(RespLimits.SignedIn);
+        using var reader = new RespReader(RespLimits.Authenticated);
         var before = start.LastIndexOf('\n') + 1;
         Assert.Equal("", Read(reader, start.PadRight(before + RespReader.MaxLineBytes, '1')));
         Assert.Null(reader.Error);
@@ -103,7 +103,7 @@ public sealed class RespReaderTests
     [InlineData("1 2 3 4 5 6 7 8 9 10 11\n", "unauthenticated multibulk length")]
     public void A_client_that_has_not_signed_in_may_send_less(string bytes, string error)
     {
-        using var reader = new RespReader(RespLimits.BeforeSignIn);
+        using var reader = new RespReader(RespLimits.Unauthenticated);
         Assert.Equal("", Read(reader, bytes));
         Assert.Equal($"Protocol error: {error}", reader.Error);
     }
@@ -111,10 +111,10 @@ public sealed class RespReaderTests
     [Fact]
     public void New_limits_hold_for_commands_that_arrived_already()
     {
-        using var reader = new RespReader(RespLimits.BeforeSignIn);
+        using var reader = new RespReader(RespLimits.Unauthenticated);
         Put(reader, "AUTH secret\r\n*2\r\n$3\r\nGET\r\n$20000\r\n" + new string('k', 20_000) + "\r\n");
         Assert.True(reader.TryRead(out _));
-        reader.Limits = RespLimits.SignedIn;
+        reader.Limits = RespLimits.Authenticated;
         Assert.True(reader.TryRead(out var command));
         Assert.Equal(20_000, command[1].Length);
     }
@@ -147,7 +147,7 @@ public sealed class RespReaderTests
     [Fact]
     public void A_large_value_may_arrive_byte_by_byte()
     {
-        using var reader = new RespReader(RespLimits.SignedIn);
+        using var reader = new RespReader(RespLimits.Authenticated);
         var value = new string('\r', 1 << 20);
         var bytes = Encoding.Latin1.GetBytes($"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${value.Length}\r\n{value}\r\n");
         RespCommand command = default;
@@ -166,7 +166,7 @@ public sealed class RespReaderTests
     [Fact]
     public void Arguments_stay_valid()
     {
-        using var reader = new RespReader(RespLimits.SignedIn);
+        using var reader = new RespReader(RespLimits.Authenticated);
         Put(reader, "set k v\n" + Ping + Ping);
         Assert.True(reader.TryRead(out var first));
         var value = first[2];
@@ -186,7 +186,7 @@ public sealed class RespReaderTests
 
     private static string Read(string bytes)
     {
-        using var reader = new RespReader(RespLimits.SignedIn);
+        using var reader = new RespReader(RespLimits.Authenticated);
         var commands = Read(reader, bytes);
         Assert.Null(reader.Error);
         return commands;

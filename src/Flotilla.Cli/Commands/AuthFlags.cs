@@ -6,7 +6,7 @@ using Flotilla.Contracts.Security;
 namespace Flotilla.Cli.Commands;
 
 /// <summary>Flags for clusters with TLS and users. Secrets are in files: other users of the machine can read command lines.</summary>
-internal static class SignIn
+internal static class AuthFlags
 {
     private static readonly Flag<string> Authorities = new(
         "--ca", "FILE", "The cluster's CA, ca.crt [default with https: the CAs that this machine trusts]", Readers.SomeText);

@@ -11,7 +11,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace Flotilla.Server.Tests.Redis;
 
 /// <summary>Redis clients where rights are checked.</summary>
-public sealed class SignInTests
+public sealed class AuthenticationTests
 {
     [Fact, Trait("Hazard", "65")]
     public async Task A_client_needs_a_token_and_then_the_rights_for_each_key()

@@ -33,7 +33,7 @@ public sealed class ClockTests
         {
             cluster.World.Network.Hold(cluster[1].Host, cluster[0].Host);
             await Claim.PassAsync(1.49);
-            cluster.World.Network.MendAll();
+            cluster.World.Network.HealAll();
             await Claim.PassAsync(0.01);
             Assert.InRange(AheadMs(cluster, "n2") ?? 0, -5, 5);
         }

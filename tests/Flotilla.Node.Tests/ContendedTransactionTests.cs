@@ -162,7 +162,7 @@ public sealed class ContendedTransactionTests
             await Claim.PassAsync(1);
         }
 
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         Assert.Equal([ResultCode.Ok, ResultCode.SessionExpired], await codes);
         Assert.Equal("later", await anchor.Gateway.ReadAsync(keys[0]));
     }

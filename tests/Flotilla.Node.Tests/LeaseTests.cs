@@ -30,7 +30,7 @@ public sealed class LeaseTests
         await Claim.PassAsync(0.041);
         var late = gateway.ReadAsync("k");
         await cluster[(leader + 1) % 3].Gateway.WriteAsync("k", "new");
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         Assert.Equal("new", await late);
     }
 }

@@ -78,7 +78,7 @@ public sealed class ModeTests
 
         await InSyncAsync(HealAfter, 2);
         await outsider.WriteAsync("k", "without it");
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await (isCutOff ? Task.CompletedTask : cluster[2].StartAsync());
         await InSyncAsync(1, 3);
         Assert.Equal("without it", await cluster[2].Gateway.ReadAsync("k", Steps.OwnReplica));
@@ -108,7 +108,7 @@ public sealed class ModeTests
             away.Process.IsFrozen = false;
             var read = away.Gateway.ReadAsync("k");
             await Claim.ThroughoutAsync(0.5, () => !read.IsCompleted, "it can't know the value");
-            cluster.World.Network.MendAll();
+            cluster.World.Network.HealAll();
             Assert.Equal(value, await read);
             await Claim.PassAsync(1);
         }

@@ -18,7 +18,7 @@ public sealed class NewShardTests
         await leader.AddShardAsync(2);
         var switching = away.Changes.SetModeAsync(ShardMode.Quorum, shards: null, force: false, TimeSpan.FromSeconds(20));
         await Claim.PassAsync(1);
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await switching.IsDoneAsync();
         Assert.Equal([1, 2], (await switching).Shards.Select(static progress => progress.Shard.Value));
     }

@@ -102,7 +102,7 @@ public sealed class PublishTests
         cluster.World.Network.Cut(cluster[0].Host, cluster[1].Host);
         await Claim.WithinAsync(3.1, () => cluster.Log.Has(2101, "n1"), "the stream has ended");
         await publisher.CallAsync("PUBLISH", "news", "1");
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.WithinAsync(1.1, () => cluster.Log.Has(1031, "node n2"), "the loss is logged");
         Assert.Null(await cutOff.ReadAsync().Within(TimeSpan.FromSeconds(0.01)));
         Assert.Equal("*[$message $news $1]", await near.ReadAsync());

@@ -115,7 +115,7 @@ public sealed class RegisterModeTests
 
         var deleted = await cluster[1].Gateway.ExecuteAsync(Command.Delete(Bytes("deleted")), CallOptions.Default);
         Assert.Equal(ResultCode.Ok, deleted.Result.Code);
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Task.WhenAll(new[] { ("only0", "v"), ("only1", "v"), ("only2", "v"), ("by all", "2"), ("deleted", null) }
             .Select(record => AllReadAsync(cluster, 2, record.Item1, record.Item2)));
 
@@ -131,7 +131,7 @@ public sealed class RegisterModeTests
         Assert.Equal(ChangeCode.Done, forced.Code);
         Assert.Contains(lost.Options.NodeId.Value, forced.Shards[0].Detail, StringComparison.Ordinal);
         Assert.Null(await leader.Gateway.ReadAsync("alone"));
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Task.WhenAll(AllReadAsync(cluster, 1.2, "alone", null), AllReadAsync(cluster, 1.2, "by all", "2"));
     }
 

@@ -102,7 +102,7 @@ public sealed class RollbackTests
             network.Hold(node.Host, witness.Host);
             await Claim.WithinAsync(1.3, () => network.SentBytes[(node.Host, witness.Host)] > sent, "it calls again");
             network.Reset(node.Host, witness.Host);
-            network.Mend(node.Host, witness.Host);
+            network.Heal(node.Host, witness.Host);
         }));
         await NothingIsReadAsync(others);
         witness.Host.DiskHangs = false;

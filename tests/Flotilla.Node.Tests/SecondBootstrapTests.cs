@@ -62,7 +62,7 @@ public sealed class SecondBootstrapTests
         await StartAsync(wiped).TakesAtMost(3.1);
         await wiped[0].Gateway.WriteKeysAsync(Keys, "second");
 
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.WithinAsync(3, () => cluster.Nodes().All(static node => node.Warns(Contact)), "both sides report the contact");
         await Claim.ThroughoutAsync(12, () => cluster.Nodes().All(static node => !node.Failed.IsCompleted), "all nodes keep running");
         Assert.Contains(Contact, (await wiped[0].HttpGetAsync("/status")).Text, StringComparison.Ordinal);
@@ -95,7 +95,7 @@ public sealed class SecondBootstrapTests
         Partition(cluster, wiped, [cluster[3], cluster[4]]);
         var start = StartAsync(wiped);
         await Claim.ThroughoutAsync(20, () => !wiped.Any(static node => node.Runs), "they have no cluster");
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await start.TakesAtMost(6);
         await AllHaveKeysAsync(wiped, "old");
     }
@@ -195,7 +195,7 @@ public sealed class SecondBootstrapTests
         await Claim.PassAsync(2.1);
         var twins = await BootstrapTwinAsync(cluster, survivors);
 
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.WithinAsync(3, () => cluster.Nodes().All(static node => node.Warns(Contact)), "both sides report the contact");
         await Claim.ThroughoutAsync(12, () => cluster.Nodes().All(static node => !node.Failed.IsCompleted), "all nodes keep running");
         await AllHaveKeysAsync(survivors, "old");

@@ -50,7 +50,7 @@ public sealed class SnapshotTests
         await WriteSteadilyAsync(leader, 400, static key => $"k{key % 50}", Value);
         Assert.NotEqual(0, away.Process.Slabs.Taken);
 
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.WithinAsync(3, () => cluster.Log.Has(2304, ""), "it has installed a snapshot");
         await away.StopAsync(); // This throws unless all slabs are back.
     }

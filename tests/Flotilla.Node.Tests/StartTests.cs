@@ -38,7 +38,7 @@ public sealed class StartTests
         var start = node.StartAsync();
         await Claim.PassAsync(0.1);
         node.Host.Disk.CapacityBytes = node.Host.Disk.UsedBytes;
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         var failure = await Assert.ThrowsAsync<NodeFailedException>(() => start);
         Assert.Contains("/data can't be used: the file system has no space", failure.Message, StringComparison.Ordinal);
         node.Host.Disk.CapacityBytes = 100L << 30;

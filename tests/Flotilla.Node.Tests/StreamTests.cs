@@ -45,7 +45,7 @@ public sealed class StreamTests
         _cluster.World.Network.Reset(_leader.Host, _away.Host);
         Continue();
         await Claim.PassAsync(3);
-        _cluster.World.Network.MendAll();
+        _cluster.World.Network.HealAll();
         await HasArrivedAsync(4);
         Assert.InRange(SentBytes, ShardBytes, 1.3 * ShardBytes);
     }
@@ -92,7 +92,7 @@ public sealed class StreamTests
         await Claim.WithinAsync(35, () => _away.Host.Records!.Bytes < Value.Length, "the half is deleted");
         await WriteAsync(1);
         Assert.True(_leader.Replica().LogBase > first);
-        _cluster.World.Network.MendAll();
+        _cluster.World.Network.HealAll();
         await HasArrivedAsync(5);
     }
 

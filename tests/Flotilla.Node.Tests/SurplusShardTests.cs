@@ -16,7 +16,7 @@ public sealed class SurplusShardTests
         // Neither side can know which shard the other creates.
         await AddAndCutOffAsync(cluster, 0);
         Assert.Equal(ChangeCode.Done, (await cluster[1].Changes.AddShardAsync(new ShardId(2), cluster[1].Http)).Code);
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.WithinAsync(0.1, () => cluster.Log.Has(2400, "number 2:"), "both are reported");
         await Claim.WithinAsync(4, () => cluster.Log.Has(2409, "Shard 2:"), "one says that it goes");
         await Claim.WithinAsync(2, () => cluster.Log.Has(2410, "Shard 2 was removed"), "its replica is taken away");
@@ -36,7 +36,7 @@ public sealed class SurplusShardTests
         await cluster[0].RemoveShardAsync(2);
         await Claim.WithinAsync(SlotShares.Shrinking, () => cluster[0].StatusOf(2) is null, "it retires");
 
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.ThroughoutAsync(6, () => cluster[0].StatusOf(2) is null or { State: "joining" }, "the second group gets no slots");
         await cluster.HaveSharesAsync(0, 1);
     }

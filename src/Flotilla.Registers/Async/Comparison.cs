@@ -128,7 +128,7 @@ internal sealed class Comparison
                 Continue(from);
                 break;
             case PageReply reply when _pages && IsAwaited(from, reply.Question):
-                Mend(from, reply);
+                Repair(from, reply);
                 Continue(from);
                 break;
             default:
@@ -218,7 +218,7 @@ internal sealed class Comparison
             isLast);
     }
 
-    private void Mend(Voter from, PageReply reply)
+    private void Repair(Voter from, PageReply reply)
     {
         foreach (var item in reply.Newer)
         {

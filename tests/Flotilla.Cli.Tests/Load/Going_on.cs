@@ -34,8 +34,8 @@ public sealed class Going_on
     {
         await using var server = await NodeProxy.StartAsync();
         await InterruptAsync(server);
-        var mended = Text().Replace($"value {Done:d210}\n", "mended\n", StringComparison.Ordinal);
-        await File.WriteAllTextAsync(_file, mended, TestContext.Current.CancellationToken);
+        var repaired = Text().Replace($"value {Done:d210}\n", "mended\n", StringComparison.Ordinal);
+        await File.WriteAllTextAsync(_file, repaired, TestContext.Current.CancellationToken);
         var result = await LoadAsync(server);
         Assert.Contains($"goes on behind line {Done} ", result.Err, StringComparison.Ordinal);
         Assert.Equal((0, Lines, "mended"), (result.Exit, server.Count, server.Get($"key{Done:d7}")));

@@ -179,7 +179,7 @@ public sealed class RemovedReplicaTests
         await leader.SwitchAsync(ShardMode.Raft, seconds: 5, force: true);
         await leader.DrainAsync(skipped).IsDoneAsync();
         await Claim.PassAsync(10); // Until then the leader would send it the end of the epoch, and it would give its writes up.
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.PassAsync(2);
         await StayAsync(cluster, skipped);
     }

@@ -148,7 +148,7 @@ public sealed class ZoneTests
         cluster.World.Network.Hold(cluster[0].Host, cluster[1].Host);
         await Claim.PassAsync(8 * ReplaceAfter);
         await cluster.CopiesNothingAsync(() => Claim.PassAsync(4 * ReplaceAfter));
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await cluster.RestsAsync(15);
         await load.CheckAsync();
     }
@@ -167,7 +167,7 @@ public sealed class ZoneTests
             await Claim.PassAsync(2 * ReplaceAfter);
         });
         Assert.Contains("are not replaced in mode async", Assert.Single(leader.Placement().Obstacles), StringComparison.Ordinal);
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.WithinAsync(5, async () => await leader.Gateway.ReadAsync("k") == "only here", "the write arrives");
     }
 

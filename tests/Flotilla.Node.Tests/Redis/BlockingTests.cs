@@ -128,7 +128,7 @@ public sealed class BlockingTests
         _cluster.CutOff(_leader);
         var answer = CallAsync(late, "BLPOP q 0.01");
         Assert.Equal((":1", "-CLUSTERDOWN"), (await CallAsync("RPUSH q 0"), await answer));
-        _cluster.World.Network.MendAll();
+        _cluster.World.Network.HealAll();
         await GetInOrderAsync([early], 3);
     }
 
@@ -200,7 +200,7 @@ public sealed class BlockingTests
         await Claim.PassAsync(2);
         Assert.Equal(":0", await CallAsync("PUBLISH news missed"));
         await Claim.PassAsync(3);
-        _cluster.World.Network.MendAll();
+        _cluster.World.Network.HealAll();
         Assert.Equal("*[$q $a]", await worker.ReadAsync());
         Assert.Null(await worker.ReadAsync());
     }

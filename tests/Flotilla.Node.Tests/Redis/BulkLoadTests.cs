@@ -68,7 +68,7 @@ public sealed class BulkLoadTests
             await Claim.PassAsync(0.02 * cluster.World.Random.NextDouble());
             cluster.CutOff(leader);
             await Claim.PassAsync(1.5);
-            cluster.World.Network.MendAll();
+            cluster.World.Network.HealAll();
         });
     }
 

@@ -155,7 +155,7 @@ public sealed class SentinelTests
         Assert.Null(await again.ReadAsync());
         Assert.InRange((cluster.World.Now - since).TotalSeconds, 2.5, 3.5);
 
-        cluster.World.Network.MendAll();
+        cluster.World.Network.HealAll();
         await Claim.WithinAsync(
             10, async () => await own.CallAsync("SENTINEL", "master", "flotilla") is ['*', ..], "it knows the master again");
     }

@@ -103,7 +103,7 @@ internal sealed class RandomEpochs
         foreach (var node in Fleet.Nodes)
         {
             Fleet.Rejoin(node);
-            Mend(node);
+            Heal(node);
             if (node.Replica is null)
             {
                 Fleet.Start(node);
@@ -221,7 +221,7 @@ internal sealed class RandomEpochs
                 Fleet.Kill(node);
                 break;
             case < 15 when node.Replica is null:
-                Mend(node);
+                Heal(node);
                 Fleet.Start(node);
                 break;
             case < 18:
@@ -241,7 +241,7 @@ internal sealed class RandomEpochs
                 break;
             case < 60 when node.DiskHangs:
                 Fleet.Kill(node);
-                Mend(node);
+                Heal(node);
                 break;
             case < 63 when node is { Replica: { } replica, Registers.Requested.Count: 0 }:
                 node.Registers.Keep(replica.Registers.TakeRegisterCheckpoint());
@@ -300,7 +300,7 @@ internal sealed class RandomEpochs
     }
 
     // A disk that hung has lost its writes, so the process must restart.
-    private static void Mend(FleetNode node)
+    private static void Heal(FleetNode node)
     {
         if (node.DiskHangs)
         {

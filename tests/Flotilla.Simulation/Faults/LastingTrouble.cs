@@ -32,7 +32,7 @@ internal sealed class LastingTrouble
     private readonly Chance _chance;
     private readonly Action _over;
     private readonly HashSet<ShardId> _ledFromStalledDisks = [];
-    private Action _mend = () => { };
+    private Action _heal = () => { };
     private long _lastRequestUs;
     private bool _ended;
     private int _requested;
@@ -130,7 +130,7 @@ internal sealed class LastingTrouble
     private void Overload(SimulatedNode victim)
     {
         victim.MostLateUs = 1_200_000;
-        _mend = () => victim.MostLateUs = 0;
+        _heal = () => victim.MostLateUs = 0;
     }
 
     private void Stop(SimulatedNode victim)
@@ -138,22 +138,22 @@ internal sealed class LastingTrouble
         if (victim.Up)
         {
             victim.Pause();
-            _mend = victim.Continue;
+            _heal = victim.Continue;
         }
     }
 
     private void Kill(SimulatedNode victim)
     {
         victim.Stop(power: _chance.Hit(0.5));
-        _mend = () => _world.StartIfDown(victim);
+        _heal = () => _world.StartIfDown(victim);
     }
 
     // The log grows while the node is away, and also while it catches up. It must catch up nevertheless (hazard 28).
     private void LeaveBehind(SimulatedNode victim)
     {
         victim.Stop(power: _chance.Hit(0.5));
-        _mend = () => _world.StartIfDown(victim);
-        _world.Scheduler.After(AwayUs, _mend);
+        _heal = () => _world.StartIfDown(victim);
+        _world.Scheduler.After(AwayUs, _heal);
         var installed = victim.Replicas.Select(r => r.Installed).ToList();
         _world.Scheduler.After(LengthUs - ServeUs, () =>
         {
@@ -258,7 +258,7 @@ internal sealed class LastingTrouble
     {
         _ended = true;
         Cut((_, _) => false);
-        _mend();
+        _heal();
         _world.Counts["asked in lasting trouble"] = _world.Counts.GetValueOrDefault("asked in lasting trouble") + _requested;
         _world.AnswersGetLost = true;
         _workload.Resting = false;

@@ -95,11 +95,11 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
             () => cut.ForEach(c => world.Network.SetCut(c.From, c.To, false)));
     }
 
-    private void Until(long delayUs, Action mend) => world.Scheduler.After(delayUs, () =>
+    private void Until(long delayUs, Action heal) => world.Scheduler.After(delayUs, () =>
     {
         if (!stopped())
         {
-            mend();
+            heal();
         }
     });
 }

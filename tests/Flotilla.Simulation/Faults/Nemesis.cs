@@ -167,7 +167,7 @@ public sealed class Nemesis
 
         _waiting = true;
         _churn.Cease();
-        MendAll();
+        HealAll();
         if (_chance.Hit(0.4))
         {
             SecondProcesses.Begin(_world, _workload, _chance.Fork(), Over);
@@ -194,7 +194,7 @@ public sealed class Nemesis
 
         _waiting = true;
         _churn.Cease();
-        MendAll();
+        HealAll();
         LostMajority.Begin(_world, _workload, _chance.Fork(), () =>
         {
             _waiting = false;
@@ -207,7 +207,7 @@ public sealed class Nemesis
     {
         _waiting = true;
         _churn.Cease();
-        MendAll();
+        HealAll();
         if (_world.Options.Members)
         {
             MemberTrouble.Begin(_world, _workload, _operator, _chance.Fork(), Over);
@@ -244,12 +244,12 @@ public sealed class Nemesis
     {
         _stopped = true;
         _world.Transcript.Line("healing");
-        MendAll();
+        HealAll();
     }
 
-    private void MendAll()
+    private void HealAll()
     {
-        _world.Network.MendAll();
+        _world.Network.HealAll();
         _world.Network.Quality.Loss = 0;
         _world.Network.Quality.Duplication = 0;
         _world.Network.Quality.Detour = 0;

@@ -45,7 +45,7 @@ public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nod
 
     /// <summary>
     /// Cuts or repairs one direction of a link. The end of another cut does not repair it, only this method or
-    /// <see cref="MendAll"/> does.
+    /// <see cref="HealAll"/> does.
     /// </summary>
     public void SetLastingCut(int from, int to, bool cut) => _lasting[from, to] = cut;
 
@@ -75,7 +75,7 @@ public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nod
     }
 
     /// <summary>Repairs every link.</summary>
-    public void MendAll()
+    public void HealAll()
     {
         Array.Clear(_cut);
         Array.Clear(_lasting);

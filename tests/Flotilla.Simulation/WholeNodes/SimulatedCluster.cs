@@ -149,7 +149,7 @@ public sealed class SimulatedCluster
     public Task<RedisConnection> RedisToAsync(int node, bool isCluster = false, int protocol = 2) =>
         RedisConnection.OpenAsync((isCluster ? this[node].Options.RespCluster : this[node].Options.Resp)!.Value, protocol);
 
-    /// <summary>Drops all packets between a node and the other nodes, until <see cref="SimulatedTcp.MendAll"/>.</summary>
+    /// <summary>Drops all packets between a node and the other nodes, until <see cref="SimulatedTcp.HealAll"/>.</summary>
     public void CutOff(int node) =>
         _nodes.FindAll(other => other != this[node]).ForEach(other => World.Network.Cut(this[node].Host, other.Host));
 

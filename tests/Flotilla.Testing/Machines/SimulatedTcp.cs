@@ -29,14 +29,14 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     /// <summary>May change the bytes of each write on their way.</summary>
     public Action<byte[]>? Tamper { get; set; }
 
-    /// <summary>Drops all packets between two hosts, until <see cref="Mend"/>.</summary>
+    /// <summary>Drops all packets between two hosts, until <see cref="Heal"/>.</summary>
     public void Cut(SimulatedHost one, SimulatedHost other) => _cut.UnionWith([(one, other), (other, one)]);
 
-    /// <summary>Holds back the bytes in one direction until <see cref="Mend"/>, as a proxy might. Connects still succeed.</summary>
+    /// <summary>Holds back the bytes in one direction until <see cref="Heal"/>, as a proxy might. Connects still succeed.</summary>
     public void Hold(SimulatedHost from, SimulatedHost to) => _held.Add((from, to));
 
     /// <summary>Ends the faults between two hosts.</summary>
-    public void Mend(SimulatedHost one, SimulatedHost other)
+    public void Heal(SimulatedHost one, SimulatedHost other)
     {
         _cut.ExceptWith([(one, other), (other, one)]);
         _held.ExceptWith([(one, other), (other, one)]);
@@ -44,7 +44,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     }
 
     /// <summary>Ends the faults between all hosts.</summary>
-    public void MendAll()
+    public void HealAll()
     {
         _cut.Clear();
         _held.Clear();

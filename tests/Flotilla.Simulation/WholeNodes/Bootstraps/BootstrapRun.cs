@@ -113,7 +113,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
         {
             var restart = RestartAsync(zone);
             await Claim.ThroughoutAsync(6, () => !zone.Exists(static node => node.Runs), "Bootstrap: it needs all first nodes");
-            run.World.Network.MendAll();
+            run.World.Network.HealAll();
             await restart;
             return;
         }
@@ -132,14 +132,14 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
 
         await MeetAsync(zone);
         await WipeAsync(zone);
-        run.World.Network.MendAll();
+        run.World.Network.HealAll();
         await RestartAsync(zone);
     }
 
     /// <summary>Ends the partition. Both clusters report the contact, and the second one keeps its data too.</summary>
     private async Task MeetAsync(List<WholeNode> second)
     {
-        second.ForEach(wiped => Nodes.ForEach(survivor => run.World.Network.Mend(wiped.Host, survivor.Host)));
+        second.ForEach(wiped => Nodes.ForEach(survivor => run.World.Network.Heal(wiped.Host, survivor.Host)));
         run.World.Say("FAULT zone a is partitioned ends");
         await Claim.WithinAsync(7, () => Nodes.Concat(second).All(ReportsContact), "Bootstrap: both clusters report the contact");
         await run.PauseAsync(2);

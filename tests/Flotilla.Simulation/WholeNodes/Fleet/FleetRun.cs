@@ -68,7 +68,7 @@ internal sealed class FleetRun(WholeRun run)
         run.World.Say($"FAULT zone {zone} is cut off");
         links.ForEach(link => run.World.Network.Cut(link.Inside, link.Outside));
         await run.PauseAsync(FaultSeconds / 2);
-        links.ForEach(link => run.World.Network.Mend(link.Inside, link.Outside));
+        links.ForEach(link => run.World.Network.Heal(link.Inside, link.Outside));
         run.World.Say($"FAULT zone {zone} is cut off ends");
     }
 

@@ -155,7 +155,7 @@ internal sealed class PlacementRun(WholeRun run)
         run.World.Say($"FAULT {node.Host} is partitioned");
         Nodes.FindAll(other => other != node).ForEach(other => run.World.Network.Cut(node.Host, other.Host));
         await Claim.PassAsync(seconds);
-        run.World.Network.MendAll();
+        run.World.Network.HealAll();
     }
 
     private async Task CrashAsync(WholeNode node, double seconds)

@@ -105,7 +105,7 @@ internal sealed class HostFaults(WholeRun run)
     private Task LinksAsync(WholeNode node, List<WholeNode> others, Action<SimulatedHost, SimulatedHost> damage)
     {
         var hosts = others.Where(other => other != node).Select(static other => other.Host).ToList();
-        return WhileAsync(on => hosts.ForEach(host => (on ? damage : Network.Mend)(node.Host, host)));
+        return WhileAsync(on => hosts.ForEach(host => (on ? damage : Network.Heal)(node.Host, host)));
     }
 
     private async Task ResetAsync(WholeNode node)

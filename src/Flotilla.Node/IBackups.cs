@@ -20,7 +20,7 @@ public interface IBackups
     BackupAnswer Open(ShardId shard, ulong snapshotId);
 
     /// <summary>After so many bytes of a state were sent: waits for the pace of the node's bulk work.</summary>
-    Task PaceAsync(int bytes);
+    Task ThrottleAsync(int bytes);
 }
 
 /// <summary>A shard's state, or the reason why there is none.</summary>

@@ -136,7 +136,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         var snapshotPeers = new BackupSnapshotPeers(_cluster, _transport);
         _keptSnapshots = new KeptSnapshots(_cluster, _replicas.Records.Writer, snapshotPeers);
         BackupSnapshots = new BackupSnapshotCoordinator(_cluster, snapshotPeers, _keptSnapshots, options.RequestTimeout);
-        Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptSnapshots, _replicas.Pace, options.RequestTimeout);
+        Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptSnapshots, _replicas.Throttle, options.RequestTimeout);
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
         _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, statusSource, _gateway, _log);

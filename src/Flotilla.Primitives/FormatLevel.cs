@@ -99,7 +99,7 @@ public static class FormatLevel
     public const int Bookmarks = 9;
 
     /// <summary>From this level on, the target of a move can ask its source to wait for the pace of the target's node.</summary>
-    public const int TargetPace = 9;
+    public const int TargetThrottle = 9;
 
     /// <summary>From this level on, a follower that lacks old entries gets a stream instead of a snapshot file.</summary>
     public const int Streams = 9;

@@ -213,7 +213,7 @@ public sealed class FullMemoryTests(ITestOutputHelper output)
                 Shell.Cli, "bench", "--exactly-once", "--mix", "mixed", "--clients", "4",
                 "--keys", "500", "--warm-up", "0s", "--duration", "1h",
                 "--op-timeout", "2s", "--history", _file, "--output", "json",
-                "--endpoint", string.Join(',', cluster.Endpoints), .. Pace.OfBench,
+                "--endpoint", string.Join(',', cluster.Endpoints), .. Throttle.OfBench,
             ]);
             (_said, _error) = (_process.StandardOutput.ReadToEndAsync(), _process.StandardError.ReadToEndAsync());
         }

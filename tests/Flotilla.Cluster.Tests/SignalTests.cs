@@ -87,7 +87,7 @@ public sealed class SignalTests(ITestOutputHelper output)
     private async Task CountAsync(FlotillaClient client, int caller)
     {
         int[] counters = caller == 0 ? [.. Enumerable.Range(0, 5 * Counters).Select(static i => i % Counters)] : [caller % Counters];
-        for (; !_isOver; await Task.Delay(Pace.Of(2 * Counters)))
+        for (; !_isOver; await Task.Delay(Throttle.Of(2 * Counters)))
         {
             if (counters is [var counter])
             {

@@ -9,7 +9,7 @@ namespace Flotilla.Cli.Bench;
 /// <param name="transport">Sends the requests.</param>
 /// <param name="tally">Counts the outcomes.</param>
 /// <param name="history">Records every operation, or null.</param>
-/// <param name="pace">When to send each request; null for at once.</param>
+/// <param name="rateLimiter">When to send each request; null for at once.</param>
 /// <param name="time">The clock.</param>
 internal sealed class BenchClient(
     int number,
@@ -18,7 +18,7 @@ internal sealed class BenchClient(
     IBenchTransport transport,
     Tally tally,
     HistoryWriter? history,
-    Pace? pace,
+    RateLimiter? rateLimiter,
     TimeProvider time)
 {
     private readonly Random _random = new(plan.Seed + number);
@@ -34,11 +34,11 @@ internal sealed class BenchClient(
         while (!stop.IsCancellationRequested && tally.Refusal is null)
         {
             long? due = null;
-            if (pace is not null)
+            if (rateLimiter is not null)
             {
                 try
                 {
-                    due = await pace.NextAsync(stop);
+                    due = await rateLimiter.NextAsync(stop);
                 }
                 catch (OperationCanceledException)
                 {

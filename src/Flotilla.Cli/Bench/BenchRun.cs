@@ -30,11 +30,11 @@ internal sealed class BenchRun(
             return null;
         }
 
-        var pace = plan.Rate is { } rate ? new Pace(rate / plan.Batch, time) : null;
+        var rateLimiter = plan.Rate is { } rate ? new RateLimiter(rate / plan.Batch, time) : null;
         var clients = new BenchClient[plan.Clients];
         for (var i = 0; i < clients.Length; i++)
         {
-            clients[i] = new BenchClient(i, plan, _operations, transport, _tally, history, pace, time);
+            clients[i] = new BenchClient(i, plan, _operations, transport, _tally, history, rateLimiter, time);
         }
 
         using var end = CancellationTokenSource.CreateLinkedTokenSource(stop);
@@ -44,7 +44,7 @@ internal sealed class BenchRun(
         var from = Now();
         var cpu = Environment.CpuUsage.TotalTime;
         _tally.Begin(from);
-        pace?.SkipOverdue();
+        rateLimiter?.SkipOverdue();
         var seconds = await WatchAsync([.. clients.Select(client => client.Latencies)], from, end.Token);
         var to = Now();
         _tally.End(to);

@@ -42,7 +42,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         {
             LongestSync = replicas.SyncTimes.TakeLongestUs,
             Loops = replicas.Host.Loops,
-            Waited = () => replicas.Pace.Waited,
+            Waited = () => replicas.Throttle.Waited,
             Credentials = options.Credentials,
             Incidents = replicas.Incidents,
         });

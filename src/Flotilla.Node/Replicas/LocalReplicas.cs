@@ -85,12 +85,12 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _snapshots = new SnapshotWorker(state.Snapshots, state.Checkpoints, _wal.EndCheckpoint, fail, log)
         {
             Records = Records,
-            Pace = Pace,
+            Throttle = Throttle,
             IsLogTooLong = () => _wal.Reclaimer.IsTooLong,
         };
-        _outgoing = new OutgoingStreams(Records, Pace, log);
-        _incoming = new IncomingStreams(Records, Pace, log);
-        var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _loopLag, Pace, this);
+        _outgoing = new OutgoingStreams(Records, Throttle, log);
+        _incoming = new IncomingStreams(Records, Throttle, log);
+        var services = new LoopServices(_wal, _snapshots, _outgoing, _incoming, Records, _heard, _loopLag, Throttle, this);
         Host = new ReplicaHost(options, budget, state, cluster, loops, services, log);
         Eraser = new ReplicaEraser(Host, _wal, _snapshots, Records, log);
         Records.Writer.KeepLevel = Host.Record.TryKeepLevel;
@@ -137,7 +137,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public ClusterClock Clock { get; }
 
     /// <summary>The pace of snapshots, moves and backups.</summary>
-    public BulkPace Pace { get; } = new();
+    public BulkThrottle Throttle { get; } = new();
 
     /// <summary>Hands over the leadership of this node's shards.</summary>
     public Handover Handover { get; }

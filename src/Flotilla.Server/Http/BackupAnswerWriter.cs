@@ -100,7 +100,7 @@ internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter outpu
             return false;
         }
 
-        await backups.PaceAsync(work);
+        await backups.ThrottleAsync(work);
         return true;
     }
 }

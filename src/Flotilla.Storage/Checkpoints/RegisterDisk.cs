@@ -50,15 +50,15 @@ public static class RegisterDisk
     /// The result of <see cref="Wal.AppendRegisters"/> for the last persist in the checkpoint, which must be durable in the log.
     /// </param>
     /// <param name="checkpoint">The replica's state.</param>
-    /// <param name="pace">
+    /// <param name="throttle">
     /// Awaited before each block with the bytes written so far and the size of the block. It may cancel the checkpoint by throwing.
     /// Without it, the checkpoint is written before this method returns.
     /// </param>
     /// <exception cref="IOException">
-    /// The disk failed, or <paramref name="pace"/> cancelled. The previous checkpoint stays, and nothing may be released.
+    /// The disk failed, or <paramref name="throttle"/> cancelled. The previous checkpoint stays, and nothing may be released.
     /// </exception>
     public static async Task<CheckpointInfo> WriteAsync(
-        CheckpointStore checkpoints, GroupId group, ulong through, RegisterCheckpoint checkpoint, Func<long, int, Task>? pace = null)
+        CheckpointStore checkpoints, GroupId group, ulong through, RegisterCheckpoint checkpoint, Func<long, int, Task>? throttle = null)
     {
         ArgumentNullException.ThrowIfNull(checkpoints);
         ArgumentNullException.ThrowIfNull(checkpoint);
@@ -66,7 +66,7 @@ public static class RegisterDisk
         var blocks = new RegisterCheckpointWriter(checkpoint);
         while (blocks.TryWrite(out var block))
         {
-            await (pace?.Invoke(writer.Bytes, block.Length) ?? Task.CompletedTask);
+            await (throttle?.Invoke(writer.Bytes, block.Length) ?? Task.CompletedTask);
             writer.Append(block.Span);
         }
 

@@ -39,7 +39,7 @@ internal sealed class KeyedLoad : IAsyncDisposable
             for (var i = 0; !_isOver; i++)
             {
                 await (loop < Keys.Length ? OwnAsync(loop, client, i) : AnyAsync(loop - Keys.Length, client, i));
-                await Task.Delay(Pace.Of(Keys.Length + Others));
+                await Task.Delay(Throttle.Of(Keys.Length + Others));
             }
         })));
     }

@@ -33,7 +33,7 @@ internal sealed class RedisLoad : IAsyncDisposable
     {
         int[] ports = [.. nodes.SelectMany(static node => (int[])[node.Plain, node.Cluster])];
         var count = ports.Length * ClientsOfPort;
-        _clients = [.. Enumerable.Range(0, count).Select(i => Task.Run(() => RunAsync(i, ports[i % ports.Length], Pace.Of(count))))];
+        _clients = [.. Enumerable.Range(0, count).Select(i => Task.Run(() => RunAsync(i, ports[i % ports.Length], Throttle.Of(count))))];
     }
 
     public IReadOnlyCollection<Operation> History => _history;

@@ -45,12 +45,12 @@ internal sealed class LoneLoop : IDisposable
         {
             Records = _records,
         };
-        _outgoing = new OutgoingStreams(_records, _snapshots.Pace, NullLogger.Instance);
-        _incoming = new IncomingStreams(_records, _snapshots.Pace, NullLogger.Instance);
+        _outgoing = new OutgoingStreams(_records, _snapshots.Throttle, NullLogger.Instance);
+        _incoming = new IncomingStreams(_records, _snapshots.Throttle, NullLogger.Instance);
         var loopLag = new LoopLagMonitor(voters[0], NullLogger.Instance);
         Loop = new ShardLoop(
             _loops.Next(), LoopLimits.Default,
-            new LoopServices(_writer, _snapshots, _outgoing, _incoming, _records, new HeardPulses(), loopLag, _snapshots.Pace, _node),
+            new LoopServices(_writer, _snapshots, _outgoing, _incoming, _records, new HeardPulses(), loopLag, _snapshots.Throttle, _node),
             new QuietShards(voters[0], new RaftOptions(), 0, new HeardPulses(), static (_, _) => { }));
         _voters = voters;
         Hosted = Make(new GroupId(1));

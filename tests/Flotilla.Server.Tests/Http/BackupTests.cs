@@ -117,7 +117,7 @@ public sealed class BackupTests
             return backups;
         }
 
-        public Task PaceAsync(int bytes) => Task.CompletedTask;
+        public Task ThrottleAsync(int bytes) => Task.CompletedTask;
 
         public BackupAnswer Open(ShardId shard, ulong snapshotId) => throw new NotSupportedException();
 

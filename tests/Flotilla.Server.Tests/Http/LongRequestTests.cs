@@ -114,7 +114,7 @@ public sealed class LongRequestTests
 
     private sealed class Backups(Func<Task> meanwhile) : IBackups
     {
-        public Task PaceAsync(int bytes) => Task.CompletedTask;
+        public Task ThrottleAsync(int bytes) => Task.CompletedTask;
 
         public BackupAnswer Open(ShardId shard, ulong snapshotId) => throw new NotSupportedException();
 

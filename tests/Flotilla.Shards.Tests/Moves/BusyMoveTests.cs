@@ -125,7 +125,7 @@ public sealed class BusyMoveTests
 
     [Fact]
     public void A_source_of_an_earlier_release_is_not_asked_for_a_pause() =>
-        new BusyMove(FormatLevel.TargetPace - 1) { TargetAllowance = -1 << 20 }.ArrivesWithin(1000);
+        new BusyMove(FormatLevel.TargetThrottle - 1) { TargetAllowance = -1 << 20 }.ArrivesWithin(1000);
 
     [Fact]
     public void A_new_leader_is_as_patient_with_a_large_move_as_the_last_one()

@@ -22,7 +22,7 @@ public sealed class SimulatedSteward
     private readonly int _boot;
     private readonly Dictionary<HostedReplica, ulong> _home = [];
     private readonly Dictionary<HostedReplica, long> _retiredSince = [];
-    private readonly long _bytesPerPace;
+    private readonly long _bytesPerPeriod;
     private readonly long _retiredStayUs;
     private long _nextCheckUs;
     private Ring? _ring;
@@ -35,7 +35,7 @@ public sealed class SimulatedSteward
         _node = node;
         _chance = chance;
         _boot = node.Boot;
-        _bytesPerPace = chance.Hit(0.5) ? 1 << 20 : chance.Between(100, 3_000);
+        _bytesPerPeriod = chance.Hit(0.5) ? 1 << 20 : chance.Between(100, 3_000);
         _retiredStayUs = chance.Between(0, 4_000_000);
         Next(100_000);
     }
@@ -50,7 +50,7 @@ public sealed class SimulatedSteward
             var isMoving = false;
             if (!_node.Paused)
             {
-                isMoving = Pace();
+                isMoving = ThrottleMoves();
                 if (_world.Scheduler.NowUs >= _nextCheckUs)
                 {
                     Reconcile();
@@ -64,7 +64,7 @@ public sealed class SimulatedSteward
 
     private bool IsSlow => _world.Options.SlowStewards && !_world.IsHealing;
 
-    private bool Pace()
+    private bool ThrottleMoves()
     {
         var isMoving = false;
         foreach (var hosted in _node.Replicas.Where(r =>
@@ -72,7 +72,7 @@ public sealed class SimulatedSteward
             && !(r.Replica.Ownership.Leaving.IsEmpty && r.Replica.Ownership.ToPurge.IsEmpty)))
         {
             isMoving = true;
-            _node.Post(hosted, (replica, _) => replica.Moves.AllowMoveBytes(_world.IsHealing ? 1 << 20 : _bytesPerPace));
+            _node.Post(hosted, (replica, _) => replica.Moves.AllowMoveBytes(_world.IsHealing ? 1 << 20 : _bytesPerPeriod));
         }
 
         return isMoving;

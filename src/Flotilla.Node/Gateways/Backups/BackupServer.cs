@@ -9,14 +9,14 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Gateways.Backups;
 
 /// <summary>Gives out the states of the replicas here: as they are now, or as a view has kept them.</summary>
-internal sealed class BackupServer(ClusterState cluster, RecordWriter records, KeptSnapshots snapshots, BulkPace pace, TimeSpan timeout)
-    : IBackups
+internal sealed class BackupServer(
+    ClusterState cluster, RecordWriter records, KeptSnapshots snapshots, BulkThrottle throttle, TimeSpan timeout) : IBackups
 {
     // The pause between two checks whether a register epoch has ended.
     private const int EndingPauseMs = 20;
 
     /// <inheritdoc/>
-    public Task PaceAsync(int bytes) => pace.PayAsync(bytes, static time => Machine.Current.Delay(time));
+    public Task ThrottleAsync(int bytes) => throttle.PayAsync(bytes, static time => Machine.Current.Delay(time));
 
     /// <inheritdoc/>
     public async ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions)

@@ -37,7 +37,7 @@ internal sealed class ShardController(
 
     private static readonly MoveLimits Limits = new();
 
-    private readonly MoveAllowances _allowances = new(replicas.Pace);
+    private readonly MoveAllowances _allowances = new(replicas.Throttle);
     private readonly Dictionary<ShardKey, Instant> _overruledSince = [];
     private readonly SurplusShards _surplus = new();
     private Ring? _ring;
@@ -49,7 +49,7 @@ internal sealed class ShardController(
     /// <inheritdoc/>
     protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        var moves = Pace();
+        var moves = ThrottleMoves();
         if (NodeClock.Now >= _next)
         {
             _next = NodeClock.Now.PlusMs(PeriodMs);
@@ -60,7 +60,7 @@ internal sealed class ShardController(
     }
 
     /// <summary>Divides the bytes that this node may spend on moves among its shards. Returns true if slots are moving.</summary>
-    private bool Pace()
+    private bool ThrottleMoves()
     {
         var moving = replicas.Host.Replicas.Where(static hosted => hosted.News.NeedsAllowance).ToArray();
         if (moving.Length == 0)

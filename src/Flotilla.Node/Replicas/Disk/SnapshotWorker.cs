@@ -74,7 +74,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     public required LocalRecords Records { get; init; }
 
     /// <summary>The pace of the node's bulk work.</summary>
-    public BulkPace Pace { get; init; } = new();
+    public BulkThrottle Throttle { get; init; } = new();
 
     /// <summary>Whether the log has outgrown its limit. Snapshots then ignore the pace, because the log waits for them.</summary>
     public Func<bool> IsLogTooLong { get; init; } = static () => false;
@@ -180,7 +180,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
 
         var crc = Crc32C.Compute(0, data);
         hosted.Tell((replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock.Now));
-        await PaceAsync(_transfers, data.Length / SentBytesPerCost);
+        await ThrottleAsync(_transfers, data.Length / SentBytesPerCost);
     });
 
     /// <summary>Stores a received piece. After the last one, the snapshot is verified, made durable and imported.</summary>
@@ -256,7 +256,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             Records.RequireSpace(buffer.WrittenCount);
             writer.Append(buffer.WrittenSpan);
             hosted.Progress.SnapshotWrite.Continue();
-            await PaceAsync(_images, buffer.WrittenCount);
+            await ThrottleAsync(_images, buffer.WrittenCount);
             buffer.ResetWrittenCount();
         }
 
@@ -272,7 +272,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         {
             _images.Stopping.ThrowIfCancellationRequested();
             Records.RequireSpace(block);
-            await PaceAsync(_images, block);
+            await ThrottleAsync(_images, block);
             _images.BeginStep(written); // The sync of the whole file may follow.
         });
         var took = Machine.Current.GetElapsedTime(start);
@@ -280,10 +280,10 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         return info.Through;
     }
 
-    private Task PaceAsync(WorkLane lane, long bytes)
+    private Task ThrottleAsync(WorkLane lane, long bytes)
     {
         lane.BeginStep();
-        return IsLogTooLong() ? Task.CompletedTask : Pace.PayAsync(bytes, lane.PauseAsync);
+        return IsLogTooLong() ? Task.CompletedTask : Throttle.PayAsync(bytes, lane.PauseAsync);
     }
 
     // The replica goes on with its old state meanwhile.
@@ -318,7 +318,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         using var import = new SnapshotImport(Records.Stores, _store, info, MemoryBudget.OfProcess.CheckpointBytes);
         for (var paid = 0L; !import.IsDone; import.Continue())
         {
-            await PaceAsync(_imports, import.Bytes - paid);
+            await ThrottleAsync(_imports, import.Bytes - paid);
             paid = import.Bytes;
             await _merges.WaitAsync(Records.Stores.Disk, Records.Space, _imports, NodeClock.Now);
             hosted.Progress.SnapshotImport.Continue();

@@ -29,7 +29,7 @@ internal sealed partial class WalWriter
     private readonly Executor _thread = Machine.Current.StartThread("wal-writer");
     private readonly TaskCompletionSource _stopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Action _write;
-    private readonly SyncPace _pace = new();
+    private readonly SyncLatency _syncLatency = new();
     private readonly List<HostedReplica> _due = [];
     private readonly List<LoopInput> _reports = [];
     private readonly RegisterRecordWriter _records = new();
@@ -173,7 +173,7 @@ internal sealed partial class WalWriter
         var isIdle = _waiting.Count == 0 || _failed;
         Volatile.Write(ref _writesSinceUs, isIdle ? 0 : NodeClock.Now.Microseconds);
         _writer = isIdle ? (_stopping ? Writer.Ended : Writer.Nobody)
-            : _pace.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null) && _waiting[0].Loop!.TryAfterPass(_write)
+            : _syncLatency.IsQuick && _waiting.TrueForAll(static job => job.Loop is not null) && _waiting[0].Loop!.TryAfterPass(_write)
                 ? Writer.Loop
             : Writer.OwnThread;
         if (_writer is Writer.OwnThread or Writer.Ended)
@@ -304,7 +304,7 @@ internal sealed partial class WalWriter
             NodeMetrics.WalBytes.Add(_wal.WrittenBytes - _countedBytes);
             _countedBytes = _wal.WrittenBytes;
             PrepareSpare();
-            _pace.Note(Machine.Current.GetElapsedTime(_began));
+            _syncLatency.Note(Machine.Current.GetElapsedTime(_began));
             SyncTimes.Add(NodeClock.Now.MsSince(new Instant(_writesSinceUs)));
         }
 

@@ -30,8 +30,8 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
 /// <param name="Records">Reads records, and writes checkpoints.</param>
 /// <param name="Heard">The heartbeats from other nodes.</param>
 /// <param name="LoopLag">How late this process and the others react.</param>
-/// <param name="Pace">Is told how long clients wait.</param>
+/// <param name="Throttle">Is told how long clients wait.</param>
 /// <param name="Host">All else.</param>
 internal sealed record LoopServices(
     WalWriter Wal, SnapshotWorker Snapshots, OutgoingStreams Outgoing, IncomingStreams Incoming, LocalRecords Records, HeardPulses Heard,
-    LoopLagMonitor LoopLag, BulkPace Pace, ILoopHost Host);
+    LoopLagMonitor LoopLag, BulkThrottle Throttle, ILoopHost Host);

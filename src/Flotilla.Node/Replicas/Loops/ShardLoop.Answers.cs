@@ -35,7 +35,7 @@ internal sealed partial class ShardLoop
             latencies = latencies.With(hosted.Calls.Complete(id, outcome with { Page = page }), now);
         }
 
-        _services.Pace.Note(latencies);
+        _services.Throttle.Note(latencies);
     }
 
     /// <summary>Fails requests that never reached a replica. Nothing was written.</summary>

@@ -4,7 +4,7 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Pacing;
 
 /// <summary>Moves and purges run on the loops, which can't wait. So this waits for the pace in their place. One thread at a time.</summary>
-internal sealed class MoveAllowances(BulkPace pace)
+internal sealed class MoveAllowances(BulkThrottle throttle)
 {
     /// <summary>A byte of small records passes the log of every replica, and so costs about as much as 32 bytes of a snapshot.</summary>
     private const int Weight = 32;
@@ -25,13 +25,13 @@ internal sealed class MoveAllowances(BulkPace pace)
             return;
         }
 
-        var step = (long)(pace.Rate * Math.Min(now.MsSince(_last), MaxStepMs) / 1000 / Weight);
+        var step = (long)(throttle.Rate * Math.Min(now.MsSince(_last), MaxStepMs) / 1000 / Weight);
         _last = now;
 
         // A replica that has spent more than a step waits for its debt itself, so the rest is paid with the next steps.
         var paid = Math.Min(Volatile.Read(ref _unpaid), step);
         Interlocked.Add(ref _unpaid, -paid);
-        _next = pace.Pay(Weight * paid);
+        _next = throttle.Pay(Weight * paid);
         var bytes = step / moving.Count;
         foreach (var hosted in moving)
         {

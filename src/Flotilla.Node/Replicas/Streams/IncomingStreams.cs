@@ -10,7 +10,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Streams;
 
 /// <summary>Imports the streams that this node's followers receive, a few at a time, so that memory is bounded. Thread-safe.</summary>
-internal sealed class IncomingStreams(LocalRecords records, BulkPace pace, ILogger log) : IAsyncDisposable
+internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttle, ILogger log) : IAsyncDisposable
 {
     /// <summary>More than one, so that a slow or silent sender does not hold up all others.</summary>
     public const int MaxRunning = 2;
@@ -98,7 +98,7 @@ internal sealed class IncomingStreams(LocalRecords records, BulkPace pace, ILogg
             // A pause holds up all streams.
             if (!_running.Exists(static running => running.IsUrgent))
             {
-                await pace.PayAsync(chunk.Data.Length, _lane.PauseAsync);
+                await throttle.PayAsync(chunk.Data.Length, _lane.PauseAsync);
             }
         }
         catch (IOException e)

@@ -13,7 +13,7 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Streams;
 
 /// <summary>Reads the streams that this node's leaders send, each from its view. It writes nothing to the disk. Thread-safe.</summary>
-internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, ILogger log) : IAsyncDisposable
+internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttle, ILogger log) : IAsyncDisposable
 {
     private readonly WorkLane _lane = new("stream-reader", records.Fail);
     private readonly List<Source> _open = []; // Only for the lane.
@@ -73,7 +73,7 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkPace pace, ILogg
             else if (!_open.Exists(static open => open.IsUrgent))
             {
                 // A pause holds up all streams.
-                await pace.PayAsync(chunk.Length, _lane.PauseAsync);
+                await throttle.PayAsync(chunk.Length, _lane.PauseAsync);
             }
         }
         catch (IOException e) when (e is not DamagedRecordsException)

@@ -60,7 +60,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
             source.Owes |= !LeadsToEntry(message, source, machine.Ownership, now, output);
         }
 
-        var exceedsPace = allowance - output.Spent < -ToleratedDebtBytes && machine.Level >= FormatLevel.TargetPace;
+        var exceedsRateLimit = allowance - output.Spent < -ToleratedDebtBytes && machine.Level >= FormatLevel.TargetThrottle;
         Awaited = null;
         StagesForOtherNodes = false;
         foreach (var (id, source) in _sources.ToArray())
@@ -72,10 +72,10 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
                 continue;
             }
 
-            var isPaced = source.IsOnOtherNode && state == TargetState.Staging;
-            StagesForOtherNodes |= isPaced;
-            source.Owes |= source.IsPaused != (isPaced && exceedsPace);
-            source.IsPaused = isPaced && exceedsPace;
+            var isThrottled = source.IsOnOtherNode && state == TargetState.Staging;
+            StagesForOtherNodes |= isThrottled;
+            source.Owes |= source.IsPaused != (isThrottled && exceedsRateLimit);
+            source.IsPaused = isThrottled && exceedsRateLimit;
             if (state != source.Reported.State || attempt != source.Reported.Attempt || chunks != source.Reported.Chunks || source.Owes)
             {
                 state = source.Refusal is { } refusal && state == TargetState.Unknown ? refusal : state;

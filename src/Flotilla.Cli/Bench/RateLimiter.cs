@@ -7,7 +7,7 @@ namespace Flotilla.Cli.Bench;
 /// </summary>
 /// <param name="perSecond">Requests a second.</param>
 /// <param name="time">The clock.</param>
-internal sealed class Pace(double perSecond, TimeProvider time)
+internal sealed class RateLimiter(double perSecond, TimeProvider time)
 {
     private const int MicrosecondsPerMillisecond = 1000;
     private readonly long _start = time.Microseconds();

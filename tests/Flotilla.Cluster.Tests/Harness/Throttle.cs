@@ -4,7 +4,7 @@ namespace Flotilla.Cluster.Tests.Harness;
 /// How fast the clients of a test send requests. Usually they send <see cref="RequestsPerSecond"/> together, because several tests
 /// share the machine. In the long run (<see cref="Soak"/>) they take all the processor time that they get.
 /// </summary>
-internal static class Pace
+internal static class Throttle
 {
     private const double RequestsPerSecond = 100;
 

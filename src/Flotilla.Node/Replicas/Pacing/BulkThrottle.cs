@@ -3,10 +3,10 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Pacing;
 
 /// <summary>
-/// Shares one rate (<see cref="PaceRule"/>) among all bulk work of a node: snapshots, moves, purges and backups. Each worker pays for
+/// Shares one rate (<see cref="ThrottleRule"/>) among all bulk work of a node: snapshots, moves, purges and backups. Each worker pays for
 /// what it has done, and then waits behind those that paid before. Thread-safe.
 /// </summary>
-internal sealed class BulkPace
+internal sealed class BulkThrottle
 {
     /// <summary>More is paid in parts, so that other workers get their turns in between.</summary>
     private const long MaxPaymentBytes = 64 << 10;
@@ -15,7 +15,7 @@ internal sealed class BulkPace
     private const double CreditMs = 20;
 
     private readonly Lock _gate = new();
-    private readonly PaceRule _rule = new();
+    private readonly ThrottleRule _rule = new();
     private Instant _paidUntil;
     private Instant _windowBegan = NodeClock.Now;
     private long _windowBytes;
@@ -59,7 +59,7 @@ internal sealed class BulkPace
             }
 
             _paidUntil = _paidUntil.PlusMs(bytes * 1000 / _rule.Rate);
-            if (now.MsSince(_windowBegan) >= PaceRule.WindowMs)
+            if (now.MsSince(_windowBegan) >= ThrottleRule.WindowMs)
             {
                 var waited = Waited;
                 _rule.EndWindow(now.MsSince(_windowBegan), _windowBytes, waited.Since(_beforeWindow), now);

@@ -4,7 +4,7 @@ namespace Flotilla.Node.Replicas.Disk;
 /// Decides whether the disk is quick enough for a loop to wait for it. Reads and heartbeats wait meanwhile, so most of the last writes
 /// must have been quick, and none of them very slow. Not thread-safe.
 /// </summary>
-internal sealed class SyncPace
+internal sealed class SyncLatency
 {
     private const int Memory = 16;
     private static readonly TimeSpan Quick = TimeSpan.FromMilliseconds(1);

@@ -11,7 +11,7 @@ namespace Flotilla.Node.Replicas.Pacing;
 /// <item>In other windows the rate halves if the latency is well above that of the probes, and grows otherwise.</item>
 /// </list>
 /// </remarks>
-internal sealed class PaceRule
+internal sealed class ThrottleRule
 {
     /// <summary>Bytes a second that take about a tenth of a processor.</summary>
     public const double LeastRate = 8 << 20;

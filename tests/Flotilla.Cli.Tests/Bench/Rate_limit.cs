@@ -4,7 +4,7 @@ using Flotilla.Client;
 namespace Flotilla.Cli.Tests.Bench;
 
 /// <summary>Runs a benchmark at a fixed rate, on a clock that jumps to the end of each pause.</summary>
-public sealed class Keeping_pace
+public sealed class Rate_limit
 {
     private const int PerSecond = 100;
     private static readonly TimeSpan Usual = TimeSpan.FromMilliseconds(1);
@@ -39,11 +39,11 @@ public sealed class Keeping_pace
     [Fact]
     public async Task What_is_overdue_can_be_left_out()
     {
-        var (pace, start) = (new Pace(PerSecond, _time), _time.Microseconds());
+        var (rateLimiter, start) = (new RateLimiter(PerSecond, _time), _time.Microseconds());
         _time.Advance(TimeSpan.FromSeconds(3));
-        Assert.Equal(start, await pace.NextAsync(TestContext.Current.CancellationToken));
-        pace.SkipOverdue();
-        Assert.Equal(start + 3_000_000, await pace.NextAsync(TestContext.Current.CancellationToken));
+        Assert.Equal(start, await rateLimiter.NextAsync(TestContext.Current.CancellationToken));
+        rateLimiter.SkipOverdue();
+        Assert.Equal(start + 3_000_000, await rateLimiter.NextAsync(TestContext.Current.CancellationToken));
     }
 
     private async Task<BenchClient> RunAsync(int operations, Func<int, TimeSpan> serviceTime)
@@ -60,7 +60,8 @@ public sealed class Keeping_pace
                 stop.Cancel();
             }
         });
-        var client = new BenchClient(0, plan, new OperationSource(plan), server, tally, history: null, new Pace(PerSecond, _time), _time);
+        var client =
+            new BenchClient(0, plan, new OperationSource(plan), server, tally, history: null, new RateLimiter(PerSecond, _time), _time);
         await client.RunAsync(stop.Token);
         return client;
     }

@@ -3,21 +3,21 @@ using Flotilla.Raft;
 
 namespace Flotilla.Node.Tests.Parts;
 
-public sealed class PaceRuleTests
+public sealed class ThrottleRuleTests
 {
     private const double MiB = 1 << 20;
     private const double DiskRate = 200 * MiB;
 
-    private readonly PaceRule _rule = new();
+    private readonly ThrottleRule _rule = new();
     private Instant _now;
 
     [Fact]
     public void Work_runs_at_full_speed_until_clients_arrive()
     {
         Run(seconds: 0.2, requestsPerSecond: 20, static _ => 1);
-        Assert.Equal(PaceRule.FullRate, _rule.Rate);
+        Assert.Equal(ThrottleRule.FullRate, _rule.Rate);
         Run(seconds: 0.2, requestsPerSecond: 5000, static _ => 1);
-        Assert.Equal(PaceRule.LeastRate, _rule.Rate);
+        Assert.Equal(ThrottleRule.LeastRate, _rule.Rate);
     }
 
     [Fact]
@@ -26,7 +26,8 @@ public sealed class PaceRuleTests
 
     [Fact]
     public void Work_goes_on_when_clients_leave_nothing() => Assert.InRange(
-        Run(seconds: 60, requestsPerSecond: 5000, static rate => rate * rate / MiB / MiB), PaceRule.LeastRate, 1.25 * PaceRule.LeastRate);
+        Run(seconds: 60, requestsPerSecond: 5000, static rate => rate * rate / MiB / MiB), ThrottleRule.LeastRate,
+        1.25 * ThrottleRule.LeastRate);
 
     [Fact]
     public void Latency_that_clients_cause_themselves_slows_work_only_for_seconds()
@@ -41,7 +42,7 @@ public sealed class PaceRuleTests
     {
         Run(seconds: 10, requestsPerSecond: 5000, static _ => 1);
         Run(seconds: 0.6, requestsPerSecond: 0, static _ => 0);
-        Assert.Equal(PaceRule.LeastRate, Run(seconds: 5, requestsPerSecond: 10, static _ => 100));
+        Assert.Equal(ThrottleRule.LeastRate, Run(seconds: 5, requestsPerSecond: 10, static _ => 100));
     }
 
     [Fact]
@@ -49,21 +50,21 @@ public sealed class PaceRuleTests
     {
         Run(seconds: 10, requestsPerSecond: 5000, static _ => 1);
         _rule.EndWindow(lengthMs: 60_000, bytes: 0, new Latencies(300_000, 300_000_000), _now.PlusMs(60_000));
-        Assert.Equal(PaceRule.LeastRate, _rule.Rate);
+        Assert.Equal(ThrottleRule.LeastRate, _rule.Rate);
     }
 
     /// <summary>Returns the mean rate of the work.</summary>
     private double Run(double seconds, int requestsPerSecond, Func<double, double> latencyMsAt)
     {
-        const double WindowSeconds = PaceRule.WindowMs / 1000;
+        const double WindowSeconds = ThrottleRule.WindowMs / 1000;
         var rates = new List<double>();
         while (rates.Count < Math.Round(seconds / WindowSeconds))
         {
             var rate = Math.Min(_rule.Rate, DiskRate);
             var requests = (long)(requestsPerSecond * WindowSeconds);
             var clients = new Latencies(requests, (long)(requests * latencyMsAt(rate) * 1000));
-            _now = _now.PlusMs(PaceRule.WindowMs);
-            _rule.EndWindow(PaceRule.WindowMs, (long)(rate * WindowSeconds), clients, _now);
+            _now = _now.PlusMs(ThrottleRule.WindowMs);
+            _rule.EndWindow(ThrottleRule.WindowMs, (long)(rate * WindowSeconds), clients, _now);
             rates.Add(rate);
         }
 

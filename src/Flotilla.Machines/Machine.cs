@@ -56,16 +56,16 @@ public abstract class Machine : TimeProvider
     public abstract (string Host, int Id) Process { get; }
 
     /// <summary>How many processors the process may use. In a container that can be a fraction.</summary>
-    public abstract double Processors { get; }
+    public abstract double Cores { get; }
 
-    /// <summary><see cref="Processors"/>, rounded up.</summary>
+    /// <summary><see cref="Cores"/>, rounded up.</summary>
     public abstract int ProcessorCount { get; }
 
     /// <summary>The processor time of the process so far.</summary>
-    public abstract (TimeSpan User, TimeSpan System) ProcessorTime { get; }
+    public abstract (TimeSpan User, TimeSpan System) CpuTime { get; }
 
     /// <summary>The ticks for which the machine's processors were busy with any process, and all their ticks; 0 if unknown.</summary>
-    public abstract (long Busy, long All) ProcessorTicks { get; }
+    public abstract (long Busy, long All) CpuTicks { get; }
 
     /// <summary>How long the calling thread has had a processor.</summary>
     public abstract TimeSpan ThreadTime { get; }

@@ -1,5 +1,5 @@
 using System.Globalization;
-using static Flotilla.Machines.Linux.ProcessorQuota;
+using static Flotilla.Machines.Linux.CpuQuota;
 
 namespace Flotilla.Machines.Linux;
 

@@ -38,14 +38,14 @@ internal sealed class RealMachine : Machine
 
     public override (string Host, int Id) Process => (Environment.MachineName, Environment.ProcessId);
 
-    public override double Processors => Math.Min(ProcessorCount, ProcessorQuota.Read("/") ?? double.MaxValue);
+    public override double Cores => Math.Min(ProcessorCount, CpuQuota.Read("/") ?? double.MaxValue);
 
     public override int ProcessorCount => Environment.ProcessorCount;
 
-    public override (TimeSpan User, TimeSpan System) ProcessorTime =>
+    public override (TimeSpan User, TimeSpan System) CpuTime =>
         Environment.CpuUsage is var usage ? (usage.UserTime, usage.PrivilegedTime) : default;
 
-    public override (long Busy, long All) ProcessorTicks => ProcessorUse.Read("/");
+    public override (long Busy, long All) CpuTicks => CpuUse.Read("/");
 
     public override TimeSpan ThreadTime => BootClock.OfThread();
 

@@ -15,7 +15,7 @@ internal sealed class LongWrites(long maxBytes)
     public const int Short = 32 << 10;
 
     /// <summary>The bytes that keep a processor busy while other writes wait for disk or network: two values of 64 KiB.</summary>
-    private const long BytesPerProcessor = 128 << 10;
+    private const long BytesPerCore = 128 << 10;
 
     private readonly Lock _gate = new();
     private readonly Queue<(int Bytes, TaskCompletionSource<bool> Turn)> _waiting = [];
@@ -23,7 +23,7 @@ internal sealed class LongWrites(long maxBytes)
 
     /// <summary>The limit follows the processors of this machine, because those of the other node are not known.</summary>
     public LongWrites()
-        : this(Machine.Current.ProcessorCount * BytesPerProcessor)
+        : this(Machine.Current.ProcessorCount * BytesPerCore)
     {
     }
 

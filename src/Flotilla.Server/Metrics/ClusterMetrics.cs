@@ -74,7 +74,7 @@ internal sealed class ClusterMetrics : IDisposable
             null, "Always 1; the labels say what runs.");
         _meter.CreateObservableCounter(
             "flotilla_process_cpu_seconds_total",
-            () => Machine.Current.ProcessorTime is var (user, system) ? (user + system).TotalSeconds : 0, "s",
+            () => Machine.Current.CpuTime is var (user, system) ? (user + system).TotalSeconds : 0, "s",
             "CPU time of the process, user and system.");
         _meter.CreateObservableGauge(
             "flotilla_process_resident_memory_bytes", () => Machine.Current.ResidentBytes, "By", "Memory of the process that is in RAM.");

@@ -63,8 +63,8 @@ internal static class InfoCommand
         "Replication" => ReplicationRole.InfoOf(client),
         "CPU" =>
         [
-            ("used_cpu_sys", Fixed(Machine.Current.ProcessorTime.System.TotalSeconds, 6)),
-            ("used_cpu_user", Fixed(Machine.Current.ProcessorTime.User.TotalSeconds, 6)),
+            ("used_cpu_sys", Fixed(Machine.Current.CpuTime.System.TotalSeconds, 6)),
+            ("used_cpu_user", Fixed(Machine.Current.CpuTime.User.TotalSeconds, 6)),
         ],
         "Commandstats" => RedisCommand.WithSubcommands.Select(entry => CallsOf(entry, client.Server.Metrics.CountsOf(entry))),
         "Errorstats" => client.Server.Metrics.Errors.Select(static one => new Field($"errorstat_{one.Key}", $"count={one.Value}")),

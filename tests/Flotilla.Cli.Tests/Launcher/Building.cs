@@ -43,13 +43,13 @@ public sealed class Building : IDisposable
         await build.WaitForExitAsync(cancel);
 
         Assert.True(build.ExitCode == 0, said);
-        Assert.False(RunsOnAnyProcessor(Path.Combine(folder, "bin/Release/net10.0/p.dll")));
-        Assert.True(RunsOnAnyProcessor(published));
+        Assert.False(RunsOnAnyCpu(Path.Combine(folder, "bin/Release/net10.0/p.dll")));
+        Assert.True(RunsOnAnyCpu(published));
     }
 
     public void Dispose() => Directory.Delete(_root, recursive: true);
 
-    private static bool RunsOnAnyProcessor(string assembly)
+    private static bool RunsOnAnyCpu(string assembly)
     {
         using var image = new PEReader(File.OpenRead(assembly));
         return image.PEHeaders.CoffHeader.Machine == Machine.I386;

@@ -62,7 +62,7 @@ public sealed class LoadTests
     [InlineData(null, "0::/", "cpu.max=50000 0")]
     [InlineData(null, "0::/a")]
     [InlineData(null, "")]
-    public void The_lowest_quota_of_the_control_groups_counts(double? processors, string groups, params string[] files)
+    public void The_lowest_quota_of_the_control_groups_counts(double? cores, string groups, params string[] files)
     {
         var root = Directory.CreateTempSubdirectory("flotilla-quota-");
         try
@@ -74,7 +74,7 @@ public sealed class LoadTests
                 File.WriteAllText(path, file.Split('=')[1] + "\n");
             }
 
-            Assert.Equal(processors, ProcessorQuota.Read(root.FullName));
+            Assert.Equal(cores, CpuQuota.Read(root.FullName));
         }
         finally
         {

@@ -21,12 +21,12 @@ public sealed class SimulatedProcess : Machine
     private readonly long _startedUs;
     private readonly Context _context;
     private readonly List<Action> _frozen = [];
-    private (long AtUs, double UsedUs) _processor;
+    private (long AtUs, double UsedUs) _cpu;
 
     internal SimulatedProcess(SimulatedHost host, int id)
     {
         (Host, Process, _startedUs) = (host, (host.Name, id), host.World.NowUs);
-        (_context, Pool, _processor) = (new Context(this), new PoolOf(this), (_startedUs, 0));
+        (_context, Pool, _cpu) = (new Context(this), new PoolOf(this), (_startedUs, 0));
     }
 
     /// <summary>The process whose code runs now.</summary>
@@ -67,20 +67,20 @@ public sealed class SimulatedProcess : Machine
 
     public override (string Host, int Id) Process { get; }
 
-    public override double Processors => ProcessorCount;
+    public override double Cores => ProcessorCount;
 
     public override int ProcessorCount => 2;
 
-    public override (TimeSpan User, TimeSpan System) ProcessorTime
+    public override (TimeSpan User, TimeSpan System) CpuTime
     {
         get
         {
-            _processor = (World.NowUs, _processor.UsedUs + ((World.NowUs - _processor.AtUs) * Host.Load * Processors));
-            return (TimeSpan.FromMicroseconds(_processor.UsedUs), TimeSpan.Zero);
+            _cpu = (World.NowUs, _cpu.UsedUs + ((World.NowUs - _cpu.AtUs) * Host.Load * Cores));
+            return (TimeSpan.FromMicroseconds(_cpu.UsedUs), TimeSpan.Zero);
         }
     }
 
-    public override (long Busy, long All) ProcessorTicks => ((long)(ProcessorTime.User.TotalMicroseconds / Processors), World.NowUs);
+    public override (long Busy, long All) CpuTicks => ((long)(CpuTime.User.TotalMicroseconds / Cores), World.NowUs);
 
     public override TimeSpan ThreadTime => default;
 

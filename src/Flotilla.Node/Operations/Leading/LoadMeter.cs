@@ -13,7 +13,7 @@ internal sealed class LoadMeter(IReadOnlyList<ShardLoop> loops)
     /// <summary>A little less than a second, because timers may fire early.</summary>
     private const double PeriodMs = 950;
 
-    private readonly double _processors = Machine.Current.Processors;
+    private readonly double _cores = Machine.Current.Cores;
     private (Instant At, double[] UsedMs)? _last;
 
     /// <summary>Returns the load since the last result, from 0 to 1; null if that was less than a second ago.</summary>
@@ -24,8 +24,8 @@ internal sealed class LoadMeter(IReadOnlyList<ShardLoop> loops)
             return null;
         }
 
-        var (user, system) = Machine.Current.ProcessorTime;
-        double[] usedMs = [(user + system).TotalMilliseconds / _processors, .. loops.Select(static loop => loop.WorkedMs)];
+        var (user, system) = Machine.Current.CpuTime;
+        double[] usedMs = [(user + system).TotalMilliseconds / _cores, .. loops.Select(static loop => loop.WorkedMs)];
         var last = _last;
         _last = (now, usedMs);
         return last is var (at, before) ? Math.Min(1, usedMs.Zip(before, static (to, from) => to - from).Max() / now.MsSince(at)) : null;

@@ -174,7 +174,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     private int MachineLoadPercent()
     {
         var before = _ticks;
-        _ticks = Machine.Current.ProcessorTicks;
+        _ticks = Machine.Current.CpuTicks;
         var all = _ticks.All - before.All;
         return all <= 0 ? 0 : (int)Math.Clamp(100 * (_ticks.Busy - before.Busy) / all, 0, 100);
     }

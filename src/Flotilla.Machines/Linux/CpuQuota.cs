@@ -6,7 +6,7 @@ namespace Flotilla.Machines.Linux;
 /// Reads how many processors the control groups of this process allow. <see cref="Environment.ProcessorCount"/> rounds that up, so a
 /// container with half a processor would never seem busy.
 /// </summary>
-internal static class ProcessorQuota
+internal static class CpuQuota
 {
     /// <summary>The lowest quota of the process's group and the groups above it, in processors; null if there is none.</summary>
     /// <param name="root">The directory that contains <c>proc</c> and <c>sys</c>.</param>
@@ -20,7 +20,7 @@ internal static class ProcessorQuota
                 .Select(static folder => $"{Text(folder, "cpu.cfs_quota_us")} {Text(folder, "cpu.cfs_period_us")}"),
             _ => [],
         })
-        .Min(Processors);
+        .Min(Cores);
 
     /// <summary>The folders of a group and of all above it. A container may see only the top one, which is then its own group.</summary>
     internal static IEnumerable<string> Upwards(string root, string mount, string group)
@@ -30,7 +30,7 @@ internal static class ProcessorQuota
     }
 
     /// <summary>Divides the quota by its period. Without a limit the quota is <c>max</c> or -1.</summary>
-    private static double? Processors(string text) =>
+    private static double? Cores(string text) =>
         text.Split(' ') is [var quota, var period] && Positive(quota) is { } allowed ? allowed / Positive(period) : null;
 
     internal static double? Positive(string text) =>

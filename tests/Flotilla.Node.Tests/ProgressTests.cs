@@ -119,7 +119,7 @@ public sealed class ProgressTests
     public async Task Slow_merges_and_a_full_disk_are_no_stall(bool isFull)
     {
         var node = (await StartAsync(1))[0];
-        node.Host.Records!.Backlog = isFull ? MergeBacklog.Usual : MergeBacklog.Full;
+        node.Host.Records!.Backlog = isFull ? CompactionBacklog.Usual : CompactionBacklog.Full;
         await node.Gateway.WriteKeysAsync(10, Long);
         node.Host.Disk.FreeBytes = isFull ? 0 : 1L << 30;
         await Claim.PassAsync(1.1);
@@ -130,9 +130,9 @@ public sealed class ProgressTests
     private static void Inject(WholeNode node, Fault fault)
     {
         var records = node.Host.Records!;
-        records.Backlog = fault is Fault.MergesFail or Fault.MergesHang ? MergeBacklog.High : MergeBacklog.Usual;
+        records.Backlog = fault is Fault.MergesFail or Fault.MergesHang ? CompactionBacklog.High : CompactionBacklog.Usual;
         records.MergesHang = fault == Fault.MergesHang;
-        records.MergeFailure = fault == Fault.MergesFail ? new IOException("Input/output error") : null;
+        records.CompactionFailure = fault == Fault.MergesFail ? new IOException("Input/output error") : null;
         node.Host.Disk.IsDenied = fault == Fault.LogCannotGrow;
         node.Host.DiskHangs = fault == Fault.LogHangs;
         records.OnRead = fault switch
@@ -157,8 +157,8 @@ public sealed class ProgressTests
 
     private static void Heal(WholeNode node)
     {
-        node.Host.Records!.Backlog = MergeBacklog.Usual;
-        node.Host.Records.MergeFailure = null;
+        node.Host.Records!.Backlog = CompactionBacklog.Usual;
+        node.Host.Records.CompactionFailure = null;
         node.Host.Records.OnRead = null;
         node.Host.Disk.Observer = null;
         node.Host.Disk.IsDenied = false;

@@ -101,7 +101,7 @@ public sealed class RecordsOnDiskTests
     public async Task Writes_wait_for_checkpoints_that_lag_and_reads_go_on()
     {
         var node = await SmallHeapAsync();
-        node.Host.Records!.Backlog = MergeBacklog.Full;
+        node.Host.Records!.Backlog = CompactionBacklog.Full;
         var written = 0;
         while ((await node.Gateway.PutAsync($"k{written}", Long)).Result.Code is var code && code != ResultCode.Overloaded)
         {
@@ -111,7 +111,7 @@ public sealed class RecordsOnDiskTests
         Assert.True(await node.Gateway.HasKeysAsync(written, Long));
         await Claim.WithinAsync(1.1, () => node.Warns("the checkpoints of node n1 lag"), "it says why");
         var waiting = node.Gateway.WriteAsync("k", "v");
-        node.Host.Records.Backlog = MergeBacklog.Usual;
+        node.Host.Records.Backlog = CompactionBacklog.Usual;
         await waiting.TakesAtMost(0.05);
     }
 
@@ -311,10 +311,10 @@ public sealed class RecordsOnDiskTests
         var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
         var (leader, away, _) = cluster.Roles();
         await LeaveBehindAsync(cluster, away);
-        away.Host.Records!.Backlog = MergeBacklog.Full;
+        away.Host.Records!.Backlog = CompactionBacklog.Full;
         await Claim.WithinAsync(1, () => away.Host.Disk.Folder("snapshots").List() is [[.., 'p']], "the snapshot has arrived");
         away.Host.Disk.FreeBytes = 100_000;
-        away.Host.Records.Backlog = MergeBacklog.Usual;
+        away.Host.Records.Backlog = CompactionBacklog.Usual;
         await Claim.WithinAsync(0.6, () => !HasSnapshot(away), "it is deleted");
         await away.KillAsync();
         await away.StartAsync();
@@ -356,7 +356,8 @@ public sealed class RecordsOnDiskTests
 
         // After its second part of three, the import waits for merges.
         var records = away.Host.Records!;
-        away.Host.Disk.Observer = (_, _) => records.Backlog = records.Bytes > 6 * Long.Length ? MergeBacklog.Full : MergeBacklog.Usual;
+        away.Host.Disk.Observer = (_, _) =>
+            records.Backlog = records.Bytes > 6 * Long.Length ? CompactionBacklog.Full : CompactionBacklog.Usual;
         await Claim.WithinAsync(1, () => records.Bytes > 12 * Long.Length, "most of the snapshot is imported");
         await away.KillAsync();
         Assert.True(HasSnapshot(away));

@@ -244,14 +244,15 @@ public sealed class StreamTests
         await LeaveBehindAsync();
         await _away.StartAsync();
         var records = _away.Host.Records!;
-        _away.Host.Disk.Observer = (_, _) => records.Backlog = records.Bytes > ShardBytes / 3 ? MergeBacklog.Full : MergeBacklog.Usual;
-        await Claim.WithinAsync(2, () => records.Backlog == MergeBacklog.Full, "a part of the stream is imported");
+        _away.Host.Disk.Observer = (_, _) =>
+            records.Backlog = records.Bytes > ShardBytes / 3 ? CompactionBacklog.Full : CompactionBacklog.Usual;
+        await Claim.WithinAsync(2, () => records.Backlog == CompactionBacklog.Full, "a part of the stream is imported");
     }
 
     private void Continue()
     {
         _away.Host.Disk.Observer = null;
-        _away.Host.Records!.Backlog = MergeBacklog.Usual;
+        _away.Host.Records!.Backlog = CompactionBacklog.Usual;
     }
 
     /// <summary>The import writes five files a second, until it has ended.</summary>
@@ -259,11 +260,11 @@ public sealed class StreamTests
     {
         var records = _away.Host.Records!;
         _away.Host.Disk.Observer = (_, name) =>
-            records.Backlog = name.StartsWith("records", StringComparison.Ordinal) ? MergeBacklog.Full : records.Backlog;
+            records.Backlog = name.StartsWith("records", StringComparison.Ordinal) ? CompactionBacklog.Full : records.Backlog;
         while (records.Bytes < ShardBytes)
         {
             await Claim.PassAsync(0.2);
-            records.Backlog = MergeBacklog.Usual;
+            records.Backlog = CompactionBacklog.Usual;
         }
 
         Continue();

@@ -7,19 +7,19 @@ namespace Flotilla.Machines.Disk;
 public interface IRecordDisk : IDiskView
 {
     /// <summary>About the most space that merges of files need for a while.</summary>
-    const long MergeBytes = 512 << 20;
+    const long CompactionBytes = 512 << 20;
 
     /// <summary>The size of its files.</summary>
     long Bytes { get; }
 
     /// <summary>The size of the files that merges read at present. They write no more than that. It does not block.</summary>
-    long MergingBytes { get; }
+    long CompactingBytes { get; }
 
     /// <summary>How many files wait to be merged. Each commit adds one, which makes reads slower.</summary>
-    MergeBacklog Backlog { get; }
+    CompactionBacklog Backlog { get; }
 
     /// <summary>Why merges of files fail at present, or null. They are repeated. It does not block.</summary>
-    IOException? MergeFailure { get; }
+    IOException? CompactionFailure { get; }
 
     /// <summary>The size of its files, including those that a merge is writing. So it changes while merges advance.</summary>
     long MeasureFiles();
@@ -42,7 +42,7 @@ public interface IRecordDisk : IDiskView
 }
 
 /// <summary>What the files that wait to be merged mean for commits.</summary>
-public enum MergeBacklog
+public enum CompactionBacklog
 {
     /// <summary>Commits need not wait.</summary>
     Usual,

@@ -43,7 +43,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly RocksHandle _options = new(Rocks.CreateOptions, Rocks.FreeOptions);
     private readonly RocksHandle _db;
     private readonly RocksView _present;
-    private readonly CompactionGuard _merges;
+    private readonly CompactionGuard _compactions;
     private readonly BackgroundErrors _background;
     private IOException? _failure; // after which no commit may follow
     private bool _hasHardLinks = true;
@@ -65,8 +65,8 @@ public sealed partial class RocksDisk : IRecordDisk
             + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
         Rocks.ParseOptions(_options, settings, _options, ref error);
         RocksErrors.Check(error, folder);
-        _merges = new CompactionGuard(_files);
-        _background = new BackgroundErrors(folder, _merges);
+        _compactions = new CompactionGuard(_files);
+        _background = new BackgroundErrors(folder, _compactions);
         _background.Listen(_options);
         var leftovers = _files.List().Where(static name => name.EndsWith(Unfinished, StringComparison.Ordinal)).ToList();
         _db = Open(leftovers);
@@ -87,17 +87,17 @@ public sealed partial class RocksDisk : IRecordDisk
     public long Bytes => Property("rocksdb.total-sst-files-size");
 
     /// <inheritdoc/>
-    public long MergingBytes => _merges.InputBytes;
+    public long CompactingBytes => _compactions.InputBytes;
 
     /// <inheritdoc/>
-    public MergeBacklog Backlog =>
-        _background.IsStopped ? MergeBacklog.Usual // A commit says why.
-        : Property("rocksdb.is-write-stopped") != 0 ? MergeBacklog.Full
-        : Property("rocksdb.actual-delayed-write-rate") != 0 ? MergeBacklog.High
-        : MergeBacklog.Usual;
+    public CompactionBacklog Backlog =>
+        _background.IsStopped ? CompactionBacklog.Usual // A commit says why.
+        : Property("rocksdb.is-write-stopped") != 0 ? CompactionBacklog.Full
+        : Property("rocksdb.actual-delayed-write-rate") != 0 ? CompactionBacklog.High
+        : CompactionBacklog.Usual;
 
     /// <inheritdoc/>
-    public IOException? MergeFailure => _background.OfCompaction;
+    public IOException? CompactionFailure => _background.OfCompaction;
 
     /// <inheritdoc/>
     public long MeasureFiles() =>
@@ -151,16 +151,16 @@ public sealed partial class RocksDisk : IRecordDisk
     public void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation)
     {
         using var registration = cancellation.Register(() => Rocks.EndCompactions(_db));
-        _merges.BeginRequest();
+        _compactions.BeginRequest();
         Rocks.Compact(_db, from.IsEmpty ? default : from, from.Length, end.IsEmpty ? default : end, end.Length); // Null is no bound.
-        _merges.EndRequest();
+        _compactions.EndRequest();
         _background.OfCompaction = null; // RocksDB does not repeat a compaction that was requested.
     }
 
     /// <summary>Closes the database, once no read and no view uses it.</summary>
     public void Dispose()
     {
-        _merges.BeginRequest(); // Closing waits for the merges that have begun.
+        _compactions.BeginRequest(); // Closing waits for the merges that have begun.
         _present.Dispose();
         _db.Dispose();
         _options.Dispose();

@@ -73,7 +73,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             MeasureTotal = state.TotalBytes,
             MeasureUnwritten = () => Host!.Replicas.Sum(static hosted => hosted.Cache.UnwrittenBytes),
             MeasureRecords = () => state.Records.Disk.Bytes,
-            MeasureMerging = () => state.Records.Disk.MergingBytes,
+            MeasureCompacting = () => state.Records.Disk.CompactingBytes,
             Tell = isLow => cluster.SetAvoidsLeadership(AvoidanceReason.HasNoSpace, isLow),
         };
         _wal = new WalWriter(state.Wal, fail, () => _disk.HasSpaceFor(options.Wal.SegmentBytes), new LogUpkeep(

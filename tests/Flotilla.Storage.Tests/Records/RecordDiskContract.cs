@@ -37,7 +37,7 @@ public abstract class RecordDiskContract
         Assert.Equal(("b= c=4 d=5", "c=4", ""), (Text(again), Text(again, "bb", "d"), Text(again, "d", "b")));
         Assert.Null(again.Find("a"u8));
         Assert.Empty(again.Find("b"u8)!);
-        Assert.Equal(MergeBacklog.Usual, again.Backlog);
+        Assert.Equal(CompactionBacklog.Usual, again.Backlog);
     }
 
     [Fact]

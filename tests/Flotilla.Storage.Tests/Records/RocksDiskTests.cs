@@ -189,18 +189,19 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
             await CommitOnceThereIsSpaceAsync(disk, batch => keys.ForEach(key => batch.Put(key, value)));
         }
 
-        await Eventually.IsTrueAsync(() => disk.MergeFailure is not null, "a merge has filled the disk");
-        List<MergeBacklog> backlogs = [];
+        await Eventually.IsTrueAsync(() => disk.CompactionFailure is not null, "a merge has filled the disk");
+        List<CompactionBacklog> backlogs = [];
         for (var file = 0; file < 50; file++)
         {
             backlogs.Add(disk.Backlog);
             await CommitOnceThereIsSpaceAsync(disk, static batch => batch.Put([1, 1], [1]));
         }
 
-        Assert.Equal([MergeBacklog.Usual, MergeBacklog.High, MergeBacklog.Full], backlogs.Distinct());
-        Assert.Equal(24, backlogs.Count(static backlog => backlog == MergeBacklog.High));
+        Assert.Equal([CompactionBacklog.Usual, CompactionBacklog.High, CompactionBacklog.Full], backlogs.Distinct());
+        Assert.Equal(24, backlogs.Count(static backlog => backlog == CompactionBacklog.High));
         small.Free();
-        await Eventually.IsTrueAsync(() => disk is { MergeFailure: null, Backlog: MergeBacklog.Usual }, "the merges have succeeded");
+        await Eventually.IsTrueAsync(
+            () => disk is { CompactionFailure: null, Backlog: CompactionBacklog.Usual }, "the merges have succeeded");
     }
 
     [Fact]

@@ -41,13 +41,13 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     public long Bytes { get; private set; }
 
     /// <inheritdoc/>
-    public long MergingBytes { get; set; }
+    public long CompactingBytes { get; set; }
 
     /// <inheritdoc/>
-    public MergeBacklog Backlog { get; set; }
+    public CompactionBacklog Backlog { get; set; }
 
     /// <inheritdoc/>
-    public IOException? MergeFailure { get; set; }
+    public IOException? CompactionFailure { get; set; }
 
     /// <summary>Merges write nothing.</summary>
     public bool MergesHang { get; set; }

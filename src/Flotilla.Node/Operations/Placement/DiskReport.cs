@@ -91,7 +91,7 @@ internal sealed class DiskReport(
 
         // A copy also lengthens the log and the reserve for merges, each by its size at most.
         var below = (capacity / 100 * SparePercent) - records;
-        var spare = Math.Max(below / 3, below - (2 * IRecordDisk.MergeBytes));
+        var spare = Math.Max(below / 3, below - (2 * IRecordDisk.CompactionBytes));
         var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);
         _hadSpaceAt = staying < capacity / 100 * CrowdedPercent ? NodeClock.Now : _hadSpaceAt;
         return reported with

@@ -42,7 +42,7 @@ internal static class CacheCapacity
 
         // Beside the files, a disk keeps room to merge them.
         var space = recordSpace - node.LogGrowthBytes;
-        var capacity = Math.Max(space / 2, space - IRecordDisk.MergeBytes);
+        var capacity = Math.Max(space / 2, space - IRecordDisk.CompactionBytes);
         var fileBytes = (capacity - node.Records.Stores.LiveBytes) / Checkpoints;
         node.Records.MaxCheckpointBytes = Math.Max(LeastBytes, fileBytes / node.Host.Loops.Count); // The loops may share a file.
         node.Records.CompactIfShortOfSpace();

@@ -42,7 +42,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     private volatile bool _refused;
     private volatile bool _isGone;
     private long _unwrittenBytes;
-    private long _mergingBytes;
+    private long _compactingBytes;
     private long _totalBytes;
 
     /// <summary>Whether the data directory is still where the node opened it.</summary>
@@ -61,7 +61,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     public Func<long> MeasureUnwritten { get; init; } = static () => 0;
 
     /// <summary>Returns the most bytes that the merges under way write.</summary>
-    public Func<long> MeasureMerging { get; init; } = static () => 0;
+    public Func<long> MeasureCompacting { get; init; } = static () => 0;
 
     /// <summary>The space that the records and their merges may share. It does not change with their garbage.</summary>
     public long RecordSpace { get; private set; }
@@ -74,7 +74,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     public long UsableSpace => Math.Max(0, FreeBytes - LowBytes);
 
     /// <summary>The disk is nearly low: its room is below both a tenth of the records' space and the size of a merge.</summary>
-    public bool IsShort => UsableSpace < Math.Min(RecordSpace / 10, IRecordDisk.MergeBytes);
+    public bool IsShort => UsableSpace < Math.Min(RecordSpace / 10, IRecordDisk.CompactionBytes);
 
     /// <summary>How large the records may be before the disk is low; 0 if the log can't grow.</summary>
     public long Capacity => _refused ? 0 : Math.Max(0, Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - LowBytes);
@@ -124,7 +124,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
     // A merge may take the room that is reserved for it.
     private long LowBytes =>
-        reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.MergeBytes) - _mergingBytes);
+        reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes) - _compactingBytes);
 
     // The last check did not know yet whether the log can grow.
     private bool IsNews => _noSpace is not null != _refused;
@@ -235,7 +235,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
     private void Measure()
     {
-        var merging = MeasureMerging();
+        var compacting = MeasureCompacting();
         Obstacles.Try("reading the free disk space", () =>
         {
             FreeBytes = freeBytes();
@@ -243,11 +243,11 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         });
         RecordBytes = MeasureRecords();
         _unwrittenBytes = MeasureUnwritten();
-        _mergingBytes = Math.Max(merging, MeasureMerging());
+        _compactingBytes = Math.Max(compacting, MeasureCompacting());
 
         // How much a merge has written so far is not known. Meanwhile the last figure stays, if it may still be right.
         var least = Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - reserve;
-        RecordSpace = Math.Clamp(RecordSpace, least, least + _mergingBytes);
+        RecordSpace = Math.Clamp(RecordSpace, least, least + _compactingBytes);
     }
 
     private bool IsGone()

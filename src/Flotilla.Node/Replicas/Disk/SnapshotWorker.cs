@@ -43,7 +43,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     private readonly WorkLane _imports;
     private readonly SnapshotTransfers _underWay; // Only for the thread of transfers.
     private readonly HashSet<ulong> _installed = []; // The ids of snapshots; only for the thread of imports.
-    private readonly MergeWait _merges = new();
+    private readonly CompactionWait _compactions = new();
     private volatile Tuple<string, Instant>? _failure;
 
     /// <param name="store">The snapshots' files.</param>
@@ -83,7 +83,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     public string? Warning => _failure is (var text, var at) && NodeClock.Now.MsSince(at) < WarningMs ? text : null;
 
     /// <summary>Why the work on a snapshot does not end, or null. Work that fails is noted at its replica. Any thread.</summary>
-    public Stall? Stall => _images.Hangs || _transfers.Hangs || _imports.Hangs ? Stall.Hangs("the work on a snapshot") : _merges.Stall;
+    public Stall? Stall => _images.Hangs || _transfers.Hangs || _imports.Hangs ? Stall.Hangs("the work on a snapshot") : _compactions.Stall;
 
     /// <summary>An image or a checkpoint is being written, or waits to be. Any thread.</summary>
     public bool IsWriting => _images.IsBusy;
@@ -320,7 +320,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         {
             await ThrottleAsync(_imports, import.Bytes - paid);
             paid = import.Bytes;
-            await _merges.WaitAsync(Records.Stores.Disk, Records.Space, _imports, NodeClock.Now);
+            await _compactions.WaitAsync(Records.Stores.Disk, Records.Space, _imports, NodeClock.Now);
             hosted.Progress.SnapshotImport.Continue();
             _imports.BeginStep(Math.Min(info.Bytes, MemoryBudget.OfProcess.CheckpointBytes));
             _imports.Stopping.ThrowIfCancellationRequested();

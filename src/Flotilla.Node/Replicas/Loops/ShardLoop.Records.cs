@@ -21,7 +21,7 @@ internal sealed partial class ShardLoop
         }
 
         _unwritten.DiskBytes = _services.Records.MaxCheckpointBytes;
-        _unwritten.Throttle(_services.Records.Writer.WaitedForMergesMs);
+        _unwritten.Throttle(_services.Records.Writer.WaitedForCompactionsMs);
         if (_unwritten.AreDue)
         {
             _replicas.FindAll(hosted => _unwritten.LagOf(hosted) != CheckpointLag.None).ForEach(_touch);

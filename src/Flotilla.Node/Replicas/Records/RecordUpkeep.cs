@@ -56,13 +56,13 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     /// <inheritdoc/>
     protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        if (stores.Disk.MergeFailure is { } failure)
+        if (stores.Disk.CompactionFailure is { } failure)
         {
-            Obstacles.Note(MergeWait.What, failure);
+            Obstacles.Note(CompactionWait.What, failure);
         }
         else
         {
-            Obstacles.End(MergeWait.What);
+            Obstacles.End(CompactionWait.What);
         }
 
         while (_dropped.TryPeek(out var dropped) && !writer.Views.HasAnyBefore(dropped.Changes) && disk.IsInPlace())
@@ -95,7 +95,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
     {
         var (changes, live) = (writer.Changes, stores.LiveBytes);
         _idleAt = changes == _seenChanges ? _idleAt : NodeClock.Now.PlusMs(IdleMs);
-        var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.MergeBytes;
+        var slack = NodeClock.Now >= _idleAt || disk.IsLow ? LeastGarbage : IRecordDisk.CompactionBytes;
         (_seenChanges, _mostLiveBytes) = (changes, Math.Max(_mostLiveBytes, live));
         return _isRequested
             || (changes != _compactedChanges && stores.Disk.Bytes > live + (live / 2) + slack)

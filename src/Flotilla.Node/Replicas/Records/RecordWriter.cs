@@ -30,7 +30,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     private readonly Lock _gate = new();
     private readonly WorkLane _lane = new("record-writer", failed);
     private readonly ArrayBufferWriter<byte> _buffer = new();
-    private readonly MergeWait _merges = new();
+    private readonly CompactionWait _compactions = new();
     private List<(HostedReplica, StateCheckpoint)>? _lastBatch; // The end of the queue, if checkpoints can still join it.
     private long _changes;
     private long _lagsUntilUs = long.MinValue;
@@ -46,14 +46,14 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     public OpenViews Views { get; } = new();
 
     /// <summary>Why no checkpoint ends, or null. Those that fail are noted at their replicas.</summary>
-    public Stall? Stall => _lane.Hangs ? Stall.Hangs("writing a checkpoint") : _merges.Stall;
+    public Stall? Stall => _lane.Hangs ? Stall.Hangs("writing a checkpoint") : _compactions.Stall;
 
     /// <summary>How long the next checkpoint or import has been waiting for merges; 0 if it does not.</summary>
-    public double WaitedForMergesMs => _merges.WaitedMs;
+    public double WaitedForCompactionsMs => _compactions.WaitedMs;
 
     /// <summary>A wait of several seconds for merges holds up a checkpoint, or did so just now.</summary>
     public bool LagsLong =>
-        (WaitedForMergesMs > CacheGauge.LongLagMs && Volatile.Read(ref _waitingCheckpoints) > 0)
+        (WaitedForCompactionsMs > CacheGauge.LongLagMs && Volatile.Read(ref _waitingCheckpoints) > 0)
         || NodeClock.Now.Microseconds < Volatile.Read(ref _lagsUntilUs);
 
     /// <summary>Writes checkpoints in one commit, and tells their replicas.</summary>
@@ -81,7 +81,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
         var queuedAt = NodeClock.Now;
         Add(async () =>
         {
-            await _merges.WaitAsync(stores.Disk, disk, _lane, queuedAt);
+            await _compactions.WaitAsync(stores.Disk, disk, _lane, queuedAt);
             _lane.BeginStep(bytes);
             try
             {
@@ -184,7 +184,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     private async Task WriteAsync(List<(HostedReplica Hosted, StateCheckpoint Checkpoint)> batch, Instant queuedAt)
     {
         var start = Machine.Current.GetTimestamp();
-        await _merges.WaitAsync(stores.Disk, disk, _lane, queuedAt);
+        await _compactions.WaitAsync(stores.Disk, disk, _lane, queuedAt);
         lock (_gate)
         {
             if (_lastBatch == batch)
@@ -193,7 +193,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
             }
         }
 
-        if (stores.Disk.Backlog != MergeBacklog.Usual)
+        if (stores.Disk.Backlog != CompactionBacklog.Usual)
         {
             Volatile.Write(ref _lagsUntilUs, NodeClock.Now.PlusMs(LagsOnForMs).Microseconds);
         }

@@ -54,9 +54,9 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     /// Deals out the room for changes ever more slowly while a checkpoint waits for merges. A large merge takes longer than a client
     /// waits, so writes that filled the room at once would then be refused.
     /// </summary>
-    public void Throttle(double waitedForMergesMs)
+    public void Throttle(double waitedForCompactionsMs)
     {
-        if (waitedForMergesMs == 0)
+        if (waitedForCompactionsMs == 0)
         {
             _bytesBeforeWait = _sum.Bytes;
             _withheldBytes = 0;
@@ -65,7 +65,7 @@ internal sealed class UnwrittenChanges(long memoryBytes)
 
         // A hyperbola: it withholds all room at first, and never quite none.
         var space = Math.Max(0, WritableBytes - _bytesBeforeWait);
-        _withheldBytes = space * space / (space + (FirstBytesPerMs * waitedForMergesMs));
+        _withheldBytes = space * space / (space + (FirstBytesPerMs * waitedForCompactionsMs));
     }
 
     /// <summary>What a replica should do in its next flush.</summary>

@@ -33,7 +33,7 @@ internal sealed class HostFaults(WholeRun run)
         ("full disk", node => DiskErrorAsync(node, (disk, on) => disk.CapacityBytes = on ? disk.UsedBytes : 100L << 30)),
         ("failed sync", node => DiskErrorAsync(node, (disk, on) => disk.Fail(DiskOperation.Sync, times: on ? 1 : 0))),
         ("failed reads", node => WhileAsync(on => node.Host.Records?.OnRead = on && node.Runs ? () => throw new IOException("EIO") : null)),
-        ("slow merges", node => WhileAsync(on => node.Host.Records?.Backlog = on ? MergeBacklog.Full : MergeBacklog.Usual)),
+        ("slow merges", node => WhileAsync(on => node.Host.Records?.Backlog = on ? CompactionBacklog.Full : CompactionBacklog.Usual)),
         ("overload", node => WhileAsync(on => node.Host.LoopLag = TimeSpan.FromMilliseconds(on ? 30 : 0.05))),
         ("clock jump", node => WhileAsync(on => node.Host.ClockOffset = RunSettings.ClockError * (on ? run.Random.Next(-1, 2) : 0))),
     ];

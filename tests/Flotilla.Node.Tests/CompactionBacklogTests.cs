@@ -6,7 +6,7 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Tests;
 
 /// <summary>Whole nodes whose clients write faster than the files of the records are merged (docs/internals/storage.md).</summary>
-public sealed class MergeBacklogTests
+public sealed class CompactionBacklogTests
 {
     private const string Lag = "the checkpoints of node n1 lag";
 
@@ -16,7 +16,7 @@ public sealed class MergeBacklogTests
     public async Task A_merge_that_outlasts_the_deadlines_slows_writes_down_and_refuses_none()
     {
         var node = await StartAsync(shards: 1, heapMiB: 512);
-        node.Host.Records!.Backlog = MergeBacklog.Full;
+        node.Host.Records!.Backlog = CompactionBacklog.Full;
         var merge = Claim.PassAsync(15);
         for (var key = 0; !merge.IsCompleted; key++)
         {
@@ -25,7 +25,7 @@ public sealed class MergeBacklogTests
         }
 
         Assert.True(node.Warns($"{Lag}, so writes wait for them. Write less"));
-        node.Host.Records.Backlog = MergeBacklog.Usual;
+        node.Host.Records.Backlog = CompactionBacklog.Usual;
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
@@ -33,7 +33,7 @@ public sealed class MergeBacklogTests
     {
         // A short log would ask for checkpoints too, to free its segments.
         var node = await StartAsync(shards: 8, heapMiB: 512, segmentKiB: 16 << 10);
-        node.Host.Records!.Backlog = MergeBacklog.Full;
+        node.Host.Records!.Backlog = CompactionBacklog.Full;
         for (var key = 0; key < 115; key++)
         {
             await node.Gateway.WriteAsync($"{{k}}{key}", Long);
@@ -47,7 +47,7 @@ public sealed class MergeBacklogTests
         }
 
         Assert.Equal(1, WaitingCheckpoints(node));
-        node.Host.Records.Backlog = MergeBacklog.Usual;
+        node.Host.Records.Backlog = CompactionBacklog.Usual;
     }
 
     [SimulatedTheory(Seeds = "1"), Slow]
@@ -57,7 +57,7 @@ public sealed class MergeBacklogTests
         var node = await StartAsync(shards: loops, heapMiB: 32, loops);
         var files = 0;
         node.Host.Disk.Observer = (operation, name) => files += AddsFile(operation, name) ? 1 : 0;
-        node.Host.Records!.Backlog = MergeBacklog.High;
+        node.Host.Records!.Backlog = CompactionBacklog.High;
         var written = await WriteUntilAsync(node, Claim.PassAsync(60));
         Assert.InRange(files, 10, 15);
 
@@ -93,19 +93,19 @@ public sealed class MergeBacklogTests
 
         node.Host.Records!.MergesHang = false;
         await Claim.WithinAsync(1.1, () => WaitingCheckpoints(node) == 0, "it is written once the merges go on");
-        node.Host.Records.Backlog = MergeBacklog.Usual;
+        node.Host.Records.Backlog = CompactionBacklog.Usual;
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
     public async Task A_node_warns_as_long_as_a_high_backlog_slows_writes_down()
     {
         var node = await StartAsync(shards: 1, heapMiB: 512);
-        node.Host.Records!.Backlog = MergeBacklog.High;
+        node.Host.Records!.Backlog = CompactionBacklog.High;
         var warning = WarnsAsync();
         await WriteUntilAsync(node, warning);
         await warning;
 
-        node.Host.Records.Backlog = MergeBacklog.Usual;
+        node.Host.Records.Backlog = CompactionBacklog.Usual;
         await Claim.WithinAsync(11.1, () => !node.Warns(Lag), "the warning ends");
 
         async Task WarnsAsync()
@@ -119,7 +119,7 @@ public sealed class MergeBacklogTests
     public async Task A_disk_that_is_nearly_low_gets_no_file_during_a_high_backlog()
     {
         var node = await StartAsync(shards: 1, heapMiB: 32);
-        node.Host.Records!.Backlog = MergeBacklog.High;
+        node.Host.Records!.Backlog = CompactionBacklog.High;
         await node.Gateway.WriteKeysAsync(10, Long);
         var replica = node.Replicas.Single();
         Assert.True(replica.Saves.WritesCheckpoint);
@@ -152,7 +152,7 @@ public sealed class MergeBacklogTests
     private static async Task<Task<string>> QueueBackupBetweenCheckpointsAsync(WholeNode node, HttpClient http)
     {
         await node.Gateway.WriteKeysAsync(10, "v", "~early");
-        node.Host.Records!.Backlog = MergeBacklog.High;
+        node.Host.Records!.Backlog = CompactionBacklog.High;
         await BeginCheckpointAsync(shard: 1);
         var backup = http.GetStringAsync("/backup?shard=2");
         await Claim.PassAsync(0.1);

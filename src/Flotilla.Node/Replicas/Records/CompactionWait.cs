@@ -10,7 +10,7 @@ namespace Flotilla.Node.Replicas.Records;
 /// The backlog may stay high for a minute, since a compaction of all files keeps the new ones from being merged. Clients do not wait so
 /// long. So a commit goes ahead after a few seconds if some merge advances, until the backlog is full or the disk is nearly low.
 /// </remarks>
-internal sealed class MergeWait
+internal sealed class CompactionWait
 {
     /// <summary>The merges, to begin a sentence with.</summary>
     public const string What = "the compaction of the records";
@@ -37,7 +37,7 @@ internal sealed class MergeWait
     /// <param name="queuedAt">Since when the commit waits, also behind others.</param>
     public async Task WaitAsync(IRecordDisk disk, DiskMonitor space, WorkLane lane, Instant queuedAt)
     {
-        if (disk.Backlog == MergeBacklog.Usual)
+        if (disk.Backlog == CompactionBacklog.Usual)
         {
             return;
         }
@@ -47,7 +47,7 @@ internal sealed class MergeWait
         var advancedAt = beganAt;
         var bytes = 0L;
         _ = TryMeasure(disk, ref bytes); // Merges advance if this changes.
-        while (disk.Backlog != MergeBacklog.Usual)
+        while (disk.Backlog != CompactionBacklog.Usual)
         {
             await lane.PauseAsync(Pause);
             WaitedMs = NodeClock.Now.MsSince(beganAt);
@@ -58,11 +58,11 @@ internal sealed class MergeWait
 
             checkedAt = NodeClock.Now;
             var before = bytes;
-            var failure = disk.MergeFailure ?? TryMeasure(disk, ref bytes);
+            var failure = disk.CompactionFailure ?? TryMeasure(disk, ref bytes);
             if (bytes != before)
             {
                 advancedAt = checkedAt;
-                if (checkedAt.MsSince(queuedAt) >= GoesAheadAfterMs && disk.Backlog == MergeBacklog.High && !space.IsShort)
+                if (checkedAt.MsSince(queuedAt) >= GoesAheadAfterMs && disk.Backlog == CompactionBacklog.High && !space.IsShort)
                 {
                     break;
                 }

@@ -16,7 +16,7 @@ public sealed class LabLink
     public const string HealWord = "heal";
 
     private volatile string[] _addressAndKey = [];
-    private volatile bool _isCutOff;
+    private volatile bool _isPartitioned;
 
     /// <summary>The lab's address, <c>HOST:PORT</c>; null if there is none.</summary>
     public string? Address => _addressAndKey.FirstOrDefault();
@@ -25,7 +25,7 @@ public sealed class LabLink
     public string? Key => _addressAndKey.ElementAtOrDefault(1);
 
     /// <summary>The process must not be connected to any other.</summary>
-    public bool IsCutOff => _isCutOff;
+    public bool IsPartitioned => _isPartitioned;
 
     /// <summary>Handles one line; ignores unknown ones.</summary>
     public void Take(string line)
@@ -37,7 +37,7 @@ public sealed class LabLink
         }
         else if (line is CutWord or HealWord)
         {
-            _isCutOff = line == CutWord;
+            _isPartitioned = line == CutWord;
         }
     }
 }

@@ -77,7 +77,7 @@ public sealed partial class NodeShell : IAsyncDisposable
             new TransportOptions
             {
                 Loops = loops,
-                IsCutOff = () => options.Lab.IsCutOff,
+                IsPartitioned = () => options.Lab.IsPartitioned,
                 Contacts = PeerContact.Of(options),
                 Credentials = options.Credentials,
                 MaxQueueBytes = MemoryBudget.OfProcess.PeerQueueBytes,

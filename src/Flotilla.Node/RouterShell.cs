@@ -65,7 +65,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _transport = new PeerTransport(
             new TransportOptions
             {
-                IsCutOff = () => options.Lab.IsCutOff,
+                IsPartitioned = () => options.Lab.IsPartitioned,
                 Credentials = options.Credentials,
             }, _log);
         Problems.Register(_transport.Guard.Problems);

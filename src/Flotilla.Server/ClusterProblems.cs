@@ -26,7 +26,7 @@ internal static class ClusterProblems
         // An outage that a process knows of itself, such as an expired certificate, is the cause of those that follow.
         var all = own[true]
             .Concat(Nodes(status))
-            .Concat(Cuts(status, unheard))
+            .Concat(Partitions(status, unheard))
             .Concat(Shards(status, replicas.Where(static replica => replica.Epoch is { Phase: "sealing", Missing.Count: > 0 })))
             .Concat(Disks(status, own[false]))
             .Concat(Copies(status))
@@ -94,7 +94,7 @@ internal static class ClusterProblems
             : null;
 
     /// <summary>Pairs that are cut off from each other while the asked process hears both.</summary>
-    private static IEnumerable<StatusProblem> Cuts(StatusDocument status, IEnumerable<(string Node, string Silent)> unheard)
+    private static IEnumerable<StatusProblem> Partitions(StatusDocument status, IEnumerable<(string Node, string Silent)> unheard)
     {
         var silent = Silent(status);
         return unheard.Where(pair => !silent.Contains(pair.Node) && !silent.Contains(pair.Silent))

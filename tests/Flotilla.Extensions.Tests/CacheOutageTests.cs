@@ -46,7 +46,7 @@ public sealed class CacheOutageTests : IDisposable
         var failSafe = Cache.CreateEntryOptions(static entry => entry.SetFailSafe(true));
         await Cache.SetAsync("a", "last", failSafe, ["tag"]);
         _memory.Set("the application's", 1);
-        await CutAsync(_balancer.Stop);
+        await PartitionAsync(_balancer.Stop);
         Assert.Equal("made", await Cache.GetOrSetAsync("b", "made", tags: ["another tag"]));
 
         var hasFailed = false;
@@ -72,7 +72,7 @@ public sealed class CacheOutageTests : IDisposable
     public async Task A_write_counts_at_once_in_its_process_and_for_all_after_the_outage(string write, string? value)
     {
         await Cache.SetAsync("a", "old", tags: ["tag"]);
-        await CutAsync(_balancer.Close);
+        await PartitionAsync(_balancer.Close);
         await (write switch
         {
             "set" => Cache.SetAsync("a", "new").AsTask(),
@@ -90,7 +90,7 @@ public sealed class CacheOutageTests : IDisposable
     {
         var keys = Enumerable.Range(0, 50).Select(static number => $"{number}").ToList();
         await Task.WhenAll(keys.Append("a").Select(key => Other.SetAsync(key, "good").AsTask()));
-        await CutAsync(_balancer.Close);
+        await PartitionAsync(_balancer.Close);
         foreach (var key in keys)
         {
             await _cutOff.GetRequiredService<HybridCache>().GetOrCreateAsync(key, static _ => ValueTask.FromResult("made"));
@@ -109,7 +109,7 @@ public sealed class CacheOutageTests : IDisposable
     public async Task The_result_of_a_factory_of_FusionCache_replaces_an_older_entry_and_deletes_none(bool isOvertaken, string value)
     {
         await Other.SetAsync("a", "older");
-        await CutAsync(_balancer.Close);
+        await PartitionAsync(_balancer.Close);
         await Cache.GetOrSetAsync("a", "made");
         await (isOvertaken ? Other.SetAsync("a", "newer") : default);
         await EndsWithAsync("a", value);
@@ -118,7 +118,7 @@ public sealed class CacheOutageTests : IDisposable
     [Fact]
     public async Task A_late_write_does_not_replace_a_newer_one()
     {
-        await CutAsync(_balancer.Close);
+        await PartitionAsync(_balancer.Close);
         await Cache.SetAsync("a", "older");
         await Other.SetAsync("a", "newer");
         await EndsWithAsync("a", null);
@@ -127,7 +127,7 @@ public sealed class CacheOutageTests : IDisposable
     [Fact]
     public async Task A_late_write_does_not_bring_a_removed_entry_back()
     {
-        await CutAsync(_balancer.Close);
+        await PartitionAsync(_balancer.Close);
         await Cache.SetAsync("a", "older", static entry => entry.SkipMemoryCacheWrite = true);
         await Other.RemoveAsync("a");
         _balancer.Open();
@@ -152,7 +152,7 @@ public sealed class CacheOutageTests : IDisposable
     public async Task Without_room_for_a_key_or_a_tag_all_entries_go(bool isByTag)
     {
         await Other.SetAsync("a", "old");
-        await CutAsync(_balancer.Close);
+        await PartitionAsync(_balancer.Close);
         for (var name = 0; name < (isByTag ? 11 : 6); name++)
         {
             await (isByTag ? Cache.RemoveByTagAsync($"{name}").AsTask() : Cache.RemoveAsync($"{name}").AsTask());
@@ -208,7 +208,7 @@ public sealed class CacheOutageTests : IDisposable
 
     private static void Lasting(IFusionCacheBuilder fusion) => fusion.WithDefaultEntryOptions(static entry => entry.SetDurationMin(60));
 
-    private async Task CutAsync(Action cut)
+    private async Task PartitionAsync(Action cut)
     {
         var cache = Cache;
         cut();

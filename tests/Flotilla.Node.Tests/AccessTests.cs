@@ -93,7 +93,7 @@ public sealed class AccessTests
             await Claim.PassAsync(2 * cluster.World.Random.NextDouble()); // The shard may become quiet.
             if (cutFromLeader >= 0)
             {
-                cluster.World.Network.Cut(cluster[cluster.LeaderOf(new ShardId(1))].Host, cluster[cutFromLeader].Host);
+                cluster.World.Network.Partition(cluster[cluster.LeaderOf(new ShardId(1))].Host, cluster[cutFromLeader].Host);
             }
 
             Assert.Equal(ChangeCode.Done, (await new UserChanges(at).RevokeAsync("shop", exceptNewest: false, Timeout)).Answer.Code);

@@ -57,7 +57,7 @@ public sealed class BackupSnapshotTests
         var (process, router) = await cluster.StartRouterAsync();
         using var http = SimulatedCluster.HttpTo(router.Http);
         await cluster.RestoreAsync(await http.CreateSnapshotAsync());
-        cluster.World.Network.Cut(process.Host, cluster[0].Host);
+        cluster.World.Network.Partition(process.Host, cluster[0].Host);
         for (var round = 0; round < 4; round++)
         {
             var creating = http.CreateSnapshotAsync();

@@ -15,7 +15,7 @@ public sealed class ChangeOutcomeTests
         await cluster[0].Changes.SnapshotAsync(ShardChoice.All, TimeSpan.FromSeconds(1));
         var leader = cluster.LeaderOf(new ShardId(1));
         using var http = cluster.HttpTo(leader);
-        cluster.CutOff(leader);
+        cluster.Isolate(leader);
         Assert.Equal(HttpStatusCode.GatewayTimeout, await SendAsync());
 
         // No leader takes the second request.
@@ -38,7 +38,7 @@ public sealed class ChangeOutcomeTests
         await Claim.WithinAsync(1, () => cluster.Running.All(node => cluster[node].Access.State.IsKnown), "all know the users");
         var leader = cluster.LeaderOf(new ShardId(1));
         var behind = (leader + 1) % 3;
-        cluster.CutOff(behind);
+        cluster.Isolate(behind);
         var users = new UserChanges(cluster[leader].Access);
         Assert.Equal(ChangeCode.Done, (await users.SetAsync("ann", [], timeout)).Answer.Code);
         Assert.NotEqual(ChangeCode.Done, (await new UserChanges(cluster[behind].Access).RemoveAsync("ann", timeout)).Answer.Code);

@@ -154,7 +154,7 @@ public sealed class ContendedTransactionTests
 
         var codes = Task.WhenAll(SetAsync(node, keys, "first", timeoutMs: 30_000), SetAsync(node, keys, "waited", timeoutMs: 30_000));
         await Claim.WithinAsync(2, async () => await anchor.Gateway.ReadAsync(keys[0]) == "waited", "the second is decided");
-        cluster.CutOff(cluster.LeaderOf(new ShardId(2)));
+        cluster.Isolate(cluster.LeaderOf(new ShardId(2)));
         cluster.World.Network.Reset(node.Host, anchor.Host);
         for (var second = 0; second < 5; second++)
         {

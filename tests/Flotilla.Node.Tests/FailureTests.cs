@@ -50,7 +50,7 @@ public sealed class FailureTests
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await cluster[0].Gateway.WriteAsync("k", "v");
         await Claim.PassAsync(0.1);
-        cluster.CutOff(2);
+        cluster.Isolate(2);
         Assert.Equal(HttpStatusCode.OK, (await cluster[2].HttpGetAsync("/kv/k?consistency=stale")).Status);
         Assert.Equal(HttpStatusCode.ServiceUnavailable, (await cluster[2].HttpGetAsync("/kv/k")).Status);
     }

@@ -25,7 +25,7 @@ public sealed class LeaseTests
             Assert.InRange((cluster.World.Now - began).TotalMilliseconds, 0, 1);
         }
 
-        cluster.CutOff(leader);
+        cluster.Isolate(leader);
         Assert.Equal("old", await gateway.ReadAsync("k"));
         await Claim.PassAsync(0.041);
         var late = gateway.ReadAsync("k");

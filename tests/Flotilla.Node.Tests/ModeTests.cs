@@ -45,7 +45,7 @@ public sealed class ModeTests
     [InlineData(ShardMode.Sync, false), InlineData(ShardMode.Sync, true)]
     [InlineData(ShardMode.Chain, false), InlineData(ShardMode.Chain, true)]
     public async Task A_replica_that_is_away_has_writes_refused_at_once_by_its_name_until_it_is_out_of_the_set_and_it_comes_back(
-        ShardMode mode, bool isCutOff)
+        ShardMode mode, bool isPartitioned)
     {
         // n4 has no replica, so in a chain it reads at the tail, which is n3.
         var cluster = await StartAsync(ShardMode.Raft, nodes: 4);
@@ -60,9 +60,9 @@ public sealed class ModeTests
             Assert.Equal($"{node}", await outsider.ReadAsync("k"));
         }
 
-        if (isCutOff)
+        if (isPartitioned)
         {
-            cluster.CutOff(2);
+            cluster.Isolate(2);
         }
         else
         {
@@ -79,7 +79,7 @@ public sealed class ModeTests
         await InSyncAsync(HealAfter, 2);
         await outsider.WriteAsync("k", "without it");
         cluster.World.Network.HealAll();
-        await (isCutOff ? Task.CompletedTask : cluster[2].StartAsync());
+        await (isPartitioned ? Task.CompletedTask : cluster[2].StartAsync());
         await InSyncAsync(1, 3);
         Assert.Equal("without it", await cluster[2].Gateway.ReadAsync("k", Steps.OwnReplica));
         await cluster[2].Gateway.WriteAsync("k", "with it");
@@ -97,12 +97,12 @@ public sealed class ModeTests
     public async Task Whichever_node_is_stopped_or_cut_off_the_others_write_on_and_it_never_reads_an_old_value(ShardMode mode)
     {
         var cluster = await StartAsync(mode);
-        foreach (var (node, isCutOff) in cluster.Running.SelectMany(static node => new[] { (node, false), (node, true) }))
+        foreach (var (node, isPartitioned) in cluster.Running.SelectMany(static node => new[] { (node, false), (node, true) }))
         {
-            var (away, other, value) = (cluster[node], cluster[(node + 1) % 3], $"{node} {isCutOff}");
+            var (away, other, value) = (cluster[node], cluster[(node + 1) % 3], $"{node} {isPartitioned}");
             await away.Gateway.WriteAsync("k", "old");
-            away.Process.IsFrozen = !isCutOff;
-            cluster.CutOff(node);
+            away.Process.IsFrozen = !isPartitioned;
+            cluster.Isolate(node);
             await Claim.PassAsync(mode is ShardMode.Sync or ShardMode.Chain ? HealAfter + 1 : 0);
             await other.Gateway.WriteAsync("k", value).TakesAtMost(1);
             away.Process.IsFrozen = false;

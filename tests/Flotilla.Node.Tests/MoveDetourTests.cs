@@ -23,7 +23,7 @@ public sealed class MoveDetourTests
         }
 
         var lines = cluster.Log.Lines.Count;
-        cluster.World.Network.Cut(cluster[source].Host, cluster[target].Host);
+        cluster.World.Network.Partition(cluster[source].Host, cluster[target].Host);
         await Claim.WithinAsync(2, () => !Hears(source, target) && !Hears(target, source), "the two leaders hear nothing of each other");
 
         await third.RemoveShardAsync(2);

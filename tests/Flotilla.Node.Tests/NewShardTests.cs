@@ -13,7 +13,7 @@ public sealed class NewShardTests
     {
         var cluster = await SimulatedCluster.StartAsync(nodes: 3, shards: 1);
         var (leader, away, _) = cluster.Roles();
-        cluster.CutOff(Array.IndexOf(cluster.Nodes(), away));
+        cluster.Isolate(Array.IndexOf(cluster.Nodes(), away));
         await Claim.PassAsync(3);
         await leader.AddShardAsync(2);
         var switching = away.Changes.SetModeAsync(ShardMode.Quorum, shards: null, force: false, TimeSpan.FromSeconds(20));
@@ -27,7 +27,7 @@ public sealed class NewShardTests
     public async Task A_node_that_was_just_cut_off_adds_no_shard()
     {
         var cluster = await SimulatedCluster.StartAsync(nodes: 3, shards: 1);
-        cluster.CutOff(0);
+        cluster.Isolate(0);
         var answer = await cluster[0].Changes.AddShardAsync(new ShardId(2), address: null);
         Assert.Equal(ChangeCode.NotReady, answer.Code);
         Assert.Contains("no majority", answer.Detail, StringComparison.Ordinal);

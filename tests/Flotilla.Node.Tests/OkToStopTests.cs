@@ -62,7 +62,7 @@ public sealed class OkToStopTests
     public async Task The_leader_may_not_stop_if_its_followers_do_not_reach_each_other()
     {
         var nodes = await StartAsync();
-        nodes.Cluster.World.Network.Cut(nodes.Healthy.Host, nodes.Lagging.Host);
+        nodes.Cluster.World.Network.Partition(nodes.Healthy.Host, nodes.Lagging.Host);
         await Claim.PassAsync(2);
         var risk = Assert.Single((await RequestAsync(nodes.Leader, nodes.Leader)).Shards);
         Assert.EndsWith("do not all reach each other", risk.Reason, StringComparison.Ordinal);

@@ -70,13 +70,13 @@ public sealed class PauseTests
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         var leader = cluster.LeaderOf(Shard);
-        cluster.CutOff((leader + 1) % 3);
+        cluster.Isolate((leader + 1) % 3);
         await Claim.PassAsync(1);
 
         await PauseAsync(cluster[leader], ms: 400);
         Assert.Equal(0, cluster.Log.Count(SteppedDown));
 
-        cluster.CutOff((leader + 2) % 3);
+        cluster.Isolate((leader + 2) % 3);
         await Claim.PassAsync(1);
         Assert.True(cluster.Log.Has(SteppedDown, "because no majority answers it"));
     }

@@ -99,7 +99,7 @@ public sealed class PublishTests
         await cutOff.CallAsync("SUBSCRIBE", "news");
         await near.CallAsync("SUBSCRIBE", "news");
 
-        cluster.World.Network.Cut(cluster[0].Host, cluster[1].Host);
+        cluster.World.Network.Partition(cluster[0].Host, cluster[1].Host);
         await Claim.WithinAsync(3.1, () => cluster.Log.Has(2101, "n1"), "the stream has ended");
         await publisher.CallAsync("PUBLISH", "news", "1");
         cluster.World.Network.HealAll();

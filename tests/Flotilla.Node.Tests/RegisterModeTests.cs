@@ -102,8 +102,8 @@ public sealed class RegisterModeTests
         var cluster = await StartAsync(ShardMode.Async);
         await cluster[0].Gateway.WriteAsync("deleted", "v");
         await AllReadAsync(cluster, 0.02, "deleted", "v");
-        cluster.CutOff(0);
-        cluster.CutOff(1);
+        cluster.Isolate(0);
+        cluster.Isolate(1);
         await Claim.PassAsync(3); // By now no node leads, and the streams are closed.
         for (var node = 0; node < 3; node++)
         {
@@ -122,7 +122,7 @@ public sealed class RegisterModeTests
         // A switch waits for a replica that is cut off, names it, and leaves the shard open. A forced switch continues without it.
         await Claim.WithinAsync(2, cluster.HasLeaders, "the shard has a leader again");
         var (leader, lost, _) = cluster.Roles();
-        cluster.CutOff(Array.IndexOf(cluster.Nodes(), lost));
+        cluster.Isolate(Array.IndexOf(cluster.Nodes(), lost));
         var held = await leader.Changes.SetModeAsync(ShardMode.Raft, shards: null, force: false, TimeSpan.FromSeconds(10));
         Assert.Equal(ChangeCode.UnderWay, held.Code);
         Assert.Contains($"waiting for {lost.Options.NodeId}", held.Shards[0].Detail, StringComparison.Ordinal);

@@ -287,7 +287,7 @@ public sealed class SecondBootstrapTests
     private static Task StartAsync(WholeNode[] nodes) => Task.WhenAll(nodes.Select(static node => node.StartAsync()));
 
     private static void Partition(SimulatedCluster cluster, WholeNode[] wiped, WholeNode[] survivors) =>
-        Array.ForEach(wiped, one => Array.ForEach(survivors, other => cluster.World.Network.Cut(one.Host, other.Host)));
+        Array.ForEach(wiped, one => Array.ForEach(survivors, other => cluster.World.Network.Partition(one.Host, other.Host)));
 
     private static async Task AllHaveKeysAsync(WholeNode[] nodes, string value)
     {

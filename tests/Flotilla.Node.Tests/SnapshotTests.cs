@@ -45,8 +45,8 @@ public sealed class SnapshotTests
         var cluster = await SmallSnapshotsAsync(shards: 1);
         var (leader, away, other) = cluster.Roles();
         await WriteSteadilyAsync(leader, 20, static key => $"cached{key}", Value);
-        cluster.World.Network.Cut(away.Host, leader.Host);
-        cluster.World.Network.Cut(away.Host, other.Host);
+        cluster.World.Network.Partition(away.Host, leader.Host);
+        cluster.World.Network.Partition(away.Host, other.Host);
         await WriteSteadilyAsync(leader, 400, static key => $"k{key % 50}", Value);
         Assert.NotEqual(0, away.Process.Slabs.Taken);
 

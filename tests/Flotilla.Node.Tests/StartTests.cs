@@ -34,7 +34,7 @@ public sealed class StartTests
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         var node = cluster[cluster.Add(contact: 0)];
-        cluster.CutOff(1);
+        cluster.Isolate(1);
         var start = node.StartAsync();
         await Claim.PassAsync(0.1);
         node.Host.Disk.CapacityBytes = node.Host.Disk.UsedBytes;

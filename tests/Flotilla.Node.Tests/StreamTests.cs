@@ -41,7 +41,7 @@ public sealed class StreamTests
     public async Task A_stream_continues_after_its_connection_was_lost()
     {
         await StopHalfwayAsync();
-        _cluster.World.Network.Cut(_leader.Host, _away.Host);
+        _cluster.World.Network.Partition(_leader.Host, _away.Host);
         _cluster.World.Network.Reset(_leader.Host, _away.Host);
         Continue();
         await Claim.PassAsync(3);
@@ -86,7 +86,7 @@ public sealed class StreamTests
     public async Task In_a_long_silence_the_leader_frees_its_log_and_the_follower_its_disk()
     {
         await StopHalfwayAsync();
-        _cluster.World.Network.Cut(_leader.Host, _away.Host);
+        _cluster.World.Network.Partition(_leader.Host, _away.Host);
         Continue();
         var first = _leader.Replica().LastLogIndex;
         await Claim.WithinAsync(35, () => _away.Host.Records!.Bytes < Value.Length, "the half is deleted");

@@ -14,7 +14,7 @@ public sealed class SurplusShardTests
         await cluster[0].StoreKeysAsync(50);
 
         // Neither side can know which shard the other creates.
-        await AddAndCutOffAsync(cluster, 0);
+        await AddAndIsolateAsync(cluster, 0);
         Assert.Equal(ChangeCode.Done, (await cluster[1].Changes.AddShardAsync(new ShardId(2), cluster[1].Http)).Code);
         cluster.World.Network.HealAll();
         await Claim.WithinAsync(0.1, () => cluster.Log.Has(2400, "number 2:"), "both are reported");
@@ -29,7 +29,7 @@ public sealed class SurplusShardTests
     public async Task A_node_that_has_missed_the_whole_life_of_a_shard_does_not_bring_its_number_back()
     {
         var cluster = await SimulatedCluster.StartAsync(4, shards: 1);
-        await AddAndCutOffAsync(cluster, 3);
+        await AddAndIsolateAsync(cluster, 3);
         await Claim.PassAsync(3); // Now it counts as down, and gets no replica.
         Assert.Equal(ChangeCode.Done, (await cluster[0].Changes.AddShardAsync(new ShardId(2), cluster[0].Http)).Code);
         await Claim.WithinAsync(SlotShares.Growing, () => cluster[0].StatusOf(2).SlotCount() > 0, "it gets slots");
@@ -42,12 +42,12 @@ public sealed class SurplusShardTests
     }
 
     /// <summary>A node is cut off after it has asked the others, and before it creates shard 2.</summary>
-    private static async Task AddAndCutOffAsync(SimulatedCluster cluster, int node)
+    private static async Task AddAndIsolateAsync(SimulatedCluster cluster, int node)
     {
         await Claim.PassAsync(1);
         var adding = cluster[node].Changes.AddShardAsync(new ShardId(2), cluster[node].Http);
         await Claim.PassAsync(0.004);
-        cluster.CutOff(node);
+        cluster.Isolate(node);
         Assert.Equal(ChangeCode.Done, (await adding).Code);
     }
 }

@@ -48,7 +48,7 @@ public sealed class ReplicaReadTests
         fleet.Run(200);
         foreach (var node in fleet.Nodes)
         {
-            node.Cut = true;
+            node.IsPartitioned = true;
         }
 
         fleet.Run(2000);
@@ -79,7 +79,7 @@ public sealed class ReplicaReadTests
         var get = fleet.Get(leader, "a", deadlineMs: 30);
         fleet.Run(31);
         Assert.Equal(ResultCode.NoQuorum, fleet.Code(get));
-        leader.Cut = false;
+        leader.IsPartitioned = false;
         fleet.Run(2000);
     }
 

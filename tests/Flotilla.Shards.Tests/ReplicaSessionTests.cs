@@ -62,18 +62,18 @@ public sealed class ReplicaSessionTests
         var old = fleet.Leader;
         var session = Open(fleet, old);
         var increment = Command.Increment(B("n"), 1).In(session, 1);
-        old.Cut = !firstArrives;
+        old.IsPartitioned = !firstArrives;
         var first = fleet.Execute(old, increment, deadlineMs: 400);
         if (firstArrives)
         {
             fleet.Run(1.05);
-            old.Cut = true;
+            old.IsPartitioned = true;
         }
 
         fleet.Until(() => fleet.Nodes.Any(n => n != old && n.Replica is { Raft.AcceptsProposals: true }));
         var heir = fleet.Nodes.Single(n => n != old && n.Replica is { Raft.AcceptsProposals: true });
         Assert.Equal("1", Text(fleet.Result(fleet.Execute(heir, Command.Increment(B("n"), 1).In(session, 1, isRetry: true))).Value));
-        old.Cut = false;
+        old.IsPartitioned = false;
         fleet.Run(1000);
         // The old leader's entry was committed by the new leader, or replaced.
         Assert.Equal(firstArrives ? ResultCode.Indeterminate : ResultCode.NotLeader, fleet.Code(first));

@@ -21,7 +21,7 @@ public sealed class ReplicaStepDownTests
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(successor, Command.Put(B("a"), B("kept")))).Code);
         Assert.All(lost, id => Assert.Null(fleet.Code(id)));
 
-        old.Cut = false;
+        old.IsPartitioned = false;
         Assert.All(lost, id => Assert.Equal(ResultCode.NotLeader, fleet.Result(id).Code));
         Assert.Equal("kept", Text(fleet.Result(fleet.Get(successor, "a")).Value));
         Assert.Equal(ResultCode.NotFound, fleet.Result(fleet.Get(successor, "b")).Code);
@@ -37,7 +37,7 @@ public sealed class ReplicaStepDownTests
         Fleet.Isolate(old);
         var lost = Enumerable.Range(0, 10).Select(i => fleet.Execute(old, Command.Put(B($"k{i}"), B("lost")))).ToArray();
         Successor(fleet, old);
-        old.Cut = false;
+        old.IsPartitioned = false;
         Assert.All(lost, id => Assert.Equal(ResultCode.NotLeader, fleet.Result(id).Code));
     }
 
@@ -58,7 +58,7 @@ public sealed class ReplicaStepDownTests
         fleet.Until(() => old.Replica!.Raft.Role == Role.Follower || old.Replica.Raft.Role == Role.PreCandidate);
         Assert.Null(fleet.Code(id));
 
-        old.Cut = false;
+        old.IsPartitioned = false;
         Assert.Equal("41", Text(fleet.Result(id).Value));
     }
 
@@ -74,7 +74,7 @@ public sealed class ReplicaStepDownTests
         fleet.Until(() => fleet.Code(id) is not null);
         Assert.Equal(ResultCode.Indeterminate, fleet.Code(id));
         var successor = Successor(fleet, old);
-        old.Cut = false;
+        old.IsPartitioned = false;
         Assert.Equal("1", Text(fleet.Result(fleet.Get(successor, "n")).Value));
         fleet.Run(500);
         Assert.Equal(0, old.Replica!.Admission.Count);
@@ -96,7 +96,7 @@ public sealed class ReplicaStepDownTests
             {
                 requested.Add(fleet.Execute(node, Command.Increment(B("n"), 1), 700));
                 requested.Add(fleet.Get(node, "n", deadlineMs: 700));
-                node.Cut = round % 3 == 0;
+                node.IsPartitioned = round % 3 == 0;
             }
 
             fleet.Run(round % 3 == 0 ? 700 : 350);
@@ -128,9 +128,9 @@ public sealed class ReplicaStepDownTests
         // The write waits until the no-op is on the disk.
         fleet.Until(() => a.Replica!.Raft.Log.LastIndex == b.Replica!.Raft.Log.LastIndex);
 
-        a.Cut = false;
+        a.IsPartitioned = false;
         Assert.All(older, id => Assert.Equal(ResultCode.Ok, fleet.Result(id).Code));
-        b.Cut = false;
+        b.IsPartitioned = false;
         Assert.Equal(ResultCode.NotLeader, fleet.Result(newer).Code);
         Assert.Equal("a", Text(fleet.Result(fleet.Get(fleet.Leader, "x")).Value));
     }

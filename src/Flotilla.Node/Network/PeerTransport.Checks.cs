@@ -24,7 +24,7 @@ internal sealed partial class PeerTransport
             }
 
             waits |= session.HasForwards;
-            if (_options.IsCutOff() || session.IsRevoked || Guard.IsOtherBootstrap(session.Remote))
+            if (_options.IsPartitioned() || session.IsRevoked || Guard.IsOtherBootstrap(session.Remote))
             {
                 session.Close();
             }

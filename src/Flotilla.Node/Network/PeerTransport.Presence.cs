@@ -65,7 +65,7 @@ internal sealed partial class PeerTransport
         }
     }
 
-    private Task<Presence> KnockAsync(string address) => _options.IsCutOff()
+    private Task<Presence> KnockAsync(string address) => _options.IsPartitioned()
         ? Task.FromResult(Presence.Absent)
         : TcpProbe.CallAsync(address, _options.CallTimeout);
 

@@ -292,7 +292,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     /// <exception cref="HandshakeException">The lab has cut this process off.</exception>
     private void ThrowIfCutOff()
     {
-        if (_options.IsCutOff())
+        if (_options.IsPartitioned())
         {
             throw new HandshakeException("this process is cut off from all others, for a trial");
         }

@@ -76,5 +76,5 @@ internal sealed record TransportOptions
     public Credentials? Credentials { get; init; }
 
     /// <summary>Whether this process must have no streams, for trials in the lab. Default never.</summary>
-    public Func<bool> IsCutOff { get; init; } = static () => false;
+    public Func<bool> IsPartitioned { get; init; } = static () => false;
 }

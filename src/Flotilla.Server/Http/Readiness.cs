@@ -24,7 +24,7 @@ internal static class Readiness
     private static int SlotsOf(ClusterStatus status) =>
         status.Shards.Sum(static shard => shard.Ranges.Sum(static range => range.Last - range.First + 1));
 
-    private static bool IsCutOff(ClusterStatus status, ReplicaStatus[] members)
+    private static bool IsPartitioned(ClusterStatus status, ReplicaStatus[] members)
     {
         var others = status.Nodes.Where(node => node.Node != status.Node).ToArray();
         var leaders = members.Length > 0
@@ -154,7 +154,7 @@ internal static class Readiness
             }
         }
 
-        if (wasReady && IsCutOff(status, members))
+        if (wasReady && IsPartitioned(status, members))
         {
             Say(false, "cluster", "no majority of the nodes answers, and no shard has a leader");
         }

@@ -173,7 +173,7 @@ public sealed class RemovedReplicaTests
         var cluster = await StartAsync("...", shards: 1);
         await cluster[0].SwitchAsync(ShardMode.Async);
         var (leader, skipped, _) = cluster.Roles();
-        cluster.CutOff(Array.IndexOf(cluster.Nodes(), skipped));
+        cluster.Isolate(Array.IndexOf(cluster.Nodes(), skipped));
         await skipped.Gateway.WriteAsync("k", "only here");
         await Claim.PassAsync(3);
         await leader.SwitchAsync(ShardMode.Raft, seconds: 5, force: true);

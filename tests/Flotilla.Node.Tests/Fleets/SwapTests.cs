@@ -100,20 +100,20 @@ public sealed class SwapTests
         var (leader, old, survivor) = cluster.Roles();
         var successor = await cluster.JoinInAsync('.');
         await Claim.PassAsync(1);
-        cluster.World.Stepped += CutInJointConfiguration;
+        cluster.World.Stepped += PartitionInJointConfiguration;
         await leader.DrainAsync(old, seconds: 3).EndsAsync(ChangeCode.NotLeader);
         await Task.WhenAll(leader.KillAsync(), old.KillAsync());
         await Claim.ThroughoutAsync(3, () => cluster.LeaderOf(Shard) < 0, "two of the three new voters elect nobody");
         await survivor.Changes.RecoverAsync(Shard, confirmed: true, MembershipSteps.ChangeTimeout).IsDoneAsync();
         Assert.Equal("v", await successor.Gateway.ReadAsync("k"));
 
-        void CutInJointConfiguration(object? sender, EventArgs args)
+        void PartitionInJointConfiguration(object? sender, EventArgs args)
         {
             if (successor.Gateway.Status.Local is [{ Standing: Standing.Voter }])
             {
-                cluster.CutOff(Array.IndexOf(cluster.Nodes(), leader));
-                cluster.CutOff(Array.IndexOf(cluster.Nodes(), old));
-                cluster.World.Stepped -= CutInJointConfiguration;
+                cluster.Isolate(Array.IndexOf(cluster.Nodes(), leader));
+                cluster.Isolate(Array.IndexOf(cluster.Nodes(), old));
+                cluster.World.Stepped -= PartitionInJointConfiguration;
             }
         }
     }

@@ -162,7 +162,7 @@ public sealed class ZoneTests
         var (leader, silent, _) = cluster.Roles();
         await cluster.CopiesNothingAsync(async () =>
         {
-            cluster.CutOff(Array.IndexOf(cluster.Nodes(), silent));
+            cluster.Isolate(Array.IndexOf(cluster.Nodes(), silent));
             await silent.Gateway.WriteAsync("k", "only here");
             await Claim.PassAsync(2 * ReplaceAfter);
         });

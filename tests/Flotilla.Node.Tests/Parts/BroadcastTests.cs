@@ -163,8 +163,8 @@ public sealed class BroadcastTests
     public void A_node_that_has_lost_all_streams_shows_no_new_message_before_all_are_back()
     {
         var world = new BroadcastWorld(3);
-        Cut(world[3], world[1]);
-        Cut(world[3], world[2]);
+        Partition(world[3], world[1]);
+        Partition(world[3], world[2]);
         _ = world[1].PublishAsync("a");
         world.Settle();
         Connect(world[3], world[2]);
@@ -178,7 +178,7 @@ public sealed class BroadcastTests
     public void Subscribers_stay_if_all_streams_come_back_and_nothing_was_published()
     {
         var world = new BroadcastWorld(2);
-        Cut(world[1], world[2]);
+        Partition(world[1], world[2]);
         Connect(world[1], world[2]);
         _ = world[1].PublishAsync("a");
         world.Settle();
@@ -191,7 +191,7 @@ public sealed class BroadcastTests
         var world = new BroadcastWorld(3);
         var published = world[1].PublishAsync("a");
         world[1].LinkTo(world[3]).Carry();
-        Cut(world[1], world[3]);
+        Partition(world[1], world[3]);
         world.Settle();
         Assert.Equal(2, Assert.Single(await published));
         Assert.Equal((true, "", "a"), (world[3].IsClosed, world[3].Seen, world[2].Seen));
@@ -327,7 +327,7 @@ public sealed class BroadcastTests
                         link.IsSlow = !link.IsSlow;
                         break;
                     case 2 when random.Next(3) == 0:
-                        Cut(node, link.To);
+                        Partition(node, link.To);
                         Connect(node, link.To);
                         break;
                     case < 5:

@@ -39,7 +39,7 @@ internal sealed class BroadcastWorld
     }
 
     /// <summary>Ends the stream between two nodes. What is under way is lost.</summary>
-    public static void Cut(Member one, Member other)
+    public static void Partition(Member one, Member other)
     {
         var there = one.LinkTo(other);
         one.Links.Remove(there);

@@ -119,7 +119,7 @@ public sealed class RoutingTests
     public void A_request_id_finds_its_call_once()
     {
         var table = new CallTable();
-        var calls = Enumerable.Range(0, 1000).Select(_ => Clusters.LoneLoop.Call(default, default(ScanRequest))).ToArray();
+        var calls = Enumerable.Range(0, 1000).Select(_ => Clusters.StandaloneLoop.Call(default, default(ScanRequest))).ToArray();
         var ids = calls.Select(table.Add).ToArray();
         Assert.Same(calls[500], table.Remove(ids[500]));
         Assert.Null(table.Remove(ids[500]));

@@ -15,7 +15,7 @@ public sealed class ShardLoopTests
     [SimulatedFact, Trait("Hazard", "7")]
     public async Task A_loop_that_meets_a_broken_invariant_answers_every_call_of_its_batch_and_lies_about_none()
     {
-        using var loop = new LoneLoop(A, B, C);
+        using var loop = new StandaloneLoop(A, B, C);
         var started = loop.Put("started");
         var startedRead = loop.Get("started");
 
@@ -34,14 +34,14 @@ public sealed class ShardLoopTests
         Assert.All(answers, a => Assert.Equal(ResultCode.NotLeader, a.Code));
         Assert.Equal(ResultCode.NotLeader, (await neverRead).Code);
         Assert.Equal(ResultCode.NotLeader, (await neverScanned).Code);
-        var late = LoneLoop.Call(Command.Get(GatewayText.Bytes("late")));
+        var late = StandaloneLoop.Call(Command.Get(GatewayText.Bytes("late")));
         Assert.Equal(Posted.Closed, loop.Loop.TrySubmit(loop.Hosted, late));
     }
 
     [SimulatedFact]
     public async Task The_first_input_of_a_new_replica_meets_the_limits_of_the_node()
     {
-        using var loop = new LoneLoop(A, B, C) { IsDiskLow = true };
+        using var loop = new StandaloneLoop(A, B, C) { IsDiskLow = true };
         loop.Start();
         var late = loop.Make(new GroupId(2));
         var avoidsLeadership = new TaskCompletionSource<bool>();

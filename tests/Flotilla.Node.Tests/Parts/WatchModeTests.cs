@@ -22,7 +22,7 @@ public sealed class WatchModeTests
     public async Task Everything_before_the_switch_is_told_and_then_that_nothing_follows()
     {
         var a = new NodeId("a");
-        using var loop = new LoneLoop(a);
+        using var loop = new StandaloneLoop(a);
         loop.Start();
         var route = new ShardRoute(new ShardId(1), new GroupId(1), ShardMembers.First([a]), SlotSet.Empty, loop.Hosted);
         await Claim.WithinAsync(0.1, async () => (await loop.Put("k1")).Code == ResultCode.Ok, "a write is done");
@@ -44,6 +44,6 @@ public sealed class WatchModeTests
 
     private static WatchPull Events(EventPosition from) => new(PullKind.Events, from, default, 1 << 10);
 
-    private Task<WatchReply> RequestAsync(ShardRoute route, LoneLoop loop, WatchPull pull, int waitMs = 10_000) =>
+    private Task<WatchReply> RequestAsync(ShardRoute route, StandaloneLoop loop, WatchPull pull, int waitMs = 10_000) =>
         _server.AnswerAsync(route, loop.Hosted, pull, waitMs, CancellationToken.None);
 }

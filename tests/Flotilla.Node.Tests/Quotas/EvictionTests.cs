@@ -120,7 +120,7 @@ public sealed class EvictionTests
         await cluster.SetQuotaAsync("cache/", 10_000, evicts: true);
         await cluster[0].Gateway.WriteKeysAsync(70, Value, "cache/sessions/");
         await Claim.PassAsync(0.5);
-        cluster.World.Network.Cut(leader.Host, survivor.Host);
+        cluster.World.Network.Partition(leader.Host, survivor.Host);
         _ = await leader.Changes.SetQuotaAsync("cache/sessions/", new Quota("cache/sessions/", 1 << 20, Evicts: false), ChangeTimeout);
         await Claim.WithinAsync(5, () => survivor.Gateway.Status.Quotas.All.Count == 2, "gossip brings the table");
         Assert.Single(survivor.Replicas.Single().Ownership.Quotas.All);

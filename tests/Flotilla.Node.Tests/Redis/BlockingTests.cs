@@ -125,7 +125,7 @@ public sealed class BlockingTests
     {
         await StartAsync();
         var (early, late) = (await BlockAsync(0, "BLPOP q 0"), await ConnectAsync(0));
-        _cluster.CutOff(_leader);
+        _cluster.Isolate(_leader);
         var answer = CallAsync(late, "BLPOP q 0.01");
         Assert.Equal((":1", "-CLUSTERDOWN"), (await CallAsync("RPUSH q 0"), await answer));
         _cluster.World.Network.HealAll();
@@ -195,7 +195,7 @@ public sealed class BlockingTests
         using var worker = await ConnectAsync(0);
         _ = await CallAsync("RPUSH q a");
         _ = await CallAsync(worker, "HELLO 3, SUBSCRIBE news");
-        _cluster.CutOff(_leader);
+        _cluster.Isolate(_leader);
         await worker.SendAsync("BRPOP", "q", "0");
         await Claim.PassAsync(2);
         Assert.Equal(":0", await CallAsync("PUBLISH news missed"));
@@ -280,7 +280,7 @@ public sealed class BlockingTests
                 await Node(0).KillAsync();
                 break;
             case "cut":
-                _cluster.CutOff(_leader);
+                _cluster.Isolate(_leader);
                 break;
             case "outage":
                 await Task.WhenAll(Node(0).KillAsync(), Node(2).KillAsync());

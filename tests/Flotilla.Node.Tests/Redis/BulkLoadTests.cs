@@ -66,7 +66,7 @@ public sealed class BulkLoadTests
         await CountDuringAsync(cluster, leader, async () =>
         {
             await Claim.PassAsync(0.02 * cluster.World.Random.NextDouble());
-            cluster.CutOff(leader);
+            cluster.Isolate(leader);
             await Claim.PassAsync(1.5);
             cluster.World.Network.HealAll();
         });

@@ -141,7 +141,7 @@ public sealed class SentinelTests
         using var own = await OpenAsync(cluster[partitioned]);
         using var other = await OpenAsync(others[0]);
         using var client = await cluster.RedisToAsync(partitioned);
-        cluster.CutOff(partitioned);
+        cluster.Isolate(partitioned);
         await Claim.PassAsync(3);
         Assert.Equal(AddressOf(cluster[partitioned == 1 ? 2 : 1]), await MasterAsync(other));
         Assert.Contains(await MasterAsync(own), others.Select(AddressOf), StringComparer.Ordinal);
@@ -168,7 +168,7 @@ public sealed class SentinelTests
         using var own = await OpenAsync(cluster[2]);
         await cluster[1].KillAsync();
         await Claim.WithinAsync(1, async () => await MasterAsync(own) == AddressOf(cluster[2]), "it is the master");
-        cluster.CutOff(2);
+        cluster.Isolate(2);
         await Claim.PassAsync(3);
         string[] serving = [AddressOf(cluster[0]), AddressOf(cluster[3]), AddressOf(cluster[4])];
         Assert.Contains(await MasterAsync(own), serving, StringComparer.Ordinal);
@@ -179,7 +179,7 @@ public sealed class SentinelTests
     {
         var cluster = await StartAsync();
         await cluster[0].StopAsync();
-        cluster.CutOff(0);
+        cluster.Isolate(0);
         await cluster[0].StartAsync();
         using var own = await OpenAsync(cluster[0]);
         Assert.Equal(AddressOf(cluster[1]), await MasterAsync(own));
@@ -249,7 +249,7 @@ public sealed class SentinelTests
         var inside = cluster.Nodes().Where(node => shard.Voters.Take(2).Contains(node.Options.NodeId)).ToList();
         foreach (var other in cluster.Nodes().Except(inside))
         {
-            inside.ForEach(node => cluster.World.Network.Cut(node.Host, other.Host));
+            inside.ForEach(node => cluster.World.Network.Partition(node.Host, other.Host));
         }
 
         await Claim.PassAsync(3);

@@ -112,7 +112,7 @@ internal sealed class ScenarioWorld : StoryWorld
                 RunUntilQuiet();
                 break;
             case "cut" or "heal":
-                Cut(words[1..], words[0] == "cut");
+                Partition(words[1..], words[0] == "cut");
                 break;
             case "propose":
                 Propose(At(words[1]), words[2]);
@@ -435,7 +435,7 @@ internal sealed class ScenarioWorld : StoryWorld
         }
     }
 
-    private void Cut(string[] words, bool cut)
+    private void Partition(string[] words, bool cut)
     {
         var links =
             from a in _hosts.Keys

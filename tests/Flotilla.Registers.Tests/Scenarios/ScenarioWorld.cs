@@ -84,7 +84,7 @@ internal sealed class ScenarioWorld : StoryWorld
 
                 break;
             case "cut" or "heal":
-                Cut(verb == "cut", words);
+                Partition(verb == "cut", words);
                 break;
             case "hold":
                 Of(words[0]).IsDiskHeld = true;
@@ -269,7 +269,7 @@ internal sealed class ScenarioWorld : StoryWorld
         }
     }
 
-    private void Cut(bool cut, string[] words)
+    private void Partition(bool cut, string[] words)
     {
         foreach (var a in _hosts)
         {

@@ -99,7 +99,7 @@ internal sealed class RandomEpochs
         }
 
         _ends = true;
-        Fleet.CutLinks.Clear();
+        Fleet.PartitionLinks.Clear();
         foreach (var node in Fleet.Nodes)
         {
             Fleet.Rejoin(node);
@@ -231,10 +231,10 @@ internal sealed class RandomEpochs
                 Fleet.Rejoin(node);
                 break;
             case < 36 when node != other:
-                Fleet.CutLinks.Add((node.Id, other.Id));
+                Fleet.PartitionLinks.Add((node.Id, other.Id));
                 break;
             case < 46:
-                Fleet.CutLinks.Clear();
+                Fleet.PartitionLinks.Clear();
                 break;
             case < 48:
                 node.DiskHangs = true; // Writes that are requested meanwhile never become durable.

@@ -77,7 +77,7 @@ internal sealed class Fleet
     public Action<NodeId, NodeId, RegisterMessage> RegistersDelivered { get; set; } = (_, _, _) => { };
 
     /// <summary>Links that lose all messages in this direction.</summary>
-    public HashSet<(NodeId From, NodeId To)> CutLinks { get; } = [];
+    public HashSet<(NodeId From, NodeId To)> PartitionLinks { get; } = [];
 
     /// <summary>Called for every message that arrives.</summary>
     public Action<NodeId, NodeId, Message> Delivered { get; set; } = (_, _, _) => { };
@@ -126,9 +126,9 @@ internal sealed class Fleet
     /// <summary>Ends a process. Writes that its disk did not acknowledge are lost.</summary>
     public static void Kill(FleetNode node) => node.Replica = null;
 
-    public static void Isolate(FleetNode node) => node.Cut = true;
+    public static void Isolate(FleetNode node) => node.IsPartitioned = true;
 
-    public static void Rejoin(FleetNode node) => node.Cut = false;
+    public static void Rejoin(FleetNode node) => node.IsPartitioned = false;
 
     public RequestId Execute(FleetNode node, Command command, double deadlineMs = 5000)
     {
@@ -364,9 +364,9 @@ internal sealed class Fleet
         After(MessageMicroseconds, () =>
         {
             if (to.Replica is { } replica
-                && !from.Cut
-                && !to.Cut
-                && !CutLinks.Contains((from.Id, to.Id))
+                && !from.IsPartitioned
+                && !to.IsPartitioned
+                && !PartitionLinks.Contains((from.Id, to.Id))
                 && to.Incarnation == send.ToIncarnation)
             {
                 RegistersDelivered(from.Id, to.Id, send.Message);
@@ -448,7 +448,7 @@ internal sealed class Fleet
         var (to, sender) = (Nodes.Single(n => n.Id == send.To), from.Incarnation); // The sender may have a new disk at the arrival.
         After(MessageMicroseconds, () =>
         {
-            if (to.Replica is { } replica && !from.Cut && !to.Cut && !CutLinks.Contains((from.Id, to.Id)))
+            if (to.Replica is { } replica && !from.IsPartitioned && !to.IsPartitioned && !PartitionLinks.Contains((from.Id, to.Id)))
             {
                 Delivered(from.Id, to.Id, send.Message);
                 replica.Receive(from.Id, sender, send.Message, Clock(to));

@@ -55,10 +55,10 @@ internal sealed class FleetNode(NodeId id, Incarnation incarnation)
 
     /// <summary>The wall clocks of the other nodes that this one can reach.</summary>
     public PeerClocks ClocksOf(IEnumerable<FleetNode> nodes, Func<FleetNode, ClockReading> clockOf) => new(
-        nodes.Where(other => other != this && other.Replica is not null && !other.Cut && !Cut)
+        nodes.Where(other => other != this && other.Replica is not null && !other.IsPartitioned && !IsPartitioned)
             .ToDictionary(static other => other.Id, other => clockOf(other).OriginMs));
 
-    public bool Cut { get; set; }
+    public bool IsPartitioned { get; set; }
 
     /// <summary>While set, its disk makes nothing durable.</summary>
     public bool DiskHangs { get; set; }

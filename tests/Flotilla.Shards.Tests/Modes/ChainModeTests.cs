@@ -68,8 +68,8 @@ public sealed class ChainModeTests
     {
         var fleet = InChain(4, Strict);
         var chain = fleet.Leader.Replica!.Modes.Chain;
-        fleet.CutLinks.Add((chain[1], chain[2]));
-        fleet.CutLinks.Add((chain[2], chain[1]));
+        fleet.PartitionLinks.Add((chain[1], chain[2]));
+        fleet.PartitionLinks.Add((chain[2], chain[1]));
         var carried = Carried(fleet);
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("k0"), B("v")), deadlineMs: 200)).Code);
         Assert.Equal([chain[2], chain[3]], fleet.Leader.Replica!.Raft.FedAround);
@@ -85,7 +85,7 @@ public sealed class ChainModeTests
 
         // The leader tries the link again at growing intervals. Once it works, the chain is complete again.
         fleet.Run(3000);
-        fleet.CutLinks.Clear();
+        fleet.PartitionLinks.Clear();
         fleet.Run(3000);
         carried.Clear();
         Assert.Equal(ResultCode.Ok, fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("last"), B("v")))).Code);
@@ -146,8 +146,8 @@ public sealed class ChainModeTests
         {
             foreach (var lost in new[] { head, tail })
             {
-                fleet.CutLinks.Add((lost.Id, node.Id));
-                fleet.CutLinks.Add((node.Id, lost.Id));
+                fleet.PartitionLinks.Add((lost.Id, node.Id));
+                fleet.PartitionLinks.Add((node.Id, lost.Id));
             }
         }
 
@@ -164,7 +164,7 @@ public sealed class ChainModeTests
         Assert.NotEqual(ResultCode.Ok, fleet.Result(fleet.Get(head, "k", deadlineMs: 1000)).Code);
         Assert.NotEqual(ResultCode.Ok, fleet.Result(fleet.Get(tail, "k", deadlineMs: 1000)).Code);
         Assert.NotEqual(ResultCode.Ok, fleet.Result(fleet.Execute(head, Command.Put(B("k"), B("stale")), deadlineMs: 1000)).Code);
-        fleet.CutLinks.Clear();
+        fleet.PartitionLinks.Clear();
         fleet.Until(() =>
             fleet.Nodes.All(node => node.Replica!.LastApplied == next.Replica!.LastApplied && node.Replica!.Raft.Leader == next.Id));
         Assert.Equal("new", Text(fleet.Result(fleet.Get(tail, "k")).Value));

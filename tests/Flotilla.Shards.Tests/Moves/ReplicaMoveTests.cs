@@ -22,7 +22,7 @@ public sealed class ReplicaMoveTests
     private readonly Fleet _source;
     private readonly Fleet _target;
     private readonly Queue<(Fleet To, MoveMessage Message)> _messages = [];
-    private bool _isCut;
+    private bool _isPartitioned;
 
     public ReplicaMoveTests()
     {
@@ -196,7 +196,7 @@ public sealed class ReplicaMoveTests
         _source.Result(_source.Execute(_source.Leader, Command.Put(B("{b}x"), B("v"))));
         Begin(SlotSet.Of([Slot.Of(B("{a}"))]));
         Until(() => !_source.Leader.Replica!.Ownership.Frozen.IsEmpty);
-        _isCut = true;
+        _isPartitioned = true;
         _messages.Clear();
         var applied = _source.Leader.Replica!.LastApplied;
         var refused = _source.Result(_source.Execute(_source.Leader, Command.Put(B("{a}x"), B("w"))));
@@ -215,7 +215,7 @@ public sealed class ReplicaMoveTests
         Assert.Equal(Slot.Count, stale.Slots.Count);
         Assert.Equal(MoveStage.Deciding, Assert.Single(_source.Leader.Replica!.Moves.MoveStatus()).Stage);
         Together(4000);
-        _isCut = false;
+        _isPartitioned = false;
         Until(() => _source.Leader.Replica!.Ownership.Frozen.IsEmpty); // The source aborts, as the slots were frozen for too long.
         Assert.Equal("v", Text(_source.Result(_source.Get(_source.Leader, "{a}x")).Value));
     }
@@ -263,7 +263,7 @@ public sealed class ReplicaMoveTests
             for (var n = _messages.Count; n > 0; n--)
             {
                 var (to, message) = _messages.Dequeue();
-                foreach (var node in to.Nodes.Where(x => !_isCut && x.Replica is { Raft.AcceptsProposals: true }))
+                foreach (var node in to.Nodes.Where(x => !_isPartitioned && x.Replica is { Raft.AcceptsProposals: true }))
                 {
                     node.Replica!.Moves.Receive(message);
                     to.Step(node);

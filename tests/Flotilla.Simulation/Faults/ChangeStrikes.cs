@@ -55,7 +55,7 @@ internal sealed class ChangeStrikes
         if (_chance.Hit(0.6))
         {
             // Sometimes only from a part of the others, so that a few nodes get the change.
-            Cut(node, _chance.Hit(0.5) ? 1 : 0.6);
+            Partition(node, _chance.Hit(0.5) ? 1 : 0.6);
         }
 
         if (_chance.Hit(0.5))
@@ -71,13 +71,13 @@ internal sealed class ChangeStrikes
         }
     }
 
-    private void Cut(SimulatedNode node, double probability)
+    private void Partition(SimulatedNode node, double probability)
     {
         var cut = _world.Nodes
-            .Where(n => n != node && !_world.Network.IsCut(node.Number, n.Number) && _chance.Hit(probability))
+            .Where(n => n != node && !_world.Network.IsPartitioned(node.Number, n.Number) && _chance.Hit(probability))
             .Select(n => n.Number)
             .ToList();
-        _world.Network.CutFor(_chance.Between(100_000, 2_000_000), node.Number, cut);
+        _world.Network.PartitionFor(_chance.Between(100_000, 2_000_000), node.Number, cut);
     }
 
     private void Retry(int times) => _world.Scheduler.After(RequestIntervalUs, () =>

@@ -60,7 +60,7 @@ internal sealed class ClockStrikes(World world, Workload.Workload workload, Chan
     private void Depose(HostedReplica leader, List<SimulatedNode> others)
     {
         world.Count("reading leader deposed");
-        Cut(leader, others);
+        Partition(leader, others);
         LeaderChurn.SpreadRumour(world, leader.Node);
     }
 
@@ -80,7 +80,7 @@ internal sealed class ClockStrikes(World world, Workload.Workload workload, Chan
     private void RestartVoters(HostedReplica leader, List<SimulatedNode> others)
     {
         var candidate = chance.Pick(others);
-        Cut(leader, [candidate]);
+        Partition(leader, [candidate]);
         After(50_000, 70_000, () =>
         {
             world.Count("voters restarted at once");
@@ -98,7 +98,7 @@ internal sealed class ClockStrikes(World world, Workload.Workload workload, Chan
     {
         world.Count("deaf leader transfers");
         leader.Node.Post(leader, static (replica, clock) => replica.TransferLeadership(default, clock));
-        Cut(leader, others, sends: false);
+        Partition(leader, others, sends: false);
     }
 
     // The successor declines. A copy of the message reaches it after the leader has given up the transfer.
@@ -113,14 +113,15 @@ internal sealed class ClockStrikes(World world, Workload.Workload workload, Chan
             if (world.LastTimeoutNow is (var from, var to, TimeoutNow message) && from == leader && leader.Node.Boot == boot)
             {
                 world.Count("late TimeoutNow");
-                Cut(leader, others, sends: false);
+                Partition(leader, others, sends: false);
                 world.Send(leader, to, message);
             }
         });
     }
 
-    private void Cut(HostedReplica leader, List<SimulatedNode> others, bool sends = true) =>
-        world.Network.CutFor(chance.Between(200_000, 800_000), leader.Node.Number, [.. others.Select(static node => node.Number)], sends);
+    private void Partition(HostedReplica leader, List<SimulatedNode> others, bool sends = true) =>
+        world.Network.PartitionFor(
+            chance.Between(200_000, 800_000), leader.Node.Number, [.. others.Select(static node => node.Number)], sends);
 
     private void After(long leastUs, long mostUs, Action action) => world.Scheduler.After(chance.Between(leastUs, mostUs), () =>
     {

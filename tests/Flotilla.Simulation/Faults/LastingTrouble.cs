@@ -69,12 +69,12 @@ internal sealed class LastingTrouble
 
     private IReadOnlyList<(string What, Action<SimulatedNode> Begin)> Kinds() =>
     [
-        ("one-way cut", victim => Cut((from, to) => from == victim.Number && to == OtherThan(victim))),
-        ("one-way cut", victim => Cut((from, to) => from == OtherThan(victim) && to == victim.Number)),
-        ("cut link", victim => Cut((from, to) =>
+        ("one-way cut", victim => Partition((from, to) => from == victim.Number && to == OtherThan(victim))),
+        ("one-way cut", victim => Partition((from, to) => from == OtherThan(victim) && to == victim.Number)),
+        ("cut link", victim => Partition((from, to) =>
             (from, to) == (victim.Number, OtherThan(victim)) || (from, to) == (OtherThan(victim), victim.Number))),
-        ("mute", victim => Cut((from, _) => from == victim.Number)),
-        ("deaf", victim => Cut((_, to) => to == victim.Number)),
+        ("mute", victim => Partition((from, _) => from == victim.Number)),
+        ("deaf", victim => Partition((_, to) => to == victim.Number)),
         ("bridge", Bridge),
         ("flapping", Flap),
         ("stalled disk", victim => victim.Timing.StalledUntilUs = _world.Scheduler.NowUs + LengthUs),
@@ -89,13 +89,13 @@ internal sealed class LastingTrouble
 
     private int OtherThan(SimulatedNode victim) => (victim.Number + 1) % _world.Nodes.Count;
 
-    private void Cut(Func<int, int, bool> which)
+    private void Partition(Func<int, int, bool> which)
     {
         for (var from = 0; from < _world.Nodes.Count; from++)
         {
             for (var to = 0; to < _world.Nodes.Count; to++)
             {
-                _world.Network.SetLastingCut(from, to, from != to && which(from, to));
+                _world.Network.SetLastingPartition(from, to, from != to && which(from, to));
             }
         }
     }
@@ -104,7 +104,7 @@ internal sealed class LastingTrouble
     private void Bridge(SimulatedNode victim)
     {
         var side = _world.Nodes.Select(_ => _chance.Hit(0.5)).ToArray();
-        Cut((from, to) => from != victim.Number && to != victim.Number && side[from] != side[to]);
+        Partition((from, to) => from != victim.Number && to != victim.Number && side[from] != side[to]);
     }
 
     // The victim comes back again and again, and each time tries to start an election.
@@ -115,12 +115,12 @@ internal sealed class LastingTrouble
             return;
         }
 
-        Cut((from, to) => from == victim.Number || to == victim.Number);
+        Partition((from, to) => from == victim.Number || to == victim.Number);
         _world.Scheduler.After(_chance.Between(400_000, 1_200_000), () =>
         {
             if (!_ended)
             {
-                Cut((_, _) => false);
+                Partition((_, _) => false);
                 _world.Scheduler.After(_chance.Between(20_000, 300_000), () => Flap(victim));
             }
         });
@@ -257,7 +257,7 @@ internal sealed class LastingTrouble
     private void End()
     {
         _ended = true;
-        Cut((_, _) => false);
+        Partition((_, _) => false);
         _heal();
         _world.Counts["asked in lasting trouble"] = _world.Counts.GetValueOrDefault("asked in lasting trouble") + _requested;
         _world.AnswersGetLost = true;

@@ -78,11 +78,11 @@ internal sealed class LeaderChurn
 
     private void Isolate(SimulatedNode node)
     {
-        var cut = _world.Nodes.Where(n => n != node && !_world.Network.IsCut(node.Number, n.Number)).Select(n => n.Number).ToList();
-        cut.ForEach(other => _world.Network.SetCut(node.Number, other, true));
+        var cut = _world.Nodes.Where(n => n != node && !_world.Network.IsPartitioned(node.Number, n.Number)).Select(n => n.Number).ToList();
+        cut.ForEach(other => _world.Network.SetPartition(node.Number, other, true));
         _world.Scheduler.After(
             _chance.Between(50_000, 1_500_000),
-            () => cut.ForEach(other => _world.Network.SetCut(node.Number, other, false)));
+            () => cut.ForEach(other => _world.Network.SetPartition(node.Number, other, false)));
     }
 
     /// <summary>

@@ -7,7 +7,7 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
     [
         new("split", SplitInTwo, 2),
         new("isolate leader", IsolateLeader, 3),
-        new("one-way cut", CutOneWay, 2),
+        new("one-way cut", PartitionOneWay, 2),
         new("mute or deaf", MuteOrDeafen, 2),
         new("bridge", Bridge, 1),
         new("storm", Storm, 2),
@@ -18,21 +18,21 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
     {
         world.Count("split");
         var side = world.Nodes.Select(_ => chance.Hit(0.5)).ToArray();
-        Cut((from, to) => side[from] != side[to], "splits the cluster");
+        Partition((from, to) => side[from] != side[to], "splits the cluster");
     }
 
     private void IsolateLeader()
     {
         world.Count("isolate leader");
         var victim = Nemesis.Leading(world, chance)?.Number ?? 0;
-        Cut((from, to) => from == victim || to == victim, $"isolates {world.Nodes[victim].Id}");
+        Partition((from, to) => from == victim || to == victim, $"isolates {world.Nodes[victim].Id}");
     }
 
-    private void CutOneWay()
+    private void PartitionOneWay()
     {
         world.Count("one-way cut");
         var (a, b) = (chance.Below(world.Nodes.Count), chance.Below(world.Nodes.Count));
-        Cut((from, to) => from == a && to == b, $"cuts {world.Nodes[a].Id} -> {world.Nodes[b].Id}");
+        Partition((from, to) => from == a && to == b, $"cuts {world.Nodes[a].Id} -> {world.Nodes[b].Id}");
     }
 
     private void MuteOrDeafen()
@@ -40,7 +40,7 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
         world.Count("mute or deaf");
         var victim = Nemesis.Leading(world, chance)?.Number ?? 0;
         var mute = chance.Hit(0.5);
-        Cut((from, to) => mute ? from == victim : to == victim, $"makes {world.Nodes[victim].Id} {(mute ? "mute" : "deaf")}");
+        Partition((from, to) => mute ? from == victim : to == victim, $"makes {world.Nodes[victim].Id} {(mute ? "mute" : "deaf")}");
     }
 
     // Two halves that both reach one node in the middle, but not each other (Cloudflare 2020, hazard 3).
@@ -49,7 +49,8 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
         world.Count("bridge");
         var middle = chance.Below(world.Nodes.Count);
         var side = world.Nodes.Select(_ => chance.Hit(0.5)).ToArray();
-        Cut((from, to) => from != middle && to != middle && side[from] != side[to], $"leaves {world.Nodes[middle].Id} as the only bridge");
+        Partition(
+            (from, to) => from != middle && to != middle && side[from] != side[to], $"leaves {world.Nodes[middle].Id} as the only bridge");
     }
 
     private void Storm()
@@ -70,7 +71,7 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
         Until(chance.Between(200_000, 4_000_000), quiet);
     }
 
-    private void Cut(Func<int, int, bool> which, string what)
+    private void Partition(Func<int, int, bool> which, string what)
     {
         if (world.Transcript.On)
         {
@@ -82,9 +83,9 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
         {
             for (var to = 0; to < world.Nodes.Count; to++)
             {
-                if (from != to && which(from, to) && !world.Network.IsCut(from, to))
+                if (from != to && which(from, to) && !world.Network.IsPartitioned(from, to))
                 {
-                    world.Network.SetCut(from, to, true);
+                    world.Network.SetPartition(from, to, true);
                     cut.Add((from, to));
                 }
             }
@@ -92,7 +93,7 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
 
         Until(
             chance.Hit(0.1) ? chance.Between(5_000_000, 20_000_000) : chance.Between(100_000, 5_000_000),
-            () => cut.ForEach(c => world.Network.SetCut(c.From, c.To, false)));
+            () => cut.ForEach(c => world.Network.SetPartition(c.From, c.To, false)));
     }
 
     private void Until(long delayUs, Action heal) => world.Scheduler.After(delayUs, () =>

@@ -48,7 +48,7 @@ internal sealed class LostMajority
     private void LeaveBehind()
     {
         var behind = _chance.Hit(0.7);
-        CutOff(behind);
+        Isolate(behind);
         for (var i = behind ? _chance.Below(20) : 0; i > 0; i--)
         {
             _world.Scheduler.After(_chance.Between(0, AgeUs), () =>
@@ -65,7 +65,7 @@ internal sealed class LostMajority
         {
             _world.Count("lost majority");
             _lost.ForEach(node => node.Stop(power: _chance.Hit(0.5)));
-            CutOff(false);
+            Isolate(false);
             _world.Scheduler.After(AgeUs, Recover);
         });
     }
@@ -105,7 +105,7 @@ internal sealed class LostMajority
     private void Return()
     {
         var apart = _chance.Hit(0.5);
-        CutOff(apart);
+        Isolate(apart);
         _lost.ForEach(node => _world.Scheduler.After(_chance.Between(0, 300_000), () => _world.StartIfDown(node)));
         _world.Scheduler.After(apart ? _chance.Between(AgeUs / 2, 2 * AgeUs) : AgeUs / 4, () =>
         {
@@ -113,7 +113,7 @@ internal sealed class LostMajority
                 _lost.Exists(static node => node.Replicas.Any(static hosted => hosted.Replica.Raft.Role == Role.Leader))
                     ? "lost ones lead"
                     : "lost ones return");
-            CutOff(false);
+            Isolate(false);
             Await(() => ShutOut().All(static hosted => !hosted.Replica.Raft.Admitted), "the lost ones know that they are shut out", () =>
             {
                 _workload.Resting = false;
@@ -164,12 +164,12 @@ internal sealed class LostMajority
             .SelectMany(static node => node.Replicas)
             .Where(hosted => _world.Committed.IsShutOut(hosted.Genesis.Shard, hosted.Node.Incarnation));
 
-    private void CutOff(bool cut)
+    private void Isolate(bool cut)
     {
         foreach (var (lost, survivor) in _lost.SelectMany(lost => _survivors.Select(survivor => (lost.Number, survivor.Number))))
         {
-            _world.Network.SetLastingCut(lost, survivor, cut);
-            _world.Network.SetLastingCut(survivor, lost, cut);
+            _world.Network.SetLastingPartition(lost, survivor, cut);
+            _world.Network.SetLastingPartition(survivor, lost, cut);
         }
     }
 

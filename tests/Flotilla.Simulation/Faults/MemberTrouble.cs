@@ -71,13 +71,13 @@ internal sealed class MemberTrouble
     {
         _world.Count("lasting removal");
         _world.Say(OnVictim, "will be removed without knowing");
-        CutOff(true);
+        Isolate(true);
         var others = _members.Where(id => id != _victim.Id).ToList();
         _operator.Want(_shard, others);
         Await(HasMembers(others), () => _world.Scheduler.After(FarewellUs, () =>
         {
             _world.Say(OnVictim, "is back, and no member any more");
-            CutOff(false);
+            Isolate(false);
             Watch(_world.NewestTerm(_shard), _world.Scheduler.NowUs + WatchUs);
         }));
     }
@@ -123,7 +123,7 @@ internal sealed class MemberTrouble
                 _isPromoting = false;
                 _world.Count("lasting promotion");
                 _world.Say(OnVictim, "will be promoted without knowing");
-                CutOff(true);
+                Isolate(true);
             }
         };
         _operator.Want(_shard, _members);
@@ -131,7 +131,7 @@ internal sealed class MemberTrouble
         {
             var leader = _world.LeaderOf(_shard)!.Node;
             leader.Stop(power: true);
-            CutOff(false);
+            Isolate(false);
             _world.Scheduler.After(SettleUs, () => Serve(leader));
         });
     }
@@ -212,7 +212,7 @@ internal sealed class MemberTrouble
             {
                 // The reason may be a slow transfer, which is not tested here. The healing checks that membership changes finish.
                 _world.Count("member trouble given up");
-                CutOff(false);
+                Isolate(false);
                 End();
             }
         }
@@ -230,12 +230,12 @@ internal sealed class MemberTrouble
         && configuration.Members.Count == members.Count
         && (leader.Node != _victim || members.Count == Voters);
 
-    private void CutOff(bool cut)
+    private void Isolate(bool cut)
     {
         foreach (var other in _world.Nodes.Where(n => n != _victim))
         {
-            _world.Network.SetLastingCut(_victim.Number, other.Number, cut);
-            _world.Network.SetLastingCut(other.Number, _victim.Number, cut);
+            _world.Network.SetLastingPartition(_victim.Number, other.Number, cut);
+            _world.Network.SetLastingPartition(other.Number, _victim.Number, cut);
         }
     }
 

@@ -210,7 +210,7 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
 
     private void Hint(SimulatedNode gone)
     {
-        foreach (var node in world.Nodes.Where(n => n != gone && n.Up && !world.Network.IsCut(gone.Number, n.Number)))
+        foreach (var node in world.Nodes.Where(n => n != gone && n.Up && !world.Network.IsPartitioned(gone.Number, n.Number)))
         {
             if (chance.Hit(0.5))
             {

@@ -53,10 +53,10 @@ internal sealed class OldLeaders(World world, Workload.Workload workload, Chance
 
             // If it led, the others elect a new leader at once. They continue without the last replica only after this time.
             var healUs = isTail ? world.Options.Replica.HealAfterMs * 1000L : 0;
-            world.Network.CutFor(
+            world.Network.PartitionFor(
                 healUs + chance.Between(300_000, 1_000_000),
                 old.Number,
-                [.. world.Nodes.Where(n => n != old && !world.Network.IsCut(old.Number, n.Number)).Select(static n => n.Number)]);
+                [.. world.Nodes.Where(n => n != old && !world.Network.IsPartitioned(old.Number, n.Number)).Select(static n => n.Number)]);
             if (!isTail)
             {
                 LeaderChurn.SpreadRumour(world, old);

@@ -43,7 +43,7 @@ internal sealed class PastDisks
         }
 
         var past = new PastDisks(world, workload, chance, over);
-        past.CutLaggardOff(true);
+        past.IsolateLaggard(true);
         world.Scheduler.After(SettleUs, past.TakeImage);
     }
 
@@ -82,7 +82,7 @@ internal sealed class PastDisks
             }
 
             _witness.Stop(power: false);
-            CutLaggardOff(false);
+            IsolateLaggard(false);
             _world.Scheduler.After(AloneUs, () =>
             {
                 _world.StartIfDown(_witness);
@@ -112,12 +112,12 @@ internal sealed class PastDisks
         _over();
     }
 
-    private void CutLaggardOff(bool cut)
+    private void IsolateLaggard(bool cut)
     {
         foreach (var other in new[] { _victim, _witness })
         {
-            _world.Network.SetLastingCut(_laggard.Number, other.Number, cut);
-            _world.Network.SetLastingCut(other.Number, _laggard.Number, cut);
+            _world.Network.SetLastingPartition(_laggard.Number, other.Number, cut);
+            _world.Network.SetLastingPartition(other.Number, _laggard.Number, cut);
         }
     }
 }

@@ -31,7 +31,7 @@ public sealed class StreamStrikes
             return;
         }
 
-        Cut(_chance.Pick(_world.Nodes), 1_500_000);
+        Partition(_chance.Pick(_world.Nodes), 1_500_000);
         _world.Scheduler.After(1_300_000, CutLogs);
         _world.Scheduler.After(_chance.Between(2_500_000, 5_000_000), LeaveBehind);
     }
@@ -81,7 +81,7 @@ public sealed class StreamStrikes
                 _world.Scheduler.After(_chance.Between(10_000, 900_000), () => _world.StartIfDown(node));
                 break;
             case 2:
-                Cut(node, _chance.Between(50_000, 4_000_000));
+                Partition(node, _chance.Between(50_000, 4_000_000));
                 break;
             default:
                 leader.Node.Post(leader, (replica, clock) => replica.TransferLeadership(default, clock));
@@ -89,6 +89,6 @@ public sealed class StreamStrikes
         }
     }
 
-    private void Cut(SimulatedNode node, long us) =>
-        _world.Network.CutFor(us, node.Number, [.. _world.Nodes.Where(other => other != node).Select(static other => other.Number)]);
+    private void Partition(SimulatedNode node, long us) =>
+        _world.Network.PartitionFor(us, node.Number, [.. _world.Nodes.Where(other => other != node).Select(static other => other.Number)]);
 }

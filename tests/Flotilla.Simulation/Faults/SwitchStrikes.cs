@@ -66,7 +66,7 @@ public sealed class SwitchStrikes
                 Restart(node);
                 break;
             case < 7:
-                Cut(node);
+                Partition(node);
                 break;
             case 7:
                 node.Pause();
@@ -86,7 +86,7 @@ public sealed class SwitchStrikes
                 break;
             case 10:
                 // This node is away while the epoch ends, and perhaps while the next one begins.
-                Cut(_chance.Pick(replicas).Node);
+                Partition(_chance.Pick(replicas).Node);
                 break;
             default:
                 foreach (var replica in replicas)
@@ -100,10 +100,11 @@ public sealed class SwitchStrikes
 
     private void Restart(SimulatedNode node) => _world.Scheduler.After(_chance.Between(10_000, 900_000), () => _world.StartIfDown(node));
 
-    private void Cut(SimulatedNode node)
+    private void Partition(SimulatedNode node)
     {
-        var others = _world.Nodes.Where(n => n != node && !_world.Network.IsCut(node.Number, n.Number)).Select(n => n.Number).ToList();
+        var others =
+            _world.Nodes.Where(n => n != node && !_world.Network.IsPartitioned(node.Number, n.Number)).Select(n => n.Number).ToList();
         var (there, back) = _chance.Below(4) switch { 0 => (true, false), 1 => (false, true), _ => (true, true) };
-        _world.Network.CutFor(_chance.Between(50_000, 4_000_000), node.Number, others, there, back);
+        _world.Network.PartitionFor(_chance.Between(50_000, 4_000_000), node.Number, others, there, back);
     }
 }

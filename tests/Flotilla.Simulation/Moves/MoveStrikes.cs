@@ -102,7 +102,7 @@ public sealed class MoveStrikes
                 _world.Scheduler.After(_chance.Between(10_000, 900_000), () => _world.StartIfDown(node));
                 break;
             case < 6:
-                Cut(node, _world.Nodes.Where(n => n != node));
+                Partition(node, _world.Nodes.Where(n => n != node));
                 break;
             case < 8 when step is ShardLogEntry.Freeze or ShardLogEntry.Prepare or ShardLogEntry.Accept && ends[0].Genesis == shard:
                 // The target accepts the slots and serves them, and the source does not learn of it.
@@ -110,13 +110,13 @@ public sealed class MoveStrikes
                 foreach (var other in ends.Skip(1))
                 {
                     var (target, source) = step is ShardLogEntry.Freeze ? (other.Node, ends[0].Node) : (ends[0].Node, other.Node);
-                    CutOneWay(target, source);
+                    PartitionOneWay(target, source);
                 }
 
                 break;
             case < 8:
                 // The two leaders don't reach each other, perhaps in one direction only, but each has its majority.
-                Cut(node, ends.Select(e => e.Node).Where(n => n != node));
+                Partition(node, ends.Select(e => e.Node).Where(n => n != node));
                 break;
             case 8 when MoveOf(shard, step) is { } move:
                 _operator.Meddle(move.Source, move.Move);
@@ -124,7 +124,7 @@ public sealed class MoveStrikes
             case 9 when ends.Count > 1:
                 // The two leaders reach each other, but with enough nodes the target's leader can't commit its decisions.
                 var (deciding, requesting) = step is ShardLogEntry.Freeze ? (ends[1].Node, ends[0].Node) : (ends[0].Node, ends[1].Node);
-                Cut(deciding, _world.Nodes.Where(n => n != deciding && n != requesting));
+                Partition(deciding, _world.Nodes.Where(n => n != deciding && n != requesting));
                 break;
             case 10:
                 node.Post(victim, (replica, clock) => replica.TransferLeadership(default, clock));
@@ -172,19 +172,19 @@ public sealed class MoveStrikes
         return others.Where(s => s.Value > 0).Prepend(shard.Shard).Distinct();
     }
 
-    private void CutOneWay(SimulatedNode from, SimulatedNode to)
+    private void PartitionOneWay(SimulatedNode from, SimulatedNode to)
     {
-        if (from != to && !_world.Network.IsCut(from.Number, to.Number))
+        if (from != to && !_world.Network.IsPartitioned(from.Number, to.Number))
         {
-            _world.Network.SetCut(from.Number, to.Number, true);
-            _world.Scheduler.After(_chance.Between(50_000, 3_000_000), () => _world.Network.SetCut(from.Number, to.Number, false));
+            _world.Network.SetPartition(from.Number, to.Number, true);
+            _world.Scheduler.After(_chance.Between(50_000, 3_000_000), () => _world.Network.SetPartition(from.Number, to.Number, false));
         }
     }
 
-    private void Cut(SimulatedNode node, IEnumerable<SimulatedNode> from)
+    private void Partition(SimulatedNode node, IEnumerable<SimulatedNode> from)
     {
-        var others = from.Where(n => !_world.Network.IsCut(node.Number, n.Number)).Select(n => n.Number).ToList();
+        var others = from.Where(n => !_world.Network.IsPartitioned(node.Number, n.Number)).Select(n => n.Number).ToList();
         var (there, back) = _chance.Below(4) switch { 0 => (true, false), 1 => (false, true), _ => (true, true) };
-        _world.Network.CutFor(_chance.Between(50_000, 4_000_000), node.Number, others, there, back);
+        _world.Network.PartitionFor(_chance.Between(50_000, 4_000_000), node.Number, others, there, back);
     }
 }

@@ -41,34 +41,34 @@ public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nod
     public long Sent { get; private set; }
 
     /// <summary>Cuts or repairs one direction of a link.</summary>
-    public void SetCut(int from, int to, bool cut) => _cut[from, to] = cut;
+    public void SetPartition(int from, int to, bool cut) => _cut[from, to] = cut;
 
     /// <summary>
     /// Cuts or repairs one direction of a link. The end of another cut does not repair it, only this method or
     /// <see cref="HealAll"/> does.
     /// </summary>
-    public void SetLastingCut(int from, int to, bool cut) => _lasting[from, to] = cut;
+    public void SetLastingPartition(int from, int to, bool cut) => _lasting[from, to] = cut;
 
     /// <summary>
     /// Cuts a node off from others for this many microseconds: the messages that it sends, those that it receives, or both.
     /// </summary>
-    public void CutFor(long us, int node, IReadOnlyList<int> others, bool sends = true, bool receives = true)
+    public void PartitionFor(long us, int node, IReadOnlyList<int> others, bool sends = true, bool receives = true)
     {
         Set(true);
         scheduler.After(us, () => Set(false));
 
-        void Set(bool isCut)
+        void Set(bool isPartitioned)
         {
             foreach (var other in others)
             {
                 if (sends)
                 {
-                    SetCut(node, other, isCut);
+                    SetPartition(node, other, isPartitioned);
                 }
 
                 if (receives)
                 {
-                    SetCut(other, node, isCut);
+                    SetPartition(other, node, isPartitioned);
                 }
             }
         }
@@ -82,13 +82,13 @@ public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nod
     }
 
     /// <summary>Whether messages from one node to another are lost now.</summary>
-    public bool IsCut(int from, int to) => _cut[from, to] || _lasting[from, to] || AreApart(from, to);
+    public bool IsPartitioned(int from, int to) => _cut[from, to] || _lasting[from, to] || AreApart(from, to);
 
     /// <summary>Sends a message: <paramref name="deliver"/> is called once, twice or never.</summary>
     public void Send(int from, int to, Action deliver)
     {
         Sent++;
-        if (IsCut(from, to) || chance.Hit(Quality.Loss))
+        if (IsPartitioned(from, to) || chance.Hit(Quality.Loss))
         {
             return;
         }
@@ -108,7 +108,7 @@ public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nod
 
     private void Deliver(int from, int to, Action deliver, long delayUs) => scheduler.After(delayUs, () =>
     {
-        if (!IsCut(from, to))
+        if (!IsPartitioned(from, to))
         {
             deliver();
         }

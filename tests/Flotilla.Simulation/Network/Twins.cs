@@ -67,7 +67,7 @@ public sealed class Twins(World world, SimulatedNode first, SimulatedNode second
                 return;
             }
 
-            if (!answered && stands.Up && !world.Network.IsCut(peer.Number, stands.Number))
+            if (!answered && stands.Up && !world.Network.IsPartitioned(peer.Number, stands.Number))
             {
                 return; // Its port accepts connections, so the newcomer has to ask again.
             }

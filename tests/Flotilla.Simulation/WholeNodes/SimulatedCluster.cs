@@ -150,8 +150,8 @@ public sealed class SimulatedCluster
         RedisConnection.OpenAsync((isCluster ? this[node].Options.RespCluster : this[node].Options.Resp)!.Value, protocol);
 
     /// <summary>Drops all packets between a node and the other nodes, until <see cref="SimulatedTcp.HealAll"/>.</summary>
-    public void CutOff(int node) =>
-        _nodes.FindAll(other => other != this[node]).ForEach(other => World.Network.Cut(this[node].Host, other.Host));
+    public void Isolate(int node) =>
+        _nodes.FindAll(other => other != this[node]).ForEach(other => World.Network.Partition(this[node].Host, other.Host));
 
     /// <summary>The running node that leads a shard in the highest term, by its own word; -1 for none.</summary>
     public int LeaderOf(ShardId shard) => Running

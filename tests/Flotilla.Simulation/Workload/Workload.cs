@@ -123,12 +123,12 @@ public sealed class Workload
         {
             _world.Count("coordinator cut off");
             var node = coordinator.Node;
-            _world.Scheduler.After(_storing.Between(1, 400), () => _world.Network.CutFor(
+            _world.Scheduler.After(_storing.Between(1, 400), () => _world.Network.PartitionFor(
                 _storing.Between(5_000, 200_000),
                 node.Number,
                 [
                     .. _world.Nodes
-                        .Where(n => n != node && !_world.Network.IsCut(node.Number, n.Number))
+                        .Where(n => n != node && !_world.Network.IsPartitioned(node.Number, n.Number))
                         .Select(static n => n.Number),
                 ]));
         }

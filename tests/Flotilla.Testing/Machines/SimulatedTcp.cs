@@ -30,7 +30,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     public Action<byte[]>? Tamper { get; set; }
 
     /// <summary>Drops all packets between two hosts, until <see cref="Heal"/>.</summary>
-    public void Cut(SimulatedHost one, SimulatedHost other) => _cut.UnionWith([(one, other), (other, one)]);
+    public void Partition(SimulatedHost one, SimulatedHost other) => _cut.UnionWith([(one, other), (other, one)]);
 
     /// <summary>Holds back the bytes in one direction until <see cref="Heal"/>, as a proxy might. Connects still succeed.</summary>
     public void Hold(SimulatedHost from, SimulatedHost to) => _held.Add((from, to));

@@ -10,7 +10,7 @@ public sealed class ServerStreamingTests
 {
     private const string Path = "/test.T/Watch";
     private static readonly TimeSpan WaitTimeout = RpcFixture.Timeout;
-    private static readonly TimeSpan Stillness = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan StallTimer = TimeSpan.FromMilliseconds(250);
 
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
@@ -81,7 +81,7 @@ public sealed class ServerStreamingTests
         {
             // The writer is held up if it makes no progress for a while. A slow machine only needs more rounds.
             last = Interlocked.Read(ref written);
-            await Task.Delay(Stillness, Token);
+            await Task.Delay(StallTimer, Token);
         }
 
         Assert.True(last < 64 << 20, $"{last} bytes were written ahead of a reader that took one message");

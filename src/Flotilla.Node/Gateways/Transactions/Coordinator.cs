@@ -159,7 +159,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 return false;
             }
 
-            if (_queue.StandsStill(turn, NodeClock.Now.PlusMs(-standstillMs)))
+            if (_queue.IsStalled(turn, NodeClock.Now.PlusMs(-standstillMs)))
             {
                 _queue.Advise(turn, Locking.FirstThenRest, NodeClock.Now);
                 break;

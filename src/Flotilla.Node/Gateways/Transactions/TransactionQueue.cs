@@ -122,7 +122,7 @@ internal sealed class TransactionQueue
     }
 
     /// <summary>Whether a turn waits in a queue in which nobody has got a result after a moment.</summary>
-    public bool StandsStill(Turn turn, Instant since)
+    public bool IsStalled(Turn turn, Instant since)
     {
         lock (_gate)
         {

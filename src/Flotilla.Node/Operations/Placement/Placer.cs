@@ -37,9 +37,9 @@ internal sealed class Placer(
 
     private readonly RepairPriority _repairs = new(TimeoutFor(replaceAfter));
 
-    private readonly Stillness<(LogIndex Configuration, NodeId Learner, (LogIndex, long, LogIndex) Progress)> _copies = new();
-    private readonly Stillness<(bool IsHeld, NodeId Learner)> _heldBack = new();
-    private readonly Stillness<NodeId> _withoutSuccessor = new();
+    private readonly StallTimer<(LogIndex Configuration, NodeId Learner, (LogIndex, long, LogIndex) Progress)> _copies = new();
+    private readonly StallTimer<(bool IsHeld, NodeId Learner)> _heldBack = new();
+    private readonly StallTimer<NodeId> _withoutSuccessor = new();
     private readonly Dictionary<(ShardId Shard, NodeId Node), Instant> _refusals = [];
 
     /// <inheritdoc/>

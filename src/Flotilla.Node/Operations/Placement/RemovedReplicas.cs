@@ -35,7 +35,7 @@ internal sealed class RemovedReplicas(
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     private readonly Queue<DeletedReplica> _unfinished = new(deletedBefore.Where(static replica => !replica.IsErased));
-    private readonly Stillness<GroupId> _removed = new();
+    private readonly StallTimer<GroupId> _removed = new();
     private readonly HashSet<HostedReplica> _staying = [];
     private volatile ShardId[] _stayingShards = [];
 

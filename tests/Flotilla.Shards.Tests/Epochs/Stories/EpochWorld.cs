@@ -79,8 +79,8 @@ internal sealed class EpochWorld
                 break;
             case "link": // one way: link n1 n2 cut, link n1 n2 whole
                 _ = words[2] == "cut"
-                    ? _fleet.CutLinks.Add((Of(words[0]).Id, Of(words[1]).Id))
-                    : _fleet.CutLinks.Remove((Of(words[0]).Id, Of(words[1]).Id));
+                    ? _fleet.PartitionLinks.Add((Of(words[0]).Id, Of(words[1]).Id))
+                    : _fleet.PartitionLinks.Remove((Of(words[0]).Id, Of(words[1]).Id));
                 break;
             case "add" or "remove":
                 Members(verb, Of(words[0]));

@@ -107,7 +107,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
 
     private async Task RestartBehindPartitionAsync(List<WholeNode> zone)
     {
-        zone.ForEach(wiped => Nodes.ForEach(survivor => run.World.Network.Cut(wiped.Host, survivor.Host)));
+        zone.ForEach(wiped => Nodes.ForEach(survivor => run.World.Network.Partition(wiped.Host, survivor.Host)));
         run.World.Say("FAULT zone a is partitioned");
         if (!rebuild.WipesAllFirstNodes)
         {
@@ -119,7 +119,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
         }
 
         // The clients are on the survivors' side. Otherwise one that is still connecting to a wiped node would reach the second cluster.
-        zone.ForEach(wiped => run.World.Network.Cut(wiped.Host, run.World.Client));
+        zone.ForEach(wiped => run.World.Network.Partition(wiped.Host, run.World.Client));
         zone.ForEach(node => node.Options = node.Options with { Level = rebuild.FirstLevel });
         await Task.WhenAll(zone.Select(StartWithCrashAsync)).Within(TimeSpan.FromSeconds(20));
         run.Count("second bootstrap");

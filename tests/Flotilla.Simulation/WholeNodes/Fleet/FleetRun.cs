@@ -66,7 +66,7 @@ internal sealed class FleetRun(WholeRun run)
                      where inside.Options.Zone == zone && outside.Options.Zone != zone
                      select (Inside: inside.Host, Outside: outside.Host)).ToList();
         run.World.Say($"FAULT zone {zone} is cut off");
-        links.ForEach(link => run.World.Network.Cut(link.Inside, link.Outside));
+        links.ForEach(link => run.World.Network.Partition(link.Inside, link.Outside));
         await run.PauseAsync(FaultSeconds / 2);
         links.ForEach(link => run.World.Network.Heal(link.Inside, link.Outside));
         run.World.Say($"FAULT zone {zone} is cut off ends");

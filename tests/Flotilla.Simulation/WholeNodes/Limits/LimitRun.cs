@@ -139,7 +139,7 @@ internal sealed class LimitRun(WholeRun run)
         run.Phase = RunPhase.Faults;
         var clients = StartClients();
         await run.PauseAsync(0.5);
-        lost.ForEach(node => run.World.Network.Cut(node.Host, survivor.Host));
+        lost.ForEach(node => run.World.Network.Partition(node.Host, survivor.Host));
         await run.PauseAsync(0.5);
         run.World.Say($"DISASTER: only {survivor.Host} is left");
         await run.Supervisor.DestroyAsync(lost);

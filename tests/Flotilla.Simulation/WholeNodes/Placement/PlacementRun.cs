@@ -153,7 +153,7 @@ internal sealed class PlacementRun(WholeRun run)
     private async Task PartitionAsync(WholeNode node, double seconds)
     {
         run.World.Say($"FAULT {node.Host} is partitioned");
-        Nodes.FindAll(other => other != node).ForEach(other => run.World.Network.Cut(node.Host, other.Host));
+        Nodes.FindAll(other => other != node).ForEach(other => run.World.Network.Partition(node.Host, other.Host));
         await Claim.PassAsync(seconds);
         run.World.Network.HealAll();
     }

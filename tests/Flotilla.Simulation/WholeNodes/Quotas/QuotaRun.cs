@@ -109,7 +109,7 @@ internal sealed class QuotaRun
         var held = await _quotas.ListAsync(Areas.Cache);
 
         _run.Phase = RunPhase.Faults;
-        lost.FindAll(Leads).ForEach(node => _run.World.Network.Cut(node.Host, survivor.Host));
+        lost.FindAll(Leads).ForEach(node => _run.World.Network.Partition(node.Host, survivor.Host));
         var area = _areas.Any();
         await _areas.ProtectAsync(area);
         await Claim.PassAsync(2);

@@ -19,7 +19,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace Flotilla.Node.Tests.Clusters;
 
 /// <summary>A shard loop with a log, without a node. Inputs that are posted before <see cref="Start"/> form one batch.</summary>
-internal sealed class LoneLoop : IDisposable
+internal sealed class StandaloneLoop : IDisposable
 {
     private readonly Wal _wal;
     private readonly WalWriter _writer;
@@ -32,7 +32,7 @@ internal sealed class LoneLoop : IDisposable
     private readonly NodeId[] _voters;
 
     /// <param name="voters">The first one is the loop's replica.</param>
-    public LoneLoop(params NodeId[] voters)
+    public StandaloneLoop(params NodeId[] voters)
     {
         _wal = Wal.Open(new SimulatedDisk(), new WalOptions { SegmentBytes = 1 << 20 });
         _writer = new WalWriter(

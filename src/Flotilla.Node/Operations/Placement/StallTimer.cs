@@ -4,7 +4,7 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Operations.Placement;
 
 /// <summary>Measures for each shard how long a state has not changed. One thread at a time.</summary>
-internal sealed class Stillness<T>
+internal sealed class StallTimer<T>
     where T : struct
 {
     private readonly Dictionary<ShardId, (T State, Instant Since)> _shards = [];

@@ -2,7 +2,7 @@ using Flotilla.Contracts;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Earlier;
+using Flotilla.Node.Compatibility;
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Gateways.Backups;
 using Flotilla.Node.Gateways.Transactions;

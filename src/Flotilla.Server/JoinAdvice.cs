@@ -1,6 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Node;
-using Flotilla.Node.Earlier;
+using Flotilla.Node.Compatibility;
 
 namespace Flotilla.Server;
 

@@ -6,7 +6,7 @@ using Flotilla.Machines.Disk;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Earlier;
+using Flotilla.Node.Compatibility;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Node.Replicas.Memory;

@@ -1,4 +1,4 @@
-using Flotilla.Node.Earlier;
+using Flotilla.Node.Compatibility;
 using Flotilla.Node.Tests.Clusters;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;

@@ -107,12 +107,12 @@ public sealed partial class LayeringTests
     [Theory]
     [InlineData("using Flotilla.Node.Operations;", "Operations")]
     [InlineData("using static Flotilla.Node.Operations.NodeOperations;", "Operations")]
-    [InlineData("using Own = Flotilla.Node.Earlier.OwnShard;", "Earlier")]
-    [InlineData("    Node.Earlier.OwnShard own;", "Earlier")]
-    [InlineData("    Earlier.OwnShard own;", "Earlier")]
+    [InlineData("using Own = Flotilla.Node.Compatibility.OwnShard;", "Compatibility")]
+    [InlineData("    Node.Compatibility.OwnShard own;", "Compatibility")]
+    [InlineData("    Compatibility.OwnShard own;", "Compatibility")]
     [InlineData("    var loop = new Replicas.Loops.ShardLoop();", "Replicas")]
     [InlineData("    var count = Replicas.Count + host.Replicas.Loops.Count;", null)]
-    [InlineData("    // See Earlier.OwnShard.", null)]
+    [InlineData("    // See Compatibility.OwnShard.", null)]
     public void A_part_is_used_by_a_using_or_by_a_qualified_name(string code, string? part) =>
         Assert.Equal(part, PartsUsedBy(code).SingleOrDefault());
 

@@ -1,4 +1,4 @@
-using Flotilla.Cli.Earlier;
+using Flotilla.Cli.Compatibility;
 
 namespace Flotilla.Cli.Commands;
 

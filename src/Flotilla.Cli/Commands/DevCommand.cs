@@ -1,6 +1,6 @@
 using System.Globalization;
+using Flotilla.Cli.Compatibility;
 using Flotilla.Cli.Dev;
-using Flotilla.Cli.Earlier;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Lab;
 using Flotilla.Cli.Scaling;

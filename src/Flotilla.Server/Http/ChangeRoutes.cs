@@ -4,7 +4,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Server.Http.Earlier;
+using Flotilla.Server.Http.Compatibility;
 using Flotilla.Shards;
 using Flotilla.Shards.State;
 using Flotilla.Shards.State.Quotas;

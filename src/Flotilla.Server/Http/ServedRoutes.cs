@@ -1,7 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Server.Console;
-using Flotilla.Server.Http.Earlier;
+using Flotilla.Server.Http.Compatibility;
 using Flotilla.Server.Metrics;
 using Microsoft.Extensions.Logging;
 

@@ -1,5 +1,5 @@
+using Flotilla.Cli.Compatibility;
 using Flotilla.Cli.Dev;
-using Flotilla.Cli.Earlier;
 using Flotilla.Cli.Scaling;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts;

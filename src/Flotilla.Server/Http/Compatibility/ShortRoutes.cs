@@ -1,4 +1,4 @@
-namespace Flotilla.Server.Http.Earlier;
+namespace Flotilla.Server.Http.Compatibility;
 
 /// <summary>The routes of earlier programs for one record. They have key and value in the target.</summary>
 internal sealed class ShortRoutes(RecordRoutes records)

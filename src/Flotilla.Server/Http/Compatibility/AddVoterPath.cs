@@ -1,4 +1,4 @@
-namespace Flotilla.Server.Http.Earlier;
+namespace Flotilla.Server.Http.Compatibility;
 
 /// <summary><c>/AddVoter/{address}/{id}</c> of <c>kvserver</c>. It is <c>/raft/join</c> with the two fields in the path.</summary>
 internal static class AddVoterPath

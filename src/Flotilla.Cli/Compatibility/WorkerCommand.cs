@@ -7,7 +7,7 @@ using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Raft;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary><c>flotilla worker</c>: a node that waits until a master adds it, with the command line of an earlier program.</summary>
 internal sealed class WorkerCommand : CliCommand

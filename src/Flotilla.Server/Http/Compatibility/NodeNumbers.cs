@@ -1,9 +1,9 @@
 using System.Globalization;
 using Flotilla.Node;
-using Flotilla.Node.Earlier;
+using Flotilla.Node.Compatibility;
 using Flotilla.Topology;
 
-namespace Flotilla.Server.Http.Earlier;
+namespace Flotilla.Server.Http.Compatibility;
 
 /// <summary>A process for one shard knows the shard's nodes by number.</summary>
 internal static class NodeNumbers

@@ -8,7 +8,7 @@ using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
 
-namespace Flotilla.Node.Earlier;
+namespace Flotilla.Node.Compatibility;
 
 /// <summary>
 /// Gives a process for one shard its replica, once the process belongs to a cluster. The shard's first node creates the shard.

@@ -2,11 +2,11 @@ using Flotilla.Cli.Commands;
 using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
 using Flotilla.Node;
-using Flotilla.Node.Earlier;
+using Flotilla.Node.Compatibility;
 using Flotilla.Shards;
 using Flotilla.Topology;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary><c>flotilla shard</c>: a process for one shard, with the flags of an earlier program.</summary>
 internal sealed class ShardCommand : CliCommand

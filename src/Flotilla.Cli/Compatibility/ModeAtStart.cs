@@ -1,7 +1,7 @@
 using Flotilla.Cli.Commands;
 using Flotilla.Client;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary>Switches an existing cluster to the mode that <c>--mode</c> names at this start.</summary>
 internal static class ModeAtStart

@@ -6,10 +6,10 @@ using Flotilla.Cli.Scaling;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Node;
-using Flotilla.Node.Earlier;
+using Flotilla.Node.Compatibility;
 using Flotilla.Topology.Descriptors;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary>
 /// <c>flotilla master</c>: forms a cluster of workers and runs a router to it, with the command line of an earlier program.

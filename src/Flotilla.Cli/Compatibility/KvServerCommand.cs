@@ -5,7 +5,7 @@ using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Shards;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary><c>flotilla kvserver</c>: a node with one shard, with the flags of an earlier program.</summary>
 internal sealed class KvServerCommand : CliCommand

@@ -10,7 +10,7 @@ using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 using Flotilla.Wire.Rpc;
 
-namespace Flotilla.Node.Earlier;
+namespace Flotilla.Node.Compatibility;
 
 /// <summary>
 /// Forms a cluster of nodes that wait to be added. It tells all of them the same genesis, in which they are the first nodes. They

@@ -5,7 +5,7 @@ using Flotilla.Cli.Dev;
 using Flotilla.Cli.Scaling;
 using Flotilla.Contracts;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary>
 /// Workers on this machine, on consecutive ports. They do not depend on their master: they continue when it ends, and another

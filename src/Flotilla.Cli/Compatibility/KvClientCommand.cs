@@ -10,7 +10,7 @@ using Flotilla.Server;
 using Flotilla.Wire.Rpc;
 using Google.Protobuf;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary><c>flotilla kvclient</c>: a gRPC client with the flags and output of an earlier program.</summary>
 internal sealed class KvClientCommand : CliCommand

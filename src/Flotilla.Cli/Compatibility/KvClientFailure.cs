@@ -2,7 +2,7 @@ using Flotilla.Cli.Commands;
 using Flotilla.Contracts;
 using Flotilla.Wire.Rpc;
 
-namespace Flotilla.Cli.Earlier;
+namespace Flotilla.Cli.Compatibility;
 
 /// <summary>Explains a failed gRPC call to the user, and chooses the exit code.</summary>
 internal static class KvClientFailure

@@ -132,8 +132,8 @@ echo none > fault
 
 echo "== pipes"
 ends 0 "whole.*$content" "./flotilla backup - | tee piped | ./flotilla backup --verify -"
-ends 1 'has not taken the whole backup' "./flotilla backup - | head -c 100000 > half"
-ends 1 'it is cut' "./flotilla restore - < half"
+ends 1 'standard output is incomplete' "./flotilla backup - | head -c 100000 > half"
+ends 1 'it is truncated' "./flotilla restore - < half"
 ends 0 '' "./flotilla del --prefix record/000001"
 ends 0 'restored 100 of 100' "cat piped | ./flotilla restore - --prefix record/000001"
 

@@ -178,7 +178,7 @@ check_dev() {
     write 4
 
     step "refusals"
-    refused 'runs already' dev --data-dir "$data"
+    refused 'is already running' dev --data-dir "$data"
     refused 'is in use by pid' node --node-id n1 --http 127.0.0.1:9001 --rpc 127.0.0.1:9002 --data-dir "$data\\n1"
     refused 'not a regular file' backup NUL
     refused 'only on Linux' dev --reads lease

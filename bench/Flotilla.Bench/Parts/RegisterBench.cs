@@ -77,7 +77,7 @@ internal static class RegisterBench
                 + $"{nodes.Sum(n => n.Answered)} answers.");
         }
 
-        return $"{kind}, {Voters} voters, {keys:N0} keys, processor time of all three: put {put.TotalMicroseconds / keys:F1} µs, "
+        return $"{kind}, {Voters} voters, {keys:N0} keys, CPU time of all three: put {put.TotalMicroseconds / keys:F1} µs, "
             + $"get {get.TotalMicroseconds / keys:F1} µs, ending the epoch {merge.TotalMilliseconds:F0} ms; "
             + $"{bytes / (2.0 * keys):F0} bytes sent for each call";
     }

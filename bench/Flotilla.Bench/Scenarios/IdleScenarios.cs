@@ -9,7 +9,7 @@ internal static class IdleScenarios
 {
     public static IEnumerable<Scenario> All =>
     [
-        new("idle", "processor time, wake-ups and memory of a node without clients", static trial => WatchAsync(trial, ""))
+        new("idle", "CPU time, wake-ups and memory of a node without clients", static trial => WatchAsync(trial, ""))
         {
             Setup = Setup.Fresh(),
             Options = "--warm-up 60 --seconds 30 --rounds 1",

@@ -18,7 +18,7 @@ internal static class RestartScenarios
             Options = "--nodes 1 --records 1000000 --value-bytes 100",
         },
         Failover("failover-kill", "is killed", "KILL"),
-        Failover("failover-stop", "stands still for 5 s", "STOP"),
+        Failover("failover-stop", "is paused for 5 s", "STOP"),
     ];
 
     private static Scenario FirstSeconds(string name, string calls, Func<Trial, Task<ILoad>> open)

@@ -115,7 +115,7 @@ internal sealed class Child : IDisposable
     private IOException Ended()
     {
         var lastLines = (Output + ErrorOutput).TrimEnd().Split('\n').TakeLast(20);
-        return new IOException($"'{string.Join(' ', _command)}' ended with code {_process.ExitCode}:\n{string.Join('\n', lastLines)}");
+        return new IOException($"'{string.Join(' ', _command)}' exited with code {_process.ExitCode}:\n{string.Join('\n', lastLines)}");
     }
 }
 

@@ -37,7 +37,7 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
 
         if (S3Flags.ForReading.Concat(S3Flags.ForWriting).FirstOrDefault(invocation.IsTyped) is { } flag)
         {
-            throw new UsageException($"{flag.Name} needs a place like s3://BUCKET/FOLDER/, not '{text}'");
+            throw new UsageException($"{flag.Name} needs a location like s3://BUCKET/FOLDER/, not '{text}'");
         }
 
         var name = Path.GetFileName(text);

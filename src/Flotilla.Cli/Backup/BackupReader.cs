@@ -177,10 +177,10 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         frame.Require(
             BackupFoot.Decode(frame) == new BackupFoot(Cover.Images, blockCount, recordCount, frame.Offset),
             "the totals at the end of the file do not match its content");
-        backup.Require(frames.Offset == backup.Bytes, "something follows its end", frames.Offset);
+        backup.Require(frames.Offset == backup.Bytes, "it has extra data after its end", frames.Offset);
 
         async ValueTask<BackupFrame> NextAsync() =>
-            await frames.ReadAsync(stop) ?? throw new BackupDamagedException("it is cut here", frames.Offset);
+            await frames.ReadAsync(stop) ?? throw new BackupDamagedException("it is truncated", frames.Offset);
     }
 
     private ShardBlocks BeginImage(int shard)

@@ -25,8 +25,8 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
         var series = own.Series;
         if (folder.Names.LastOrDefault(name => name.Series == series && !own.Has(name)) is { } foreign)
         {
-            warn($"this cluster has no record of {store.PathOf(foreign.Text)}, as if it or another one ran on copied disks. "
-                + "It begins a new series of backups, and --keep deletes none of the earlier ones");
+            warn($"this cluster has no record of {store.PathOf(foreign.Text)}, perhaps because a cluster was cloned from disk images. "
+                + "This backup begins a new series of backups, and --keep deletes none of the earlier ones");
             series = null;
         }
 
@@ -142,7 +142,7 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
         }
         catch (Exception problem) when (problem is StoreException { Exit: ExitCode.Failed } or IOException or UnauthorizedAccessException)
         {
-            warn($"a backup that is not needed stays: {problem.Message}");
+            warn($"a backup that is no longer needed could not be deleted: {problem.Message}");
         }
 
         return deleted;

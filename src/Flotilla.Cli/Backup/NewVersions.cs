@@ -86,9 +86,9 @@ internal static class NewVersions
         {
             "needs_upgrade" or "unknown_route" =>
                 ("the cluster's upgrade is not finished", "Finish it (flotilla upgrade finish) before you restore, or restart"),
-            "forbidden" => ("only users that may write all keys can begin new ones", "Restore as such a user, or restart"),
+            "forbidden" => ("only a user who may write all keys can renew versions", "Restore as such a user, or restart"),
             _ => (error?.Message ?? $"shard {shard?.Shard}: {shard?.Detail}", "Restart"),
         };
-        return $"versions of the lost cluster may be given again: {why}. {remedy} programs that hold versions, ETags or watch cursors.";
+        return $"versions from the lost cluster may be reused: {why}. {remedy} programs that hold versions, ETags or watch cursors.";
     }
 }

@@ -32,7 +32,7 @@ internal sealed class RecordSpool : IDisposable
         }
         catch (IOException problem)
         {
-            throw new IOException($"the collections of a shard need room in {Path.GetTempPath()} (TMPDIR): {problem.Message}", problem);
+            throw new IOException($"a shard's collections need free space in {Path.GetTempPath()} (TMPDIR): {problem.Message}", problem);
         }
     }
 

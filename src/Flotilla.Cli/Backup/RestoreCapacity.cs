@@ -15,7 +15,7 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
 
     /// <summary>A sentence for each node that can't hold its part.</summary>
     public IEnumerable<string> Shortages => _disks.Keys.Where(IsShort).Select(node =>
-        $"{node} needs at least {NeededAt(node):N0} bytes for its records, and its disk has room for {_disks[node].Room:N0}");
+        $"{node} needs at least {NeededAt(node):N0} bytes for its records, but its disk can only hold {_disks[node].Room:N0}");
 
     /// <summary>False for a record that may expire while the restore runs.</summary>
     public static bool Lasts(long expiresAtMs, long nowMs) => expiresAtMs == 0 || expiresAtMs > nowMs + TimeSpan.MillisecondsPerHour;

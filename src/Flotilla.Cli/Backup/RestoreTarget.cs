@@ -88,7 +88,7 @@ internal sealed class RestoreTarget
             return $"it needs a key of {key.Length} bytes, and --max-key of the nodes is {MaxKeyBytes}";
         }
 
-        return MayWrite(key) ? null : "this user lacks the right to write it";
+        return MayWrite(key) ? null : "this user lacks permission to write it";
     }
 
     /// <summary>Why a value or an element of this length is refused; null if it is not.</summary>

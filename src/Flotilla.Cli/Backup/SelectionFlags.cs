@@ -11,9 +11,9 @@ internal static class SelectionFlags
     private static readonly Flag<string> Prefix =
         new("--prefix", "TEXT", "Only the records whose keys have this prefix", Readers.SomeText) { IsOnlyTyped = true };
     private static readonly Flag<RedisDatabase?> Database =
-        new("--database", "NAME", "Only this Redis database; --prefix then means its keys", Readers.Database) { IsOnlyTyped = true };
+        new("--database", "NAME", "Only this Redis database; --prefix applies within it", Readers.Database) { IsOnlyTyped = true };
     private static readonly Flag<string> AsPrefix =
-        new("--as-prefix", "TEXT", "Give the keys this prefix instead of that of --prefix", Readers.SomeText) { IsOnlyTyped = true };
+        new("--as-prefix", "TEXT", "Replace the --prefix of each key with this prefix", Readers.SomeText) { IsOnlyTyped = true };
     private static readonly Flag<RedisDatabase?> AsDatabase =
         new("--as-database", "NAME", "Write into this Redis database instead of --database", Readers.Database) { IsOnlyTyped = true };
 
@@ -37,7 +37,7 @@ internal static class SelectionFlags
         var to = KeyOf(invocation.Has(AsDatabase) ? newDatabase : database, invocation.TryGet(AsPrefix, out text) ? text : prefix);
         if (to.Length == 0 && from.Length > 0)
         {
-            throw new UsageException("--as-database 0 needs --as-prefix, or the keys could be taken for those of other databases");
+            throw new UsageException("--as-database 0 needs --as-prefix, or the keys could collide with those of other databases");
         }
 
         return new Selection(from, hasDatabase && database is null, from.AsSpan().SequenceEqual(to) ? null : to);

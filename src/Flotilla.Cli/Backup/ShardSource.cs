@@ -241,7 +241,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     }
 
     private static async Task<BackupFrame> NextAsync(BackupFrameReader frames, CancellationToken cancel) =>
-        await frames.ReadAsync(cancel) ?? throw new BackupDamagedException("it ended before its end", frames.Offset);
+        await frames.ReadAsync(cancel) ?? throw new BackupDamagedException("the stream ended unexpectedly", frames.Offset);
 
     /// <summary>
     /// A failure of the node or the network, so another node may succeed. Failures to write the file are never caught here.

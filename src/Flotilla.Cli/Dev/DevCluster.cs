@@ -128,7 +128,7 @@ internal sealed class DevCluster(
                 var code = await gone.Ended;
                 return string.Create(
                     CultureInfo.InvariantCulture,
-                    $"{gone.Plan.Name} has ended with exit code {code}. "
+                    $"{gone.Plan.Name} exited with code {code}. "
                         + $"Its last lines ({LogOf(gone.Plan)}):\n  {string.Join("\n  ", gone.Tail)}");
             }
 
@@ -216,7 +216,7 @@ internal sealed class DevCluster(
         {
             foreach (var child in children.Where(c => !c.Ended.IsCompleted))
             {
-                await say.WriteLineAsync($"{child.Plan.Name} does not end; killing it (what it acknowledged is on disk)");
+                await say.WriteLineAsync($"{child.Plan.Name} has not exited; killing it (what it acknowledged is on disk)");
                 child.Kill();
             }
 
@@ -278,7 +278,7 @@ internal sealed class DevCluster(
     private async Task TellEndAsync(ChildProcess gone)
     {
         var code = await gone.Ended;
-        var how = code > 128 ? $"was ended by signal {code - 128}" : $"has ended with exit code {code}";
+        var how = code > 128 ? $"was killed by signal {code - 128}" : $"exited with code {code}";
         await say.WriteLineAsync($"{gone.Plan.Name} (pid {gone.Id}) {how}; its log is {LogOf(gone.Plan)}");
         if (code is not (0 or > 128))
         {

@@ -92,9 +92,9 @@ internal static class DevPlan
                 {
                     busy ??= IsFree(port) ? null
                         : process.Pid is { } pid
-                            ? $"{process.Name} runs already, as process {pid}: end it (`kill {pid}`). Nothing was started."
-                        : $"port {port}, meant for {process.Name}'s {purpose}, is in use: "
-                            + $"end what listens there (`{ShellLine.WhoListens(port)}` tells who, perhaps another `flotilla dev`), "
+                            ? $"{process.Name} is already running, as process {pid}: stop it (`kill {pid}`). Nothing was started."
+                        : $"port {port}, needed for {process.Name}'s {purpose}, is in use: "
+                            + $"stop the process on it (`{ShellLine.WhoListens(port)}` shows it, perhaps another `flotilla dev`), "
                             + $"or choose other ports with {flag}. Nothing was started.";
                 }
             }

@@ -24,7 +24,7 @@ internal static class ClusterChecks
         $"Nothing of the cluster was checked: {error?.Message.TrimEnd('.')}. " + error switch
         {
             { Code: FinalRefusals.TlsFailed or "tls_required" } => "Give the cluster's CA with --ca, and check the nodes' certificates.",
-            { Status: 401 or 403 } => "Sign in with --cert or --token-file.",
+            { Status: 401 or 403 } => "Authenticate with --cert or --token-file.",
             _ => "Start its nodes, or name one with --endpoint. flotilla doctor machine needs no cluster.",
         });
 
@@ -41,7 +41,7 @@ internal static class ClusterChecks
             .ToLookup(static finding => finding.Check, StringComparer.Ordinal);
         return
         [
-            .. problems["status"].DefaultIfEmpty(Ok("status", "All shards have a leader and their copies.")),
+            .. problems["status"].DefaultIfEmpty(Ok("status", "All shards have a leader and their replicas.")),
             .. problems["load"],
             .. problems["clocks"].DefaultIfEmpty(Clocks(status)),
             .. problems["releases"].DefaultIfEmpty(Releases(status)),
@@ -73,7 +73,7 @@ internal static class ClusterChecks
     {
         var known = status.Nodes.Where(static node => node.Release is not null).ToArray();
         return status.Upgrade is not null
-                ? Warning("releases", "Finish the upgrade once you need not go back.", ShellLine.Flotilla("upgrade finish"))
+                ? Warning("releases", "Finish the upgrade when you no longer need to roll back.", ShellLine.Flotilla("upgrade finish"))
             : known.Length == 0 ? Unchecked("releases", "No node names its release.")
             : Ok("releases", $"Release {known[0].Release} runs on {Names(known)}.");
     }
@@ -87,7 +87,7 @@ internal static class ClusterChecks
             $"All shards survive {placement.Survives}.",
             .. placement.Next.Take(1)]);
         return zones.Count == 2
-            ? Warning("zones", $"{found} Of two zones, one has the majority of a shard. Start a node in a third zone.")
+            ? Warning("zones", $"{found} With two zones, one of them holds a shard's majority. Start a node in a third zone.")
             : Ok("zones", found);
     }
 
@@ -117,7 +117,7 @@ internal static class ClusterChecks
                 var remedy = failure == NodeFacts.Silence
                     ? "If it is overloaded, allow more time with --timeout. Otherwise check its --http, and firewalls."
                     : "Check its process, its --http, and firewalls.";
-                yield return Warning("addresses", $"{id} can't be asked at {node.Http} from here: {failure}. {remedy}");
+                yield return Warning("addresses", $"{id} can't be queried at {node.Http} from here: {failure}. {remedy}");
             }
 
             yield return Unchecked("machines", $"Without an answer from {id}, its disk, sync time, memory and certificate are unknown.");
@@ -130,12 +130,12 @@ internal static class ClusterChecks
             : Unchecked("sync", $"{id} has synced fewer than {EnoughSyncs} times, which gives no reliable mean.");
         yield return (facts["disk_free_bytes"], facts["disk_reserve_bytes"]) is ({ } free, { } reserve)
             ? FreeSpace($"on {id}", (long)free, (long)reserve)
-            : Unchecked("disk", $"{id} does not tell its free space.");
+            : Unchecked("disk", $"{id} does not report its free space.");
         yield return (facts["memory_used_bytes"] / facts["memory_budget_bytes"]) switch
         {
-            null => Unchecked("memory", $"{id} does not tell its memory."),
-            > HighMemory and var share => Warning("memory", $"{id} uses {share:P0} of its memory for data. Give it more with --memory."),
-            var share => Ok("memory", $"{id} uses {share:P0} of its memory for data."),
+            null => Unchecked("memory", $"{id} does not report its memory usage."),
+            > HighMemory and var share => Warning("memory", $"{id} uses {share:P0} of its working memory. Give it more with --memory."),
+            var share => Ok("memory", $"{id} uses {share:P0} of its working memory."),
         };
 
         // A certificate that expires soon is among the problems of the status.

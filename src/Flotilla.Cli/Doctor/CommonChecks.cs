@@ -13,7 +13,7 @@ internal static class CommonChecks
 
     public static Diagnosis Sync(string where, TimeSpan mean)
     {
-        const string Remedy = " Each write waits for that: stop other load on the disk, or move the data directory to an SSD.";
+        const string Remedy = " Each write waits for a sync: stop other load on the disk, or move the data directory to an SSD.";
         var found = $"A sync {where} takes {mean.TotalMilliseconds:0.0#} ms on average.";
         return mean.TotalMilliseconds switch
         {
@@ -26,7 +26,7 @@ internal static class CommonChecks
     public static Diagnosis FreeSpace(string where, long free, long reserve)
     {
         var found = $"{Size(free)} are free {where}.";
-        var remedy = $" Below {Size(reserve)} the node takes no writes: free space, or give it a larger disk.";
+        var remedy = $" Below {Size(reserve)} the node rejects writes: free up space, or give it a larger disk.";
         return free < reserve ? Bad("disk", found + remedy)
             : free < 4 * reserve ? Warning("disk", $"{found}{remedy} Keep {Size(4 * reserve)} free.")
             : Ok("disk", found);

@@ -23,7 +23,7 @@ internal static class MachineChecks
     public static IReadOnlyList<Diagnosis> Of(MachineFacts facts) =>
     [
         .. Settings(facts.Settings),
-        .. facts.Disk is { } disk ? Disk(disk, facts.Settings) : [Unchecked("disk", "Give --data-dir to check room and sync time.")],
+        .. facts.Disk is { } disk ? Disk(disk, facts.Settings) : [Unchecked("disk", "Use --data-dir to check disk space and syncs.")],
         Clock(facts.IsClockSynchronized),
         OpenFiles(facts.MaxOpenFiles, facts.Disk?.Process),
         Memory(facts.MemoryBytes, facts.Settings.Memory),
@@ -45,20 +45,20 @@ internal static class MachineChecks
         yield return disk switch
         {
             { IsDenied: true } => Warning(
-                "data", $"This user can't use {disk.Path}. Run doctor as the node's user. If this is that user, give it the directory."),
+                "data", $"This user can't use {disk.Path}. Run doctor as the node's user. If you did, make that user the owner."),
             { Failure: TimeoutException } => Bad("data", $"The disk of {disk.Path} hangs. Read the kernel's log, and replace the disk."),
             { Failure: DataDirectoryException damage } => Bad("data", damage.Message),
-            { Failure: { } failure } => Bad("data", $"{failure.Message.TrimEnd('.')}. Give --data-dir a writable directory with room."),
+            { Failure: { } failure } => Bad("data", $"{failure.Message.TrimEnd('.')}. --data-dir must be writable and have free space."),
             { Owner: null } => Ok("data", $"The node has no data yet, and this user can write to {disk.Path}."),
             _ when settings.Options is { } node && node.NodeId.Value != disk.Owner =>
                 Bad("data", $"{disk.Path} belongs to node {disk.Owner}, not to {node.NodeId}. Correct --node-id or --data-dir."),
             { Process: { } process } => Ok("data", $"Node {disk.Owner} runs as process {process.Id}, with {disk.Path}."),
-            _ => Bad("data", $"Node {disk.Owner} does not run here. Start it; if it ends again, its log says why."),
+            _ => Bad("data", $"Node {disk.Owner} does not run here. Start it; if it exits again, its log says why."),
         };
         if (disk.FileSystem is "tmpfs" or "ramfs" or "udev" or "overlay" or "overlayfs")
         {
             yield return Warning(
-                "disk", $"{disk.Path} is in memory or in a container's own files, and is lost with them. Use a disk or a volume.");
+                "disk", $"{disk.Path} is in memory or in a container's writable layer, so it is not persistent. Use a disk or a volume.");
         }
 
         yield return disk.FreeBytes is { } free
@@ -69,21 +69,21 @@ internal static class MachineChecks
 
     private static Diagnosis Clock(bool? isSynchronized) => isSynchronized switch
     {
-        true => Ok("clocks", "A service keeps the clock right."),
+        true => Ok("clocks", "A time service keeps the clock synchronized."),
         false => Warning(
-            "clocks", "The kernel knows of no service that keeps the clock right, so records may expire at the wrong time. Start one.",
+            "clocks", "The clock is not synchronized, so records may expire at the wrong time. Start an NTP service.",
             ClockComparison.Command),
-        null => Unchecked("clocks", "The kernel does not tell whether the clock is kept right. Ask timedatectl on the host."),
+        null => Unchecked("clocks", "The kernel does not report whether the clock is synchronized. Run timedatectl on the host."),
     };
 
     private static Diagnosis OpenFiles(long? limit, RunningNode? node)
     {
-        const string Remedy = " That leaves little for more clients: raise LimitNOFILE in the unit, or ulimit -n.";
+        const string Remedy = " That leaves few for more clients: raise LimitNOFILE in the unit, or ulimit -n.";
         var found = node is null ? $"A node started from here may open {limit} files."
             : $"The node uses {node.OpenFiles} of {limit} files.";
 
         // Clients get three quarters at most.
-        return limit is null ? Unchecked("open-files", "/proc does not tell the limit. See ulimit -n.")
+        return limit is null ? Unchecked("open-files", "/proc does not report the limit. See ulimit -n.")
             : limit < EnoughFiles || node?.OpenFiles > limit / 2 ? Warning("open-files", found + Remedy)
             : Ok("open-files", found);
     }
@@ -92,7 +92,7 @@ internal static class MachineChecks
     {
         if (there is not { } bytes)
         {
-            return Unchecked("memory", "/proc does not tell the size of the memory.");
+            return Unchecked("memory", "/proc does not report the memory size.");
         }
 
         var found = $"The machine and its control groups allow {Size(bytes)}.";
@@ -110,7 +110,7 @@ internal static class MachineChecks
             : failure is null ? Ok("ports", $"{address} is free.")
             : isUsed && facts.Disk?.Process?.Ports.Contains(address.Port) == true ? Ok("ports", $"The node listens on {address}.")
             : isUsed && facts.Disk is { Process: null, Failure: not null }
-                ? Unchecked("ports", $"{address} is in use. Only a usable data directory tells whether by this node.")
+                ? Unchecked("ports", $"{address} is in use. Without a usable data directory, doctor can't tell if this node uses it.")
             : Bad("ports", $"The node can't listen on {address}: {Ports.DescribeFailure(address, flag, failure)}");
     }
 

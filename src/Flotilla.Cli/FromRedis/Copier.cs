@@ -45,16 +45,16 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
 
         if (isFinal && earlier is not null)
         {
-            retries.Say("begins anew: with --delete-extra all keys are copied");
+            retries.Say("starting over: with --delete-extra all keys are copied");
         }
         else if (earlier?.Copy == copy && earlier.Layout == source.Layout)
         {
             progress = earlier;
-            retries.Say($"continues after {earlier.Position.Keys:N0} keys (remove {path} to begin anew)");
+            retries.Say($"continues after {earlier.Position.Keys:N0} keys (remove {path} to start over)");
         }
         else if (earlier is not null)
         {
-            retries.Say($"begins anew: {(earlier.Copy == copy ? "Redis has restarted or moved slots" : $"{path} is of another copy")}");
+            retries.Say($"starting over: {(earlier.Copy == copy ? "Redis has restarted or moved slots" : $"{path} is for another copy")}");
         }
 
         _read = progress.Position.Keys;
@@ -83,7 +83,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
             if (keys.FirstOrDefault(key => !prefix.IsEmpty || RedisDatabase.PrefixLength(key) == 0) is { } first)
             {
                 throw new CopyException(
-                    $"this cluster holds records, {Findings.Show(first)} for one. Nothing was written. "
+                    $"this cluster holds records, such as {Findings.Show(first)}. Nothing was written. "
                     + "--force replaces records that have the same keys as in Redis");
             }
 
@@ -165,7 +165,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
 
         if (Interlocked.Increment(ref _tooLarge) == 1)
         {
-            retries.Say($"{refusal}. Such keys count as missing, unless --max-key and --max-value are those of the nodes");
+            retries.Say($"{refusal}. Such keys count as missing, unless --max-key and --max-value match the nodes' settings");
         }
 
         return true;

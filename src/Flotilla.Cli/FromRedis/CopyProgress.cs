@@ -29,7 +29,7 @@ internal sealed record CopyProgress(int Format, string Copy, string Layout, [pro
         }
         catch (JsonException)
         {
-            throw new CopyException($"{path} is no progress file of this command: remove it, or name another with --progress-file");
+            throw new CopyException($"{path} is not a progress file of this command: remove it, or name another with --progress-file");
         }
     }
 

@@ -108,7 +108,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         }
         catch (RespFormatException problem)
         {
-            throw new CopyException($"{Address} is no Redis, or needs rediss://: {Printable.Field(problem.Message)}");
+            throw new CopyException($"{Address} is not a Redis server, or needs rediss://: {Printable.Field(problem.Message)}");
         }
         catch (Exception problem) when (problem is IOException or SocketException or OperationCanceledException)
         {

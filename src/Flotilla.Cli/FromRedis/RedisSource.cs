@@ -110,7 +110,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         {
             if (await master.CallOneOptionalAsync("INFO keyspace") is null)
             {
-                master.Say("refuses INFO. Make sure that it has no keys in other databases, and is no stale replica");
+                master.Say("refuses INFO. Make sure that it has no keys in other databases, and is not a stale replica");
                 return;
             }
         }

@@ -33,7 +33,7 @@ internal sealed partial record RedisUrl(HostPort Address, bool IsTls, int Databa
         if (!HostPort.TryParse($"{parts["host"]}:{(parts["port"].Success ? parts["port"] : "6379")}", out var address, out _))
         {
             throw new UsageException(text.EndsWith(".rdb", StringComparison.OrdinalIgnoreCase)
-                ? $"this is no URL: {RdbFile.Advice}"
+                ? $"this is not a URL: {RdbFile.Advice}"
                 : $"the URL must be {Form}");
         }
 

@@ -41,7 +41,7 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
         var byHand = running is null ? node.Pid : null;
         if (deed == "restart")
         {
-            return running is null && byHand is null ? Restart(node) : $"{name} runs already.";
+            return running is null && byHand is null ? Restart(node) : $"{name} is already running.";
         }
 
         if (running is null)

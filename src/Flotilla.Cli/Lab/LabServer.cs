@@ -102,8 +102,8 @@ internal sealed class LabServer : IAsyncDisposable
         {
             answer.Headers.WWWAuthenticate = "Bearer";
             await SayAsync(
-                answer, 401, "Nothing was done. Use the lab in the console, signed in as a user with the right operate. The page shows "
-                + "the same in a terminal.");
+                answer, 401, "Nothing was done. Open the lab in the console, as a user with the operate permission. That page also shows "
+                + "the equivalent terminal commands.");
         }
         else if (request.Path == "/lab/events" && HttpMethods.IsGet(request.Method))
         {

@@ -44,7 +44,8 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
         catch (JsonException problem)
         {
             throw new IOException(
-                $"{path} is no progress file of `flotilla load`: remove it to begin anew, or name another with --progress-file", problem);
+                $"{path} is not a progress file of `flotilla load`: remove it to start over, or name another with --progress-file",
+                problem);
         }
     }
 

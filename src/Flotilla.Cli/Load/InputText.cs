@@ -19,7 +19,7 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
     public const string Bytes = "bytes";
 
     /// <summary>The error for an input that can't be unpacked.</summary>
-    public const string Damaged = "the input is packed with gzip, and damaged or cut off";
+    public const string Damaged = "the input is compressed with gzip, and is damaged or truncated";
 
     private const int HeadBytes = 64 << 10;
 
@@ -80,9 +80,9 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
         else if (IsBinary(head))
         {
             throw new IOException(RdbFile.Begins(head)
-                ? $"the input is no text: {RdbFile.Advice}"
-                : "the input is no text. Unpack an archive first, save a workbook as CSV; "
-                    + "to store bytes as they stand, say --encoding bytes");
+                ? $"the input is not text: {RdbFile.Advice}"
+                : "the input is not text. Unpack an archive first, or save a workbook as CSV; "
+                    + "to store the bytes unchanged, use --encoding bytes");
         }
 
         (head, all) = await PeekAsync(all, isText: true, cancel);
@@ -99,14 +99,14 @@ internal sealed record InputText(Stream All, byte[] Head, string Encoding, bool 
 
         if (Utf8.IsValid(part))
         {
-            return part.IndexOf("\uFDD0"u8) < 0 ? null : $"some of its bytes are no {Encoding}";
+            return part.IndexOf("\uFDD0"u8) < 0 ? null : $"some of its bytes are not valid {Encoding}";
         }
 
         const int around = 15;
         var at = part.IndexOfAnyExceptInRange((byte)0, (byte)0x7F);
         var near = part[Math.Max(0, at - around)..Math.Min(part.Length, at + around)];
         var shown = Printable.Field(System.Text.Encoding.GetEncoding("windows-1252").GetString(near));
-        return $"it is no UTF-8. If '{shown}' is right, say --encoding windows-1252; to store bytes as they stand, --encoding bytes";
+        return $"it is not UTF-8. If '{shown}' is correct, use --encoding windows-1252; to store the bytes unchanged, use --encoding bytes";
     }
 
     /// <summary>The encoding by the byte-order mark, or null.</summary>

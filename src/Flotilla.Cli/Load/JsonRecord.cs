@@ -24,7 +24,7 @@ internal static class JsonRecord
     private const string NoHash = "their type says hash, but they are stored as strings: a hash needs a JSON object whose values are text";
 
     private const string OfDatabase =
-        "they were not in database 0 of Redis; here all keys are in one, and of two equal keys the later record counts";
+        "they were not in database 0 of Redis; all keys are loaded into one database, and the last record with a given key wins";
 
     /// <summary>Reads a line of UTF-8.</summary>
     public static InputRecord Parse(ReadOnlyMemory<byte> text, long line)
@@ -63,7 +63,7 @@ internal static class JsonRecord
         catch (InvalidOperationException)
         {
             // The framework throws this for half a surrogate pair.
-            return new InputRecord(line, [], [], "a text in it was cut inside a character, such as an emoji (\"\\ud83d\" alone)");
+            return new InputRecord(line, [], [], "a string in it is truncated inside a character, such as an emoji (\"\\ud83d\" alone)");
         }
     }
 
@@ -115,7 +115,7 @@ internal static class JsonRecord
         }
 
         return text.ValueKind == JsonValueKind.String && text.TryGetBytesFromBase64(out var bytes) ? bytes : throw new FormatException(
-            $"it looks like an export of Consul or etcd, but its {name} is no base64; if it is text, leave out the other members");
+            $"it looks like an export of Consul or etcd, but its {name} is not base64; if it is text, leave out the other members");
     }
 
     private static byte[] ValueOf(JsonElement root)
@@ -141,11 +141,11 @@ internal static class JsonRecord
 
         if (root.TryGetProperty(name + "Base64", out var base64) && base64.ValueKind == JsonValueKind.String)
         {
-            return base64.TryGetBytesFromBase64(out var bytes) ? bytes : throw new FormatException($"\"{name}Base64\" is no base64");
+            return base64.TryGetBytesFromBase64(out var bytes) ? bytes : throw new FormatException($"\"{name}Base64\" is not base64");
         }
 
         var isMap = root.EnumerateObject().All(static member => member.Value.ValueKind == JsonValueKind.String);
-        var hint = isMap ? "; of an object of keys and values, `jq -c 'to_entries[]'` makes such lines" : "";
+        var hint = isMap ? "; `jq -c 'to_entries[]'` converts an object of keys and values to such lines" : "";
         throw new FormatException($"{Expected}, but there is no \"{name}\"{hint}");
     }
 

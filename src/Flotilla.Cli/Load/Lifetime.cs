@@ -59,7 +59,7 @@ internal static class Lifetime
             "ttl" or "ttlseconds" or "ttls" => (1000, "seconds"),
             "pttl" or "ttlms" or "ttlmilliseconds" => (1, "milliseconds"),
             _ => throw new FormatException(
-                $"\"{name}\" does not say how it counts: name it \"ttlSeconds\" (from now) or \"expiresAtMs\" (since 1970)"),
+                $"\"{name}\" is ambiguous: name it \"ttlSeconds\" (from now) or \"expiresAtMs\" (since 1970)"),
         };
         if (unitMs == 0)
         {

@@ -45,19 +45,19 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
 
             if (_namesLine is { } line)
             {
-                yield return $"line {line}, \"key\" and \"value\", is stored as a record, too; --format csv takes it for names of columns";
+                yield return $"line {line}, \"key\" and \"value\", is stored as a record, too; --format csv reads it as a header row";
             }
 
             if (_quoted > 0)
             {
                 var count = _quoted.ToString("N0", CultureInfo.InvariantCulture);
                 yield return $"{count} records are stored with the quotes around key or value (line {_firstQuoted}); "
-                    + $"--format csv reads them without";
+                    + $"--format csv removes the quotes";
             }
 
             if (_tabbed > 0 && _tabbed == _records)
             {
-                yield return "every value has tabs in it; of a table with more columns, --format csv takes key and value, "
+                yield return "every value has tabs in it; --format csv picks the key and value columns from a wider table, "
                     + "if the first row names them";
             }
         }
@@ -226,7 +226,7 @@ internal sealed class LineReader(InputText text, bool isJson, bool isSure) : Rec
         isQuoted |= IsCell(value, out var hasEscaped);
         if (isEscaped || hasEscaped)
         {
-            return "it has quotes as spreadsheets write them; --format csv reads them, --format tsv stores them as they stand";
+            return "it has quotes as spreadsheets write them; --format csv reads them, --format tsv stores them unchanged";
         }
 
         if (isQuoted && _quoted++ == 0)

@@ -23,7 +23,7 @@ internal sealed record LoadReport(
 internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, TimeSpan giveUpAfter, Action<string> warn)
 {
     /// <summary>What to do about a line that stops the load.</summary>
-    public const string Remedy = "Mend it and run the same command again, or pass over what is wrong with --skip-bad.";
+    public const string Remedy = "Fix it and run the same command again, or skip bad records with --skip-bad.";
 
     private const int WarningsShown = 20;
     private readonly RetryBudget _budget = new(giveUpAfter, client.Options.TimeProvider, warn);

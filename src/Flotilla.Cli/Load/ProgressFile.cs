@@ -25,8 +25,8 @@ internal sealed class ProgressFile(string? path, FlotillaClient client)
         if (status.Document is { } found && found.ClusterId != begin.Cluster)
         {
             throw new IOException(
-                $"{path} tells of a load into another cluster ({begin.Cluster}), and this is {found.ClusterId}. "
-                + $"Remove {path} to begin anew.");
+                $"{path} belongs to a load into another cluster ({begin.Cluster}), and this is {found.ClusterId}. "
+                + $"Remove {path} to start over.");
         }
 
         _cluster = begin.Cluster;

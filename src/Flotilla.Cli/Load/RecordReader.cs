@@ -70,7 +70,7 @@ internal abstract class RecordReader : IDisposable
         {
             if (_beginsEmpty && _empty == 1 && _records > 1)
             {
-                yield return "the first line is stored as a record, too, the only one without a value: delete it if it is a title";
+                yield return "the first line is stored as a record, too, but is the only one without a value: delete it if it is a title";
             }
 
             if (_totalRemark is not null)

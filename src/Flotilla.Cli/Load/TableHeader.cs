@@ -50,7 +50,7 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
                 {
                     Above = (above, at),
                     Remark = title == "" ? null
-                        : $"what stands above the names of the columns was passed over (line {above}: '{Printable.Field(title)}')",
+                        : $"the text above the header row was skipped (line {above}: '{Printable.Field(title)}')",
                 };
             }
 

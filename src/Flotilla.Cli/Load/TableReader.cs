@@ -102,7 +102,7 @@ internal sealed class TableReader : RecordReader
         catch (MaxFieldSizeException problem)
         {
             throw new IOException(
-                $"line {Line}: a cell is longer than any value may be. Is there a quote that nobody closes?", problem);
+                $"line {Line}: a cell is longer than any value may be. Is a closing quote missing?", problem);
         }
     }
 
@@ -139,7 +139,7 @@ internal sealed class TableReader : RecordReader
     {
         if (_isBroken)
         {
-            return Bad("a quote stands in the middle of a cell: put the whole cell in quotes, and double those in it");
+            return Bad("there is a quote in the middle of a cell: put the whole cell in quotes, and double the quotes inside it");
         }
 
         if (cells.Length > _header.Names.Length && Array.Exists(cells[_header.Names.Length..], static cell => cell.Length > 0))
@@ -171,7 +171,7 @@ internal sealed class TableReader : RecordReader
                 ? Lifetime.Read(_header.Names[_header.Lifetime], TextOf(cells[_header.Lifetime]), point) : default;
             if (HasBareSpace(cells[_header.Key]) || HasBareSpace(cells[_header.Value]))
             {
-                remark ??= "the space after the separator is stored as part of the key or value; remove it if it is not meant so";
+                remark ??= "the space after the separator is stored as part of the key or value; remove it if that is not intended";
             }
 
             if (KeyHasSeparator(cells) && !HasQuotes)

@@ -53,7 +53,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
         }
 
         _running = (number, run);
-        return $"The command for {number} nodes still runs, and is ended after {Longest.TotalMinutes} minutes: {command} {number}";
+        return $"The command for {number} nodes is still running (timeout: {Longest.TotalMinutes} minutes): {command} {number}";
     }
 
     private async Task<string?> CallAsync(int total, string? removed, CancellationToken stop)
@@ -87,14 +87,14 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
         {
             process.Kill(entireProcessTree: true);
             stop.ThrowIfCancellationRequested();
-            return $"The command for {number} nodes did not end, and was ended after {Longest.TotalMinutes} minutes: {command} {number}";
+            return $"The command for {number} nodes timed out, and was killed after {Longest.TotalMinutes} minutes: {command} {number}";
         }
 
         // A background process of the command may keep its output open.
         await output.WaitAsync(TimeSpan.FromSeconds(1), time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return process.ExitCode == 0
             ? null
-            : $"The command for {number} nodes has ended with exit code {process.ExitCode}: {command} {number}";
+            : $"The command for {number} nodes exited with code {process.ExitCode}: {command} {number}";
     }
 
     private async Task PassOnAsync(StreamReader from)

@@ -55,7 +55,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         var count = (int)Math.Ceiling(rules.For.TotalSeconds / ClusterInfo.StretchSeconds);
         if (info.Load.Count < count)
         {
-            return new(null, $"The load is not known for {Readers.Show(rules.For)} yet.");
+            return new(null, $"The load has not been measured for {Readers.Show(rules.For)} yet.");
         }
 
         // Latency has no total to divide by a limit, so it asks for one node more than the nodes that have shards.
@@ -80,7 +80,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         if (wanted < nodes && ThinShard(info) is { } thin)
         {
             return new(null, $"Shard {thin.Number} has {thin.Voters.Count} replicas, and others have {info.Replicas}: "
-                + "no node is removed before it has as many. "
+                + "no node is removed until that shard has as many. "
                 + $"To add one: flotilla add-node NODE ADDRESS --shard {thin.Number}");
         }
 
@@ -90,7 +90,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         {
             var at = DateTimeOffset.FromUnixTimeMilliseconds(restedMs).ToString("HH:mm:ss", CultureInfo.InvariantCulture);
             var what = wanted == nodes ? "Not every node has its shards" : $"{wanted} nodes would suit the load";
-            return new(null, $"{what}, but the cluster has just changed: not before {at} UTC.");
+            return new(null, $"{what}, but the cluster has just changed: waiting until {at} UTC.");
         }
 
         if (info.TimeMs < info.LastChangeMs + coolDownMs && wanted > nodes)
@@ -129,7 +129,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
 
         if (info.Nodes.FirstOrDefault(static node => node.IsDiskLow) is { } full)
         {
-            return $"The disk of {full.Name} is nearly full, and slots that move need room: free some first.";
+            return $"The disk of {full.Name} is nearly full, and moving slots needs disk space: free some first.";
         }
 
         if (info.Shards.FirstOrDefault(static shard => !shard.HasLeader) is { } silent)
@@ -139,7 +139,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
 
         if (info.IsPaused)
         {
-            return "Moves of slots are paused. They go on with: flotilla ring upgrade";
+            return "Slot moves are paused. Resume them with: flotilla ring upgrade";
         }
 
         var isSettling = info.TimeMs < info.LastChangeMs + SettleMs;
@@ -162,27 +162,27 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         {
             var nodes = Count(load.Requests / (requests * share));
             var seen = $"at least {Show(load.Requests)} requests a second for {Readers.Show(rules.For)}";
-            needs.Add(new(nodes, "--requests-per-node", $"{seen}, and {requests} are enough for a node"));
+            needs.Add(new(nodes, "--requests-per-node", $"{seen}, and the limit is {requests} per node"));
         }
 
         if (rules.Keys is { } keys && load.Keys is { } held)
         {
             var shards = Count(held / (keys * share));
             var nodes = (shards + rules.ShardsPerNode - 1) / rules.ShardsPerNode;
-            needs.Add(new(nodes, "--keys-per-shard", $"{held} records, and {keys} are enough for a shard"));
+            needs.Add(new(nodes, "--keys-per-shard", $"{held} records, and the limit is {keys} per shard"));
         }
 
         if (rules.Memory is { } memory && load.MemoryBudget > 0)
         {
             var used = load.MemoryUsed / load.MemoryBudget;
             var nodes = Count(serving * used / (memory * share));
-            needs.Add(new(nodes, "--memory-share", $"data takes {Show(100 * used)} % of its memory"));
+            needs.Add(new(nodes, "--memory-share", $"the nodes use {Show(100 * used)} % of their working memory"));
         }
 
         if (rules.Disk is { } disk)
         {
             var nodes = Count(serving * load.DiskShare / (disk * share));
-            needs.Add(new(nodes, "--disk-share", $"records take {Show(100 * load.DiskShare)} % of their room on the disks"));
+            needs.Add(new(nodes, "--disk-share", $"records take {Show(100 * load.DiskShare)} % of the disk capacity"));
         }
 
         if (rules.P99 is { } limit)
@@ -190,7 +190,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
             // The latency with fewer nodes can't be computed. Remove one node, and the next one after a cool-down.
             var fewer = Math.Max(1, Math.Min(serving, now.All - 1));
             var nodes = load.P99 > limit ? serving + 1 : load.P99 > limit * share ? serving : fewer;
-            needs.Add(new(nodes, "--max-p99", $"1 of 100 requests took {Show(load.P99.TotalMilliseconds)} ms or more"));
+            needs.Add(new(nodes, "--max-p99", $"the p99 latency was {Show(load.P99.TotalMilliseconds)} ms"));
         }
 
         return needs.MaxBy(static need => need.Nodes)!;

@@ -12,7 +12,7 @@ internal sealed class StartAttempts
     /// <param name="node">Its name.</param>
     /// <param name="lastLine">The last line of its output.</param>
     public string? ProblemOf(string node, string? lastLine) => _made.ContainsKey(node)
-        ? $"{node} has ended after its start. It will be restarted after a longer wait each time. Its last line: {lastLine}"
+        ? $"{node} exited after it was started. It will be restarted after a longer wait each time. Its last line: {lastLine}"
         : null;
 
     /// <summary>Decides whether to start a node that is not running. If true, this counts as an attempt.</summary>

@@ -28,12 +28,12 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
             StatusProblem.Bad,
             $"Node {Node.Id} runs, but {Printable.Field(reason).TrimEnd('.')}. Give it a new certificate (docs/operate/on-call.md).")
         { Kind = StatusKinds.Certificate, Node = Node.Id },
-        { Refusal: { } reason } => new(StatusProblem.Warning, $"Node {Node.Id} can't be asked: {Printable.Field(reason)}")
+        { Refusal: { } reason } => new(StatusProblem.Warning, $"Node {Node.Id} can't be queried: {Printable.Field(reason)}")
         { Kind = StatusKinds.NoReport, Node = Node.Id },
         { Node.Alive: true } => new(
             StatusProblem.Warning,
-            $"Node {Node.Id} is heard by the cluster, but has not answered this command in time. It may be overloaded, or have just "
-                + "stopped. Allow more time with --timeout.")
+            $"Node {Node.Id} is alive according to the cluster, but has not answered this command in time. It may be overloaded, or "
+                + "have just stopped. Allow more time with --timeout.")
         { Kind = StatusKinds.NoReport, Node = Node.Id },
         _ => null,
     };

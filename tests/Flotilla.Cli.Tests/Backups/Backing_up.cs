@@ -121,7 +121,7 @@ public sealed class Backing_up
         var cut = await Terminal.RunAsync(["restore", file], env);
         Assert.Equal(1, cut.Exit);
         Assert.Contains(
-            $"{file} can't be used: it is cut here (byte {bytes.Length - 37} of {bytes.Length - 3})",
+            $"{file} can't be used: it is truncated (byte {bytes.Length - 37} of {bytes.Length - 3})",
             cut.Err,
             StringComparison.Ordinal);
         bytes[60] ^= 4;

@@ -115,12 +115,12 @@ public sealed class Chains : IAsyncLifetime
         Assert.InRange(new FileInfo(await BackUpAsync()).Length, 0, 2000);
 
         breaks = int.MaxValue;
-        Assert.Contains("broke off 17 times", (await RunAsync(5, "backup", _folder, "--keep", "1")).Err, StringComparison.Ordinal);
+        Assert.Contains("interrupted 17 times", (await RunAsync(5, "backup", _folder, "--keep", "1")).Err, StringComparison.Ordinal);
         Assert.Equal("1.00 1.01 1.02", Steps);
     }
 
     [Slow]
-    [Theory, InlineData("missing", "needs 000001.00"), InlineData("cut", "it is cut here"), InlineData("replaced", "is not the backup")]
+    [Theory, InlineData("missing", "needs 000001.00"), InlineData("cut", "it is truncated"), InlineData("replaced", "is not the backup")]
     public async Task A_base_that_is_not_sound_is_named_and_the_next_backup_is_full(string fault, string why)
     {
         var full = await BackUpAsync();

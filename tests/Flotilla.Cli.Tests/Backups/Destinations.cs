@@ -117,10 +117,10 @@ public sealed class Destinations
     [InlineData("backup s3://bucket/b --s3-endpoint 127.0.0.1:1", "expected https://HOST")]
     [InlineData("backup s3://bucket/b --s3-endpoint http://127.0.0.1:1", "--s3-access-key is needed")]
     [InlineData("backup s3://bucket/b --s3-endpoint http://127.0.0.1:1 --s3-access-key a --s3-secret-key-file /dev/zero", "only line")]
-    [InlineData("backup bucket/b --s3-region north", "needs a place like s3://")]
+    [InlineData("backup bucket/b --s3-region north", "needs a location like s3://")]
     [InlineData("backup s3://bucket/b --s3-endpoint http://127.0.0.1:1 --s3-addressing virtual", "needs a host's name")]
     [InlineData("backup s3://bucket/b --s3-endpoint http://127.0.0.1:1 --s3-kms-key k", "needs --s3-encryption aws:kms")]
-    [InlineData("backup bucket/b --s3-encryption AES256", "needs a place like s3://")]
+    [InlineData("backup bucket/b --s3-encryption AES256", "needs a location like s3://")]
     [InlineData("restore - --users", "add --yes")]
     [InlineData("restore b --only-users --prefix a", "restores no records")]
     public async Task A_place_and_flags_that_do_not_fit_are_refused_before_any_request(string line, string why)

@@ -40,7 +40,7 @@ public sealed class Holding_versions
         await using var restored = await RealCluster.StartAsync(nodes: 2, shards: 2, flagsOf: hasSameFlags ? lost : null);
         var restore = await Terminal.RunAsync(["restore", file], restored.Env);
         Assert.True(restore.Exit == 0, restore.Err);
-        Assert.DoesNotContain("given again", restore.Err, StringComparison.Ordinal);
+        Assert.DoesNotContain("may be reused", restore.Err, StringComparison.Ordinal);
         Assert.Equal(HttpStatusCode.OK, (await PutAsync(restored, "lock", "another one", ("If-None-Match", "*"))).Status);
         for (var i = 0; i < 40; i++)
         {
@@ -104,7 +104,7 @@ public sealed class Holding_versions
         var restore = await Terminal.RunAsync(
             ["restore", Samples.Write(1000, [Samples.Put("a", "1")])], server.Env);
         Assert.True(restore.Exit == 0, restore.Err);
-        Assert.Contains("may be given again", restore.Err, StringComparison.Ordinal);
+        Assert.Contains("may be reused", restore.Err, StringComparison.Ordinal);
         Assert.Equal("1", server.Get("a"));
     }
 

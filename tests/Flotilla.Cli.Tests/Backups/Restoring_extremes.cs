@@ -96,15 +96,15 @@ public sealed class Restoring_extremes : IAsyncDisposable
             WritablePrefixes = ["mine/"],
         };
         var refused = await Terminal.RunAsync(["restore", _file], server.Env);
-        Assert.Matches("other: this user lacks the right.*\n.*mine/list: .*upgrade finish\n.*2 of 3 records", refused.Err);
+        Assert.Matches("other: this user lacks permission.*\n.*mine/list: .*upgrade finish\n.*2 of 3 records", refused.Err);
         Assert.All(server.Requests, static request => Assert.Equal("GET", request.Method));
     }
 
     [Theory, Slow]
     [InlineData("n1", 0, 25_000, "n1 needs at least.*\n.*do not fit. Nothing was written")]
     [InlineData("n1 n2 n3", 0, 25_000, "n1 needs at least.*\n.*1 of 3 records")]
-    [InlineData("n1", 0, 31_000, "right to write it\n.*1 of 3 records")]
-    [InlineData("n1", 30_000, 1000, "right to write it\n.*1 of 3 records")]
+    [InlineData("n1", 0, 31_000, "permission to write it\n.*1 of 3 records")]
+    [InlineData("n1", 30_000, 1000, "permission to write it\n.*1 of 3 records")]
     public async Task A_backup_is_refused_for_its_size_only_if_no_majority_can_hold_it(string voters, int onDisk, int space, string said)
     {
         await StartAsync();

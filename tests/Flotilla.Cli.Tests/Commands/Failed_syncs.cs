@@ -20,7 +20,7 @@ public sealed class Failed_syncs
         await using var server = await StartWithBackupAsync($"{_folder}/");
         var before = Contents();
         var (exit, err) = await RunAsync(server, $"-e inject={fault}", "backup ./ --keep 1");
-        Assert.Contains("the disk has not taken the backup", err, StringComparison.Ordinal);
+        Assert.Contains("the backup could not be written to disk", err, StringComparison.Ordinal);
         Assert.Equal(1, exit);
         Assert.Equal(before, Contents());
         Assert.Single(server.Requests, static seen => seen.Target.Contains("bytes=", StringComparison.Ordinal));
@@ -34,7 +34,7 @@ public sealed class Failed_syncs
         await using var server = await StartWithBackupAsync($"{_folder}/one");
         var before = Contents();
         var (exit, err) = await RunAsync(server, fault, "backup one");
-        Assert.Contains("the disk has not taken the backup", err, StringComparison.Ordinal);
+        Assert.Contains("the backup could not be written to disk", err, StringComparison.Ordinal);
         Assert.Equal(1, exit);
         Assert.Equal(before, Contents());
     }

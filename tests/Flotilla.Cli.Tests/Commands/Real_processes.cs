@@ -115,7 +115,7 @@ public sealed class Real_processes
         _ = await ShellAsync(server, $"seq 1 9000 | sed 's/.*/k&\\tv/' | gzip | head -c 9000 > '{file}'");
         var load = await RunAsync(server, "load", file, "--skip-bad");
         Assert.Equal((1, 0), (load.Exit, server.Count));
-        Assert.Contains("packed with gzip, and damaged or cut off", load.Err, StringComparison.Ordinal);
+        Assert.Contains("compressed with gzip, and is damaged or truncated", load.Err, StringComparison.Ordinal);
     }
 
     [Theory, Slow]

@@ -36,7 +36,7 @@ public sealed class Planning
             "dev", "--router-port", $"{port}",
             "--http-base", $"{TestPorts.Next(4)}", "--rpc-base", $"{TestPorts.Next(4)}", "--data-dir", dir);
         Assert.Equal(1, result.Exit);
-        Assert.Contains($"port {port}, meant for router's HTTP, is in use", result.Err, StringComparison.Ordinal);
+        Assert.Contains($"port {port}, needed for router's HTTP, is in use", result.Err, StringComparison.Ordinal);
         Assert.Contains("--router-port", result.Err, StringComparison.Ordinal);
         Assert.False(Directory.Exists(dir));
     }

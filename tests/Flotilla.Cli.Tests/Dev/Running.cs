@@ -103,7 +103,7 @@ public sealed class Running : IDisposable
         await File.WriteAllTextAsync(Path.Combine(_dir, "n1"), "a file where a directory should be", TestContext.Current.CancellationToken);
         var dev = Dev("--nodes", "1", "--replicas", "1", "--resp-base", "off");
         Assert.Equal(1, await dev.EndAsync());
-        Assert.Contains("n1 has ended with exit code 1", dev.Text, StringComparison.Ordinal);
+        Assert.Contains("n1 exited with code 1", dev.Text, StringComparison.Ordinal);
         Assert.Contains("flotilla: ", dev.Text, StringComparison.Ordinal);
     }
 
@@ -139,7 +139,7 @@ public sealed class Running : IDisposable
         var hello = await FindAsync(http, $"http://127.0.0.1:{router}/console/events", "\"lab\":\"");
         var lab = $"http://{hello.Split("\"lab\":\"")[1].Split('"')[0]}/lab";
         _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n3\",\"state\":\"running\"}");
-        Assert.Equal("n3 runs already.\n", await DoAsync("restart"));
+        Assert.Equal("n3 is already running.\n", await DoAsync("restart"));
         Assert.Contains("started in another terminal", await DoAsync("cut"), StringComparison.Ordinal);
         Assert.Equal("Done.\n", await DoAsync("pause"));
         _ = await FindAsync(http, $"{lab}/events", "{\"id\":\"n3\",\"state\":\"paused\"}");

@@ -30,7 +30,7 @@ public sealed class Interruptions : CopyTest
         relay.To = restarted;
         File.Copy(PathOf("kept"), ProgressFile);
         var anew = await CopyAsync(0, relay.Url, flags);
-        Says("begins anew: Redis has restarted", anew);
+        Says("starting over: Redis has restarted", anew);
         Assert.Equal(1500, ReportOf(anew).Copied);
     }
 
@@ -104,7 +104,7 @@ public sealed class Interruptions : CopyTest
     public async Task A_file_with_other_content_is_not_replaced()
     {
         await File.WriteAllTextAsync(ProgressFile, "{\"format\":1}", TestContext.Current.CancellationToken);
-        Says("is no progress file", await CopyAsync(1, Redis.Url));
+        Says("is not a progress file", await CopyAsync(1, Redis.Url));
         Assert.True(File.Exists(ProgressFile));
     }
 

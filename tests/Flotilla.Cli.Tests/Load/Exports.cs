@@ -91,11 +91,11 @@ public sealed class Exports
         "record 2: expected {\"key\":…,\"value\":…}, but there is no \"key\"")]
     [InlineData("[{\"key\":\"a\",\"value\":\"1\"},3]", "record 2: expected {\"key\":…,\"value\":…}, and it is a number")]
     [InlineData("[{\"key\":\"a\",\"value\":\"1\"},\n{\"key\":\"b\"", "line 2: expected JSON")]
-    [InlineData("{\"host\":\"a.example\",\"port\":\"80\"}", "`jq -c 'to_entries[]'` makes such lines")]
+    [InlineData("{\"host\":\"a.example\",\"port\":\"80\"}", "`jq -c 'to_entries[]'` converts an object")]
     [InlineData("{\"key\":\"a\",\"flags\":0,\"value\":\"not base64\"}",
-        "line 1: it looks like an export of Consul or etcd, but its value is no base64")]
+        "line 1: it looks like an export of Consul or etcd, but its value is not base64")]
     [InlineData("{\"key\":\"a\",\"value\":\"1\",\"expires\":\"tomorrow\"}",
-        "line 1: \"expires\" does not say how it counts: name it \"ttlSeconds\"")]
+        "line 1: \"expires\" is ambiguous: name it \"ttlSeconds\"")]
     public async Task What_is_not_clear_is_refused_with_the_cause(string text, string said)
     {
         await using var server = await NodeProxy.StartAsync();
@@ -125,7 +125,7 @@ public sealed class Exports
         await using var server = await NodeProxy.StartAsync();
         var result = await LoadAsync(server, "a.csv", text);
         Assert.Equal(("1", "2", 2), (server.Get("a"), server.Get("b"), server.Count));
-        Assert.Contains("what stands above the names of the columns was passed over (", result.Err, StringComparison.Ordinal);
+        Assert.Contains("the text above the header row was skipped (", result.Err, StringComparison.Ordinal);
         Assert.Contains(reported, result.Err, StringComparison.Ordinal);
     }
 
@@ -139,7 +139,7 @@ public sealed class Exports
 
     [Theory, Slow]
     [InlineData("key,value,ttlSeconds\na,1,600\nb,2,\nc,3,-1\n")]
-    [InlineData("TTL (s);key;value\n600;a;1\n;b;2\n-1;c;3\n", "\"TTL (s)\" does not say how it counts")]
+    [InlineData("TTL (s);key;value\n600;a;1\n;b;2\n-1;c;3\n", "\"TTL (s)\" is ambiguous")]
     [InlineData("TTL;key;value\n600;a;1\n;b;2\n-1;c;3\n")]
     [InlineData("key\tvalue\tpttl\na\t1\t600000\nb\t2\t\nc\t3\t-1\n")]
     [InlineData("{\"key\":\"a\",\"value\":\"1\",\"ttl\":600}\n"

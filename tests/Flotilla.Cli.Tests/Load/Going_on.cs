@@ -62,7 +62,7 @@ public sealed class Going_on
         await InterruptAsync(server);
         var result = await LoadAsync(other);
         Assert.Equal((1, 0), (result.Exit, other.Count));
-        var said = $"tells of a load into another cluster ({server.ClusterId}), and this is {other.ClusterId}. Remove ";
+        var said = $"belongs to a load into another cluster ({server.ClusterId}), and this is {other.ClusterId}. Remove ";
         Assert.Contains(said, result.Err, StringComparison.Ordinal);
         Assert.Equal((0, Lines), ((await LoadAsync(server)).Exit, server.Count));
     }
@@ -81,7 +81,7 @@ public sealed class Going_on
         await File.WriteAllTextAsync(Progress, other, TestContext.Current.CancellationToken);
         Assert.Contains("has changed since", (await LoadAsync(server)).Err, StringComparison.Ordinal);
         await File.WriteAllTextAsync(Progress, "nonsense", TestContext.Current.CancellationToken);
-        Assert.Contains("is no progress file", (await LoadAsync(server)).Err, StringComparison.Ordinal);
+        Assert.Contains("is not a progress file", (await LoadAsync(server)).Err, StringComparison.Ordinal);
     }
 
     // Long lines: the changes lie far behind the 64 KiB that an earlier release compared.

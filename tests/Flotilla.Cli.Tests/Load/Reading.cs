@@ -42,7 +42,7 @@ public sealed class Reading
         var file = Write("a.txt", Encoding.GetEncoding("windows-1252").GetBytes("plain\tx\ncafé\tZürich\n"));
         var refused = await LoadAsync(server, file);
         Assert.Equal((1, 0), (refused.Exit, server.Count));
-        const string cause = "line 2: it is no UTF-8. If 'café\\tZürich' is right, say --encoding windows-1252";
+        const string cause = "line 2: it is not UTF-8. If 'café\\tZürich' is correct, use --encoding windows-1252";
         Assert.Contains(cause, refused.Err, StringComparison.Ordinal);
         Assert.Contains("Nothing was stored.", refused.Err, StringComparison.Ordinal);
         Assert.Equal(0, (await LoadAsync(server, file, "--encoding", "windows-1252")).Exit);
@@ -66,7 +66,7 @@ public sealed class Reading
         byte[] text = [.. Encoding.Unicode.GetBytes("\uFEFFa\t1\nb\t"), 0x3D, 0xD8, .. Encoding.Unicode.GetBytes("\n")];
         var result = await LoadAsync(server, Write("a.txt", text));
         Assert.Equal((1, 0), (result.Exit, server.Count));
-        Assert.Contains("line 2: some of its bytes are no UTF-16", result.Err, StringComparison.Ordinal);
+        Assert.Contains("line 2: some of its bytes are not valid UTF-16", result.Err, StringComparison.Ordinal);
     }
 
     [Theory, Slow]
@@ -114,7 +114,7 @@ public sealed class Reading
     [InlineData("key,value\na,1\nb,2, 3\n", "line 3: it has 3 cells for 2 columns: put a value with a comma in it in quotes")]
     [InlineData("key,value\na,1\nb\n", "line 3: there is no value")]
     [InlineData("key,value\na,1\n,2\n", "line 3: the key is empty")]
-    [InlineData("key,value\na,1\nb,5\" pipe\nc,6\" pipe\n", "line 3: a quote stands in the middle of a cell")]
+    [InlineData("key,value\na,1\nb,5\" pipe\nc,6\" pipe\n", "line 3: there is a quote in the middle of a cell")]
     [InlineData("key,value\na,1\nb,\"never closed\nc,3\n", "a quote")]
     public async Task A_table_that_is_not_clear_is_refused_as_a_whole(string text, string said)
     {
@@ -145,12 +145,13 @@ public sealed class Reading
         Assert.Contains("1 records are stored with the quotes around key or value (line 1)", quotes.Err, StringComparison.Ordinal);
         var names = await LoadAsync(server, Write("b.txt", "key\tvalue\nkey2\tvalue2\n"));
         Assert.Equal(("value", "value2"), (server.Get("key"), server.Get("key2")));
-        Assert.Contains("--format csv takes it for names of columns", names.Err, StringComparison.Ordinal);
+        Assert.Contains("--format csv reads it as a header row", names.Err, StringComparison.Ordinal);
         foreach (var text in new[] { "Report\t\nd\t4\n", "Report\t\n\t\nd\t\"says \"\"4\"\"\"\n" })
         {
             var title = await LoadAsync(server, Write("c.txt", text));
             Assert.Equal("", server.Get("Report"));
-            Assert.Contains("the first line is stored as a record, too, the only one without a value", title.Err, StringComparison.Ordinal);
+            Assert.Contains(
+                "the first line is stored as a record, too, but is the only one without a value", title.Err, StringComparison.Ordinal);
         }
     }
 
@@ -167,7 +168,7 @@ public sealed class Reading
 
         var damaged = await LoadAsync(server, Write("damaged.jsonl.gz", [.. packed.ToArray()[..5000], .. new byte[5000]]));
         Assert.Equal((1, 0), (damaged.Exit, server.Count));
-        Assert.Contains("packed with gzip, and damaged or cut off", damaged.Err, StringComparison.Ordinal);
+        Assert.Contains("compressed with gzip, and is damaged or truncated", damaged.Err, StringComparison.Ordinal);
         var whole = await LoadAsync(server, Write("whole.jsonl.gz", packed.ToArray()));
         Assert.Equal((0, 5000), (whole.Exit, server.Count));
         Assert.Contains("read as gzip, UTF-8, JSON lines", whole.Err, StringComparison.Ordinal);
@@ -180,7 +181,7 @@ public sealed class Reading
         var file = Write("a.xlsx", [.. "PK\u0003\u0004"u8, 20, 0, 8, 0, 0xE9, 9, 0x80, 10, .. "k\tv\n"u8]);
         var result = await LoadAsync(server, file, "--skip-bad");
         Assert.Equal((1, 0), (result.Exit, server.Count));
-        Assert.Contains("no text", result.Err, StringComparison.Ordinal);
+        Assert.Contains("not text", result.Err, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -191,7 +192,7 @@ public sealed class Reading
         var file = Write("a.jsonl", $"{{\"key\":\"a\",\"value\":\"1\"}}\n{cut}\n{{\"key\":\"c\",\"value\":\"3\"}}\n");
         var refused = await LoadAsync(server, file);
         Assert.Equal((1, 0), (refused.Exit, server.Count));
-        Assert.Contains("line 2: a text in it was cut inside a character", refused.Err, StringComparison.Ordinal);
+        Assert.Contains("line 2: a string in it is truncated inside a character", refused.Err, StringComparison.Ordinal);
         Assert.Equal(0, (await LoadAsync(server, file, "--skip-bad")).Exit);
         Assert.Equal(("1", null, "3"), (server.Get("a"), server.Get("t"), server.Get("c")));
     }

@@ -28,7 +28,7 @@ public sealed class Typed_tables
 
     [Theory, InlineData("a, \"b\" c"), InlineData("a, \"b\" \"c\""), InlineData("a, b \"c\""), InlineData("a, \"b")]
     public async Task A_stray_quote_is_still_an_error(string row) =>
-        Assert.StartsWith("line 2: a quote", (await ReadAsync("a.csv", $"key,value\n{row}")).Records, StringComparison.Ordinal);
+        Assert.StartsWith("line 2: there is a quote", (await ReadAsync("a.csv", $"key,value\n{row}")).Records, StringComparison.Ordinal);
 
     [Theory, Slow, InlineData("key,value\n"), InlineData("key, value\n")]
     public async Task Cells_may_span_buffers(string names)

@@ -34,7 +34,7 @@ public sealed class Carrying_out
         Assert.Equal("5\n5\n", await File.ReadAllTextAsync(called, TestContext.Current.CancellationToken));
         Assert.Equal(
             ["/addshard?shardID=4&shardAddress=127.0.0.1%3A8004", "/addshard?shardID=5&shardAddress=127.0.0.1%3A8005"], cluster.Requested);
-        const string Why = "5 nodes and 5 shards are wanted: at least 4500 requests a second for 10s, and 1000 are enough for a node.";
+        const string Why = "5 nodes and 5 shards are wanted: at least 4500 requests a second for 10s, and the limit is 1000 per node.";
         Assert.Contains("autoscale: " + Why, said, StringComparison.Ordinal);
         Assert.Equal(Why, cluster.Notes[0]);
     }
@@ -54,7 +54,7 @@ public sealed class Carrying_out
         Needs.Linux();
         await using var cluster = await MadeUp.StartAsync("");
         var said = await cluster.ScaleAsync(() => cluster.Notes.Count > 1, "exit 7;");
-        Assert.Contains("The command for 5 nodes has ended with exit code 7: exit 7; 5", said, StringComparison.Ordinal);
+        Assert.Contains("The command for 5 nodes exited with code 7: exit 7; 5", said, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -88,7 +88,7 @@ public sealed class Carrying_out
         foreach (var (second, total) in new[] { (0, 4), (2, 4), (59, 5), (60, 6), (119, 6) })
         {
             clock.Advance(TimeSpan.FromSeconds(second) - clock.Elapsed);
-            Assert.Contains("has ended with exit code 3", await fleet.StartAsync(total, info, stop), StringComparison.Ordinal);
+            Assert.Contains("exited with code 3", await fleet.StartAsync(total, info, stop), StringComparison.Ordinal);
         }
 
         Assert.Equal("4\n6\n", await File.ReadAllTextAsync(called, stop));
@@ -107,12 +107,12 @@ public sealed class Carrying_out
         {
             var starting = fleet.StartAsync(total, info, stop);
             await clock.PassAsync(TimeSpan.FromSeconds(10));
-            Assert.StartsWith("The command for 5 nodes still runs, and is ended after 10", await starting, StringComparison.Ordinal);
+            Assert.StartsWith("The command for 5 nodes is still running (timeout: 10", await starting, StringComparison.Ordinal);
         }
 
         _ = await output.Reader.ReadAsync(stop);
         await clock.PassAsync(TimeSpan.FromSeconds(580));
-        Assert.StartsWith("The command for 5 nodes did not end", await fleet.StartAsync(6, info, stop), StringComparison.Ordinal);
+        Assert.StartsWith("The command for 5 nodes timed out", await fleet.StartAsync(6, info, stop), StringComparison.Ordinal);
         Assert.Equal("called\n", await File.ReadAllTextAsync(called, stop));
 
         using var interrupt = new CancellationTokenSource();

@@ -42,7 +42,7 @@ public sealed class Deciding
         Assert.Null(ScaleDecision.Of(Cluster(3, 3, 5000, 2000, 5000), Rules).Wish);
         Assert.Null(ScaleDecision.Of(Cluster(5, 5, 100, 4000, 100), Rules).Wish);
         var young = Cluster(3, 3) with { Load = [new(5000), new(5000)] };
-        Assert.Equal("The load is not known for 30s yet.", ScaleDecision.Of(young, Rules).Why);
+        Assert.Equal("The load has not been measured for 30s yet.", ScaleDecision.Of(young, Rules).Why);
     }
 
     [Fact]
@@ -63,7 +63,7 @@ public sealed class Deciding
     {
         var changed = Cluster(3, 3, 5000) with { LastChangeMs = Now - 59_000 };
         Assert.Equal(
-            "5 nodes would suit the load, but the cluster has just changed: not before 02:46:41 UTC.",
+            "5 nodes would suit the load, but the cluster has just changed: waiting until 02:46:41 UTC.",
             ScaleDecision.Of(changed, Rules).Why);
         Assert.Null(ScaleDecision.Of(changed, Rules).Wish);
         Assert.Equal(new ScaleWish(5, 5), ScaleDecision.Of(changed with { LastChangeMs = Now - 60_000 }, Rules).Wish);
@@ -180,12 +180,12 @@ public sealed class Deciding
     {
         var added = Cluster(4, 3, 0) with { LastCameMs = Now - 59_000 };
         Assert.Equal(
-            "3 nodes would suit the load, but the cluster has just changed: not before 02:46:41 UTC.",
+            "3 nodes would suit the load, but the cluster has just changed: waiting until 02:46:41 UTC.",
             ScaleDecision.Of(added, Rules).Why);
         Assert.Equal(new ScaleWish(3, 3), ScaleDecision.Of(added with { LastCameMs = Now - 60_000 }, Rules).Wish);
         var removed = Cluster(3, 2, 0) with { LastWentMs = Now - 59_000 };
         Assert.Equal(
-            "Not every node has its shards, but the cluster has just changed: not before 02:46:41 UTC.",
+            "Not every node has its shards, but the cluster has just changed: waiting until 02:46:41 UTC.",
             ScaleDecision.Of(removed, Rules).Why);
         Assert.Equal(new ScaleWish(3, 3), ScaleDecision.Of(removed with { LastWentMs = Now - 60_000 }, Rules).Wish);
     }

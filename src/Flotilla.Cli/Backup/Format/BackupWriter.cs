@@ -85,7 +85,7 @@ internal sealed class BackupWriter : IDisposable
         if (_image?.Offset < Bytes && ++_abandoned > MaxAbandoned)
         {
             throw new StoreException(
-                $"nodes broke off {_abandoned} times while they sent a shard: see their logs, and whether the backup is stored fast enough",
+                $"shard transfers were interrupted {_abandoned} times: check the nodes' logs, and whether the destination is too slow",
                 ExitCode.Unavailable);
         }
 

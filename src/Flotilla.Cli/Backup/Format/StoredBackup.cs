@@ -59,7 +59,7 @@ internal sealed class StoredBackup : IDisposable
             await newest.ReadEndsAsync(stop);
             for (var (later, depth) = (newest, 1); later.Contents?.Base is var (name, id); (later, depth) = (later.Base, depth + 1))
             {
-                later.Require(BackupName.Parse(name) is not null && depth < BackupName.LongestChain, "its base makes no sense", 0);
+                later.Require(BackupName.Parse(name) is not null && depth < BackupName.LongestChain, "its base backup is invalid", 0);
                 var earlier = await OpenBaseAsync(name);
                 later.Base = new StoredBackup(folder!.PathOf(name), earlier);
                 await later.Base.ReadEndsAsync(stop);
@@ -221,12 +221,12 @@ internal sealed class StoredBackup : IDisposable
         var got = await start.ReadAtLeastAsync(magic, magic.Length, throwOnEndOfStream: false, stop);
         if (RdbFile.Begins(magic))
         {
-            throw new IOException($"this is no backup of Flotilla: {RdbFile.Advice}");
+            throw new IOException($"this is not a Flotilla backup: {RdbFile.Advice}");
         }
 
         Require(BackupFormat.Magic.StartsWith(magic.AsSpan(0, got)), "it is not a Flotilla backup, or its beginning is damaged", 0);
         var frame = await new BackupFrameReader(start, Crc32C.Compute(0, magic), got).ReadAsync(stop);
-        Require(frame is not null, "it is cut here", got);
+        Require(frame is not null, "it is truncated", got);
         Require(frame.Value.Kind == BackupFrameKind.Head, "its header is missing", got);
         return BackupHead.Decode(frame.Value);
     }
@@ -241,7 +241,7 @@ internal sealed class StoredBackup : IDisposable
         }
         catch (BackupDamagedException)
         {
-            throw new BackupDamagedException("it is cut here, or its end is damaged", offset);
+            throw new BackupDamagedException("it is truncated, or its end is damaged", offset);
         }
 
         var items = await ItemsOf(new Section(contents, offset - contents), stop).Take(2).ToListAsync(stop);

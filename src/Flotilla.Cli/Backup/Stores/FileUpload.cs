@@ -72,7 +72,7 @@ internal sealed class FileUpload : IUpload
     }
 
     private static StoreException NotTaken(IOException cause) =>
-        new($"the disk has not taken the backup, so it is not recorded, and older ones stay: {cause.Message}");
+        new($"the backup could not be written to disk, so it is not recorded, and older backups are kept: {cause.Message}");
 
     /// <summary>Gives the file its name durably. If the sync of the folder fails, the name goes back to the older backup.</summary>
     private void Publish(string folder)

@@ -24,7 +24,7 @@ internal sealed class LocalFile(Stream file, bool leavesOpen = false) : IStoredF
             }
             catch (IOException problem)
             {
-                throw new IOException($"a backup from a pipe needs room in {Path.GetTempPath()} (TMPDIR): {problem.Message}", problem);
+                throw new IOException($"a piped backup needs free space in {Path.GetTempPath()} (TMPDIR): {problem.Message}", problem);
             }
         }
     }

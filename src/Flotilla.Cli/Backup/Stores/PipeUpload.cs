@@ -34,5 +34,5 @@ internal sealed class PipeUpload(Stream pipe) : IUpload
     /// <inheritdoc/>
     public ValueTask DisposeAsync() => default;
 
-    private static StoreException Incomplete(IOException cause) => new($"standard output has not taken the whole backup: {cause.Message}");
+    private static StoreException Incomplete(IOException cause) => new($"the backup on standard output is incomplete: {cause.Message}");
 }

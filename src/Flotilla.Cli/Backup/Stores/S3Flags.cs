@@ -13,9 +13,9 @@ internal static class S3Flags
         "--s3-endpoint", "URL", "The object store, such as https://s3.eu-west-1.amazonaws.com", Url);
     private static readonly Flag<string> Region = new("--s3-region", "NAME", "The region of the bucket", Word, "us-east-1");
     private static readonly Flag<string> AccessKey = new("--s3-access-key", "ID", "The id of the access key", Word);
-    private static readonly Flag<string> SecretKey = new("--s3-secret-key-file", "FILE", "File with its secret", Readers.SomeText);
+    private static readonly Flag<string> SecretKey = new("--s3-secret-key-file", "FILE", "File with the secret key", Readers.SomeText);
     private static readonly Toggle CloudCredentials = new(
-        "--s3-cloud-credentials", "Instead of a key: ask AWS's variables and profiles, then the metadata address of the machine");
+        "--s3-cloud-credentials", "Instead of a key, use AWS environment variables and profiles, then the instance metadata service");
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
         "--s3-give-up-after", "TIME", "Stop if the object store fails for this long",
         Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(1)), "5m");
@@ -26,7 +26,7 @@ internal static class S3Flags
         Readers.OneOf("AES256", "aws:kms", "aws:kms:dsse"));
     private static readonly Flag<string> KmsKey = new("--s3-kms-key", "ID", "With aws:kms, the id or ARN of the key", Word);
     private static readonly Flag<long> PartSize = new(
-        "--s3-part-size", "SIZE", "An upload has up to 10,000 parts of this size [default: by the size of the cluster]",
+        "--s3-part-size", "SIZE", "An upload has up to 10,000 parts of this size [default: depends on the size of the cluster]",
         Readers.Size(5 << 20, S3Upload.MaxPartBytes));
 
     /// <summary>The flags that reach a store.</summary>
@@ -84,7 +84,7 @@ internal static class S3Flags
         }
         catch (Exception problem) when (problem is AmazonClientException or TypeInitializationException or InvalidOperationException)
         {
-            throw new UsageException($"AWS's SDK can't use its variables or its files in ~/.aws: {problem.GetBaseException().Message}");
+            throw new UsageException($"the AWS SDK can't use its variables or its files in ~/.aws: {problem.GetBaseException().Message}");
         }
     }
 

@@ -104,7 +104,7 @@ internal sealed class S3Replacement(S3Store store, string name, string? temporar
         }
         catch (StoreException problem)
         {
-            store.Warn($"a temporary object stays: {problem.Message}");
+            store.Warn($"a temporary object could not be deleted: {problem.Message}");
         }
     }
 }

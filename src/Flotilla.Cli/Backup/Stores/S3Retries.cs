@@ -80,7 +80,7 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
     {
         AmazonServiceException { StatusCode: >= HttpStatusCode.Ambiguous } error => $"it answered {(int)error.StatusCode} {error.ErrorCode}"
             + (error.Message.StartsWith("Error making request", StringComparison.Ordinal) ? "" : $" ({error.Message})"),
-        XmlException => "its answer is cut, or is not that of an object store",
+        XmlException => "its response is truncated, or does not come from an object store",
         _ => problem.GetBaseException().Message.TrimEnd('.'),
     };
 }

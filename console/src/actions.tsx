@@ -14,7 +14,7 @@ export interface Deed {
     /** The same with the `flotilla` command; null if it has none. */
     command: string | null;
     isDangerous?: boolean;
-    /** Told when it has worked. */
+    /** Called when the action has succeeded. */
     onDone?: () => void;
 }
 
@@ -61,7 +61,7 @@ export function ActionDialog() {
     }, []);
     useEffect(() => {
         if (deed) {
-            dialog.current?.close(); // What was under way before may still stand in its corner.
+            dialog.current?.close(); // The dialog of an earlier action may still be open in the corner.
             dialog.current?.showModal();
         }
     }, [deed]);
@@ -104,12 +104,12 @@ export function ActionDialog() {
             <h2 id="deed-name">{deed.name}</h2>
             <div class="before">
                 <p>{deed.effect}</p>
-                <h3>The same in a terminal</h3>
+                <h3>Equivalent commands</h3>
                 {deed.command && <Command text={deed.command} />}
                 <Command text={curl(deed.call)} />
             </div>
             <div role="status">
-                {isBusy && <p>Working. You may close this; it goes on by itself.</p>}
+                {isBusy && <p>Working. You can close this dialog, and the operation will continue.</p>}
                 {answer && <p class={levelOf(answer)}>{answer.problem ?? outcome(answer.body)}</p>}
                 {obstacle && <p class="warning">{obstacle}</p>}
             </div>
@@ -140,6 +140,6 @@ const levelOf = (answer: Answer<ChangeAnswer>): Level =>
 function outcome(body: ChangeAnswer): string {
     const details = [...new Set((body.shards ?? []).map(shard => shard.detail))];
     const words = body.detail ?? details.slice(0, 3).join("; ");
-    const start = body.done === false ? "Under way; it goes on by itself." : "Done.";
+    const start = body.done === false ? "Started. The operation continues in the background." : "Done.";
     return words ? `${start} ${words[0]!.toUpperCase()}${words.slice(1)}${/[.!?]$/.test(words) ? "" : "."}` : start;
 }

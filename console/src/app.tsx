@@ -64,7 +64,7 @@ export function App() {
     return (
         <>
             <a class="skip" href="#main" onClick={skip}>
-                Skip to the view
+                Skip to main content
             </a>
             <Header isOverview={name === "overview"} />
             <nav aria-label="Views">
@@ -77,7 +77,7 @@ export function App() {
                     ))}
             </nav>
             <main id="main" ref={main} tabIndex={-1}>
-                <h1>{question ? "Sign in" : title}</h1>
+                <h1>{question ? "Log in" : title}</h1>
                 {obstacle && <p class="notice">{obstacle}</p>}
                 {question ? (
                     <SignIn reason={question.reason} />
@@ -88,7 +88,7 @@ export function App() {
                         {refusal}
                     </p>
                 ) : (
-                    <p class="empty">Waiting for the first node to answer.</p>
+                    <p class="empty">Waiting for a node to respond.</p>
                 )}
             </main>
             {hello && <ActionDialog />}
@@ -121,7 +121,7 @@ function Header(props: { isOverview: boolean }) {
                     {user}
                     {hasToken() && (
                         <button type="button" onClick={signOut}>
-                            Sign out
+                            Log out
                         </button>
                     )}
                 </p>

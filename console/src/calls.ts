@@ -44,13 +44,13 @@ export const askLab: typeof fetch = (target, init) =>
 /** Sends a call to the node to which the page is connected, or to the lab. */
 export async function send<T>(call: Call, lab?: string): Promise<Answer<T>> {
     if (call.method !== "GET" && !lab && !mayChange()) {
-        const problem = "The page has lost its cluster, so nothing was sent. Wait until it is live again.";
+        const problem = "The console is not connected, so nothing was sent. Try again when it has reconnected.";
         return { status: 0, ok: false, body: {} as T, problem, code: null };
     }
 
     const type = call.body?.startsWith("{") ? "application/json" : "application/x-www-form-urlencoded";
     const headers = { ...(call.body === undefined ? {} : { "Content-Type": type }), ...call.headers };
-    const unclear = call.method === "GET" ? "" : " It may have been done all the same: look before you repeat it.";
+    const unclear = call.method === "GET" ? "" : " The request may still have taken effect, so check before you retry.";
     try {
         const init = { method: call.method, headers, body: call.body };
         const answer = await (lab ? askLab(urlInLab(call.path, lab), init) : ask(url(call.path), init));
@@ -61,16 +61,16 @@ export async function send<T>(call: Call, lab?: string): Promise<Answer<T>> {
         const problem = answer.ok ? null : explain(body, answer.status) + (isOfProxy ? unclear : "");
         return { status: answer.status, ok: answer.ok, body, problem, code: body.code ?? null };
     } catch {
-        const problem = `${lab ?? address()} gave no answer.${unclear}`;
+        const problem = `${lab ?? address()} did not respond.${unclear}`;
         return { status: 0, ok: false, body: {} as T, problem, code: null };
     }
 }
 
 export function explain(problem: Problem, status: number): string {
     const shards = (problem.shards ?? []).filter(s => !s.done).map(s => `Shard ${s.shard}: ${s.detail}.`);
-    const words = [problem.title && `${problem.title}.`, problem.detail || `The node answered ${status}.`];
+    const words = [problem.title && `${problem.title}.`, problem.detail || `The node returned HTTP status ${status}.`];
     const done = (problem.shards ?? []).filter(s => s.done).map(s => s.shard);
-    const elsewhere = done.length > 0 && `It is done in these shards: ${done.join(", ")}.`;
+    const elsewhere = done.length > 0 && `The operation succeeded in these shards: ${done.join(", ")}.`;
     return [...words, ...shards.slice(0, 5), elsewhere].filter(Boolean).join(" ");
 }
 

@@ -1,10 +1,10 @@
-// One event stream, from any node. When it ends or falls silent, the next node's goes on. Nodes that check rights want to
-// know the user.
-import type { Hello, Told } from "./contract";
+// The console reads one event stream, from any node. If the stream closes or times out, the console fails over to the next
+// node. If authentication is enabled, requests carry the user's token.
+import type { Hello, Sections } from "./contract";
 import { follow } from "./events";
 import { current, forget, learn } from "./store";
 
-const sections: (keyof Told)[] = ["hello", "cluster", "ring", "replicas", "numbers", "past", "timeline"];
+const sections: (keyof Sections)[] = ["hello", "cluster", "ring", "replicas", "numbers", "past", "timeline"];
 
 /** When the page has lately given up on a node that was silent, but had not refused or closed the connection. */
 let timeouts: number[] = [];
@@ -55,7 +55,7 @@ export const url = (path: string): string =>
 export const mayChange = (): boolean => stream.state === "live";
 export const hasToken = (): boolean => token !== "";
 
-/** Sends a request to a node, as the user who is signed in. If the node does not know the user, the page asks for one. */
+/** Sends a request to a node, as the current user. If authentication fails, the page asks for a token. */
 export async function ask(target: RequestInfo | URL, init: RequestInit = {}): Promise<Response> {
     const sent = token;
     const headers = new Headers(init.headers);
@@ -68,7 +68,7 @@ export async function ask(target: RequestInfo | URL, init: RequestInit = {}): Pr
         const { detail } = await problemOf(answer);
         if (sent === token && !current("question")) {
             // The reason helps only those who have said who they are.
-            question(sent || current("hello")?.user ? (detail ?? "The node did not accept this.") : null);
+            question(sent || current("hello")?.user ? (detail ?? "Authentication failed.") : null);
         }
     }
 
@@ -104,7 +104,7 @@ function question(reason: string | null): void {
     end();
     token = "";
     forget();
-    learn("link", { state: "connecting", words: "Not signed in" });
+    learn("link", { state: "connecting", words: "Not logged in" });
     learn("question", { reason });
 }
 
@@ -144,17 +144,17 @@ function open(): void {
     stream.close = follow(url("/console/events"), ask, {
         onEvent(name, data) {
             const section = sections.find(known => known === name);
-            const told = JSON.parse(data);
+            const received = JSON.parse(data);
             stream.heard = performance.now();
-            if (section && (section !== "hello" || greet(told))) {
-                learn(section, told);
+            if (section && (section !== "hello" || greet(received))) {
+                learn(section, received);
             }
         },
         onBreak,
         async onRefusal(answer) {
             const { code, detail } = await problemOf(answer);
             if (code === "forbidden") {
-                question(detail ?? null); // A certificate names somebody without rights. A token may name a user.
+                question(detail ?? null); // The client certificate has no permissions, but a token may have some.
             } else {
                 if (code === "cross_site") {
                     learn("refusal", detail!); // It names the flag that lets the page in.
@@ -177,7 +177,7 @@ function greet(hello: Hello): boolean {
 
     stream.state = "live";
     const from = `${hello.isRouter ? "router" : "node"} ${hello.node}`;
-    const before = !lost ? "" : lost.node === hello.node ? "Connected again: " : `${lost.words}; `;
+    const before = !lost ? "" : lost.node === hello.node ? "Reconnected: " : `${lost.words}; `;
     learn("link", { state: "live", words: `${before}${before ? "live" : "Live"} from ${from}` });
     return true;
 }

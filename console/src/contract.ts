@@ -1,10 +1,10 @@
 // What nodes and routers tell the console. The documents are made in src/Flotilla.Server/Console.
 //
-// GET /console/events is a stream of server-sent events; each event's name is a key of `Told`, its data the JSON of that
+// GET /console/events is a stream of server-sent events; each event's name is a key of `Sections`, its data the JSON of that
 // type. A section is sent at the start of the stream and again, at most once a second, when it has changed.
 
 /** The sections of the event stream. */
-export interface Told {
+export interface Sections {
     hello: Hello;
     cluster: Cluster;
     ring: Ring;
@@ -27,7 +27,7 @@ export interface Hello {
     addresses: string[];
     /** Why the console can't change the cluster, in words; null where it may act. */
     readOnly: string | null;
-    /** Who is signed in; null where nodes check no rights. */
+    /** The authenticated user; null if authentication is disabled. */
     user: string | null;
     /** Where the lab of `flotilla dev` answers, "HOST:PORT"; null elsewhere. */
     lab: string | null;
@@ -40,12 +40,12 @@ export type Level = "good" | "warning" | "bad";
 export interface Cluster {
     /** One sentence, computed from each shard's voters, in-sync set and mode. */
     health: { level: Level; sentence: string };
-    /** What is amiss and what to do about it, the worst first. `command` is a command line that mends it, if there is one. */
+    /** Problems and their remedies, the worst first. `command` is a command line that fixes the problem, if there is one. */
     warnings: {
         level: Level;
         text: string;
         command: string | null;
-        /** A command line that only looks, and comes first because `command` can't be undone. */
+        /** A read-only diagnostic command, which is shown first because `command` can't be undone. */
         check: string | null;
         /** Decide by the kind, because `text` may be reworded. Nodes before release 1.10.0 send none. */
         kind: string | null;
@@ -56,7 +56,7 @@ export interface Cluster {
     }[];
     nodes: Node[];
     shards: Shard[];
-    /** Slots on their way. */
+    /** Slot moves in progress. */
     moves: Move[];
     /** Null if no node has a zone, and none is being removed. */
     placement: Placement | null;
@@ -118,7 +118,7 @@ export interface Transfer {
     bytes: number;
     bytesTotal: number;
     bytesPerSecond: number;
-    /** Null while it stands still. */
+    /** Null while the transfer is stalled. */
     secondsLeft: number | null;
 }
 
@@ -201,10 +201,10 @@ export interface Sample {
     writeP99: number;
     /** Longest sync of the log in this second, microseconds. */
     sync: number;
-    /** Percent of its processors that the node uses, and of the machine's that all programs use; in `total` the highest. */
+    /** CPU load in percent, of the node and of its whole machine; in `total` the highest. */
     load: number;
     machineLoad: number;
-    /** Calls under way at its doors, and bytes that wait for other nodes. */
+    /** Client requests in flight, and bytes that are queued for other nodes. */
     underWay: number;
     queuedBytes: number;
     /** Records and their bytes held by the node; in `total`: of the cluster, each counted once, null while a shard is silent. */
@@ -214,7 +214,7 @@ export interface Sample {
     memoryResident: number;
     /** What its data takes of them, with the cache and without garbage. */
     memoryUsed: number;
-    /** What its data may take beside the cache and the unwritten changes. */
+    /** The limit for working memory, which excludes the cache and the unwritten changes. */
     memoryBudget: number;
     /** Bytes of all files in the data directory, and free bytes of its disk; in `total`: of the fullest disk. */
     diskUsed: number;

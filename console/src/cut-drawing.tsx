@@ -1,32 +1,32 @@
-// Three nodes, a cable that can be cut, and what each side answers then.
+// A diagram of three nodes that shows how each side of a network partition responds.
 import { useState } from "preact/hooks";
 import type { Mode } from "./contract";
 
 const outcomes: Record<Mode, { two: [boolean, string]; one: [boolean, string]; then: string }> = {
     raft: {
-        two: [true, "goes on"],
-        one: [false, "refuses"],
-        then: "A and B are a majority and elect a leader if they need one. C alone refuses: nobody ever reads an old value.",
+        two: [true, "serves"],
+        one: [false, "rejects"],
+        then: "A and B form a majority and elect a leader if necessary. C rejects requests, so no client reads a stale value.",
     },
     sync: {
-        two: [false, "refuses for 10 s"],
-        one: [false, "refuses"],
-        then: "Writes need every copy, so they are refused until C is taken out of the set after about 10 s. Reads go on.",
+        two: [false, "rejects for 10 s"],
+        one: [false, "rejects"],
+        then: "Writes need every replica, so they are rejected until C leaves the in-sync set after about 10 s. Reads continue.",
     },
     chain: {
-        two: [false, "refuses for 10 s"],
-        one: [false, "refuses"],
-        then: "The chain is broken, so writes are refused until it closes around C after about 10 s. Reads go on.",
+        two: [false, "rejects for 10 s"],
+        one: [false, "rejects"],
+        then: "The chain is broken, so writes are rejected until C is removed from it after about 10 s. Reads continue.",
     },
     quorum: {
-        two: [true, "goes on"],
-        one: [false, "refuses"],
-        then: "Any two of three can serve without a leader, so there is no election to wait for. C alone refuses.",
+        two: [true, "serves"],
+        one: [false, "rejects"],
+        then: "Any two of the three nodes can serve without a leader, so there is no election to wait for. C rejects requests.",
     },
     async: {
-        two: [true, "goes on"],
-        one: [true, "goes on"],
-        then: "Both sides take writes and may disagree. When the cable is whole again, the later write to a key wins.",
+        two: [true, "serves"],
+        one: [true, "serves"],
+        then: "Both sides accept writes and may diverge. When the partition heals, the last write to each key wins.",
     },
 };
 
@@ -43,14 +43,14 @@ export function CutDrawing(props: { mode: Mode }) {
     );
     return (
         <div class="cut">
-            <p class="quiet">This is a drawing. Its button does nothing to your cluster.</p>
+            <p class="quiet">This is only an illustration. The button does not affect your cluster.</p>
             <svg
                 viewBox="0 0 420 200"
                 role="img"
                 aria-label={
                     isCut
-                        ? `A and B: ${two[1]}. C, cut off: ${one[1]}.`
-                        : "Three nodes that reach each other, and serve"
+                        ? `A and B: ${two[1]}. C, partitioned: ${one[1]}.`
+                        : "Three connected nodes that all serve requests"
                 }>
                 <path class="cable" d="M90 40L90 120M90 40L330 80M90 120L330 80" />
                 {isCut && <path class="gap" d="M215 10L205 150" />}
@@ -70,7 +70,7 @@ export function CutDrawing(props: { mode: Mode }) {
                 {side(330, isCut ? one : [true, "serves"])}
             </svg>
             <button type="button" aria-pressed={isCut} onClick={() => setCut(!isCut)}>
-                {isCut ? "Mend the cable" : "Cut the cable in the drawing"}
+                {isCut ? "Heal the partition" : "Simulate a network partition"}
             </button>
             <p role="status">{isCut && then}</p>
         </div>

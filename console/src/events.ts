@@ -1,4 +1,4 @@
-// Server-sent events over fetch. The browser's EventSource can't send the header with which a user signs in; apart from
+// Server-sent events over fetch. The browser's EventSource can't send the header with which a user authenticates; apart from
 // that, this does the same (HTML standard, section 9.2).
 
 export interface Listener {
@@ -67,27 +67,27 @@ async function run(url: string, ask: typeof fetch, listener: Listener, closed: A
 
 const shown = (): Promise<void> =>
     new Promise(resolve => {
-        const look = () => {
+        const check = () => {
             if (!document.hidden) {
-                document.removeEventListener("visibilitychange", look);
+                document.removeEventListener("visibilitychange", check);
                 resolve();
             }
         };
-        document.addEventListener("visibilitychange", look);
-        look();
+        document.addEventListener("visibilitychange", check);
+        check();
     });
 
 /** Calls back once the page has been hidden for a moment. Returns the function that ends the wait. */
 function whenHidden(rest: () => void): () => void {
     let timer = 0;
-    const look = () => {
+    const check = () => {
         clearTimeout(timer);
         timer = document.hidden ? setTimeout(rest, untilRest) : 0;
     };
-    document.addEventListener("visibilitychange", look);
+    document.addEventListener("visibilitychange", check);
     return () => {
         clearTimeout(timer);
-        document.removeEventListener("visibilitychange", look);
+        document.removeEventListener("visibilitychange", check);
     };
 }
 

@@ -52,10 +52,10 @@ export const plural = (n: number, one: string, many = `${one}s`): string => `${c
 /** How many more nodes a shard may lose, after "it" or its number. */
 export const margin = (spare: number): string =>
     spare < 0
-        ? "takes no writes now"
+        ? "cannot accept writes"
         : spare === 0
-          ? "can lose no more nodes"
-          : `can go on without ${plural(spare, "more node")}`;
+          ? "cannot tolerate another node failure"
+          : `can tolerate ${plural(spare, "more node failure")}`;
 export const byName = (a: string, b: string): number => a.localeCompare(b, "en", { numeric: true });
 
 /** Names of nodes as short as they can be told apart: without the beginning that all share, and without what does not fit. */

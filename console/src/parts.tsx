@@ -1,4 +1,4 @@
-// Small pieces that several views share.
+// Small components that several views share.
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { Level } from "./contract";

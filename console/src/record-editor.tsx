@@ -69,7 +69,9 @@ export function RecordEditor(props: {
         if (answer.ok) {
             setConflict({ theirs: answer.body });
         } else {
-            setProblem(`Not saved: somebody else was faster. What is there now can't be read: ${answer.problem}`);
+            setProblem(
+                `Not saved: someone else changed the record, and its current value can't be read: ${answer.problem}`,
+            );
         }
     };
 
@@ -107,7 +109,7 @@ export function RecordEditor(props: {
             setProblem(
                 there?.ok === false
                     ? `Not saved, since its expiry can't be read: ${there.problem}`
-                    : "Not saved: the record has expired. To write it anew, give it a time to live, or remove the expiry.",
+                    : "Not saved: the record has expired. To recreate it, set a time to live or remove the expiry.",
             );
             return;
         }
@@ -141,8 +143,8 @@ export function RecordEditor(props: {
         propose({
             name: `Delete ${name}`,
             effect: isBare
-                ? "The record is gone for everyone, also if somebody has changed it since you read it."
-                : "The record is gone for everyone. If somebody changed it since you read it, nothing is deleted.",
+                ? "The record is deleted permanently, even if someone has changed it since you opened it."
+                : "The record is deleted permanently, unless someone has changed it since you opened it.",
             call: {
                 method: "DELETE",
                 path: pathOf(target),
@@ -217,7 +219,7 @@ export function RecordEditor(props: {
                 }}
             />
             {text === null ? (
-                <p class="notice">The value is not {form === "json" ? "JSON" : "text"}. Look at it as hex.</p>
+                <p class="notice">The value is not {form === "json" ? "JSON" : "text"}. View it as hex.</p>
             ) : (
                 <label>
                     Value
@@ -238,7 +240,7 @@ export function RecordEditor(props: {
                 </p>
             )}
             <label class="inline">
-                Delete it by itself after
+                Expire after
                 <input
                     type="number"
                     min="0"
@@ -257,9 +259,7 @@ export function RecordEditor(props: {
             )}
             {base && <p class="quiet">Version {base.version}. Saving keeps the expiry, unless you change it.</p>}
             <div role="status">
-                {isOutdated && !conflict && (
-                    <p class="warning">Somebody has changed this record since you opened it.</p>
-                )}
+                {isOutdated && !conflict && <p class="warning">Someone has changed this record since you opened it.</p>}
                 {problem && <p class="bad">{problem}</p>}
                 {note && <p class="good">{note}</p>}
                 {obstacle && <p class="warning">{obstacle}</p>}
@@ -278,7 +278,7 @@ export function RecordEditor(props: {
                         class="primary"
                         disabled={!valid || !!obstacle}
                         onClick={() => store(base?.version ?? null)}>
-                        {isBare ? "Save whatever is there" : "Save"}
+                        {isBare ? "Save without version check" : "Save"}
                     </button>
                     {base && (
                         <button type="button" class="danger" onClick={remove}>
@@ -289,7 +289,7 @@ export function RecordEditor(props: {
             )}
             {valid && shownLife !== null && (
                 <details>
-                    <summary>The same in a terminal</summary>
+                    <summary>Equivalent commands</summary>
                     {isText(bytes) && hasWord(target) && (
                         <Command text={flotilla(`put${flags(base, shownLife, isBare)}`, name, show(bytes, "text")!)} />
                     )}
@@ -323,8 +323,8 @@ function Compare(props: { conflict: Conflict; form: Form; onKeep: () => void; on
     return (
         <div class="conflict" role="alert">
             <p>
-                <b>Not saved: somebody else was faster.</b>{" "}
-                {theirs ? "This is there now:" : "The record was deleted meanwhile."}
+                <b>Not saved: someone else changed the record.</b>{" "}
+                {theirs ? "The current value is:" : "The record has been deleted."}
             </p>
             {theirs && <pre tabIndex={0}>{show(valueOf(theirs), props.form) ?? show(valueOf(theirs), "hex")}</pre>}
             {!!theirs?.expiresAtMs && (
@@ -335,7 +335,7 @@ function Compare(props: { conflict: Conflict; form: Form; onKeep: () => void; on
             {theirs && <TypeNotice item={theirs} />}
             <div class="buttons">
                 <button type="button" disabled={!!theirs?.type} onClick={props.onKeep}>
-                    {theirs ? "Replace it with mine" : "Write mine anew"}
+                    {theirs ? "Replace it with mine" : "Recreate it with my value"}
                 </button>
                 <button type="button" onClick={props.onTake}>
                     {theirs ? "Take theirs" : "Leave it deleted"}

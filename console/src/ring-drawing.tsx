@@ -96,7 +96,7 @@ export function RingDrawing(props: {
             role="img"
             onPointerMove={hover}
             onPointerLeave={() => props.onMark(null)}
-            aria-label={`${plural(ring.shards.length, "shard")} on ${plural(nodes.length, "node")}; the table below says the same`}>
+            aria-label={`${plural(ring.shards.length, "shard")} on ${plural(nodes.length, "node")}; the table below has the same data`}>
             <Band ring={ring} isDimmed={shown !== null} />
             <svg viewBox="0 0 1000 1000" aria-hidden="true">
                 <defs>
@@ -272,11 +272,11 @@ function caption(
               shard.leader ? `led by ${shard.leader}` : "without a leader",
           ]
         : node
-          ? [node.id, `leads ${plural(node.leads, "shard")}`, `has ${plural(node.replicas, "copy", "copies")}`]
+          ? [node.id, `leads ${plural(node.leads, "shard")}`, `has ${plural(node.replicas, "replica")}`]
           : preview
             ? [share(preview.slots, slots), "of the slots", "would move"]
             : moving
-              ? [plural(moving, "slot"), "on their way"]
+              ? [plural(moving, "slot"), "are moving"]
               : ["16,384 slots", "point at an arc", "or type a key"];
 }
 

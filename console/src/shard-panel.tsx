@@ -138,8 +138,8 @@ function Operations(props: { shard: Shard; nodes: Node[]; members: string[] }) {
                 prefix="to"
                 nodes={others}
                 deed={node => ({
-                    name: `Let ${node} lead shard ${id}`,
-                    effect: `The leader brings ${node} up to date and hands over to it. Requests wait for some milliseconds; none fails.`,
+                    name: `Make ${node} the leader of shard ${id}`,
+                    effect: `The leader brings ${node} up to date and transfers leadership to it. Requests wait for a few milliseconds, but do not fail.`,
                     call: post("/raft/transfer", node),
                     command: flotilla("transfer-leader", String(id), node),
                 })}
@@ -150,7 +150,7 @@ function Operations(props: { shard: Shard; nodes: Node[]; members: string[] }) {
                 nodes={outside}
                 deed={node => ({
                     name: `Add ${node} to shard ${id}`,
-                    effect: `${node} gets a copy of the shard, and votes once it is up to date.`,
+                    effect: `${node} gets a replica of the shard, which becomes a voter once it has caught up.`,
                     call: post("/raft/join", node),
                     command: rpc(node) ? flotilla(`add-node --shard ${id}`, node, rpc(node)!) : null,
                 })}
@@ -161,7 +161,7 @@ function Operations(props: { shard: Shard; nodes: Node[]; members: string[] }) {
                 nodes={members}
                 deed={node => ({
                     name: `Remove ${node} from shard ${id}`,
-                    effect: `${node} gives up its copy of the shard. With fewer voters the shard survives fewer failures.`,
+                    effect: `The replica on ${node} is removed. With fewer voters, the shard tolerates fewer failures.`,
                     call: post("/raft/leave", node),
                     command: flotilla(`remove-node --shard ${id}`, node),
                     isDangerous: true,
@@ -171,7 +171,7 @@ function Operations(props: { shard: Shard; nodes: Node[]; members: string[] }) {
                 label="Take a snapshot"
                 deed={{
                     name: `Take a snapshot of shard ${id}`,
-                    effect: "The leader writes its state to a file, so that its log can be cut short. Clients notice nothing.",
+                    effect: "The leader writes its state to a file, so that its log can be truncated. Clients are not affected.",
                     call: { method: "POST", path: "/raft/snapshot", body: `shard=${id}` },
                     command: `flotilla snapshot ${id}`,
                 }}

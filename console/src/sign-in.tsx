@@ -10,7 +10,7 @@ export function SignIn(props: { reason: string | null }) {
         const safe = `https://${location.host}/`;
         return (
             <p class="notice">
-                This page came without TLS, so others could read a token that you enter. Open <a href={safe}>{safe}</a>.
+                This page was loaded without TLS, so others could intercept your token. Open <a href={safe}>{safe}</a>.
             </p>
         );
     }
@@ -21,7 +21,7 @@ export function SignIn(props: { reason: string | null }) {
         if (/^[!-~]+$/.test(token)) {
             signIn(token);
         } else {
-            setProblem("A token is one word of letters, digits and signs. Copy all of it.");
+            setProblem("A token has only ASCII letters, digits and punctuation, and no spaces. Copy the whole token.");
         }
     };
     return (
@@ -42,12 +42,12 @@ export function SignIn(props: { reason: string | null }) {
                     aria-describedby="token-help"
                 />
                 <button type="submit" class="primary">
-                    Sign in
+                    Log in
                 </button>
             </div>
             <p id="token-help" class="quiet">
-                An administrator makes one with <code>flotilla user token NAME</code>. The page forgets it when you sign
-                out, reload or close the page.
+                An administrator can create a token with <code>flotilla user token NAME</code>. The console forgets the
+                token when you log out, reload the page or close it.
             </p>
         </form>
     );

@@ -1,7 +1,7 @@
 // What the page knows: the last document of each section of the stream, and the last hour.
 
 import { useEffect, useState } from "preact/hooks";
-import type { Lab, Numbers, Past, Replica, Sample, Told } from "./contract";
+import type { Lab, Numbers, Past, Replica, Sample, Sections } from "./contract";
 import { hour } from "./format";
 
 /** How the page is connected, in words. */
@@ -10,7 +10,7 @@ export interface Link {
     words: string;
 }
 
-interface Known extends Told {
+interface Known extends Sections {
     link: Link;
     lab: Lab;
     /** The page waits for a token. `reason`: why the last one was not accepted. */
@@ -84,7 +84,7 @@ export function forget(): void {
 }
 
 /**
- * Why the page may not send this, in words; null if it may. Where users sign in, nodes decide about records by the key.
+ * Why the page may not send this, in words; null if it may. With authentication, nodes authorize each record by its key.
  */
 export function useObstacle(path = ""): string | null {
     const hello = useKnown("hello");

@@ -37,11 +37,11 @@ export function Table(props: { label: string; columns: Columns; class?: string; 
 /** Whether a box is narrower than its table has needed. Only a wider box gives the table another try, so it does not flicker. */
 function useIsTooNarrow(box: RefObject<HTMLElement | null>): boolean {
     const [needed, setNeeded] = useState(0);
-    const [room, setRoom] = useState(0);
+    const [width, setWidth] = useState(0);
     useLayoutEffect(() => {
         const measure = () => {
             const { clientWidth, scrollWidth } = box.current!;
-            setRoom(clientWidth);
+            setWidth(clientWidth);
             setNeeded(before => (scrollWidth > clientWidth ? Math.max(before, scrollWidth) : before));
         };
         measure();
@@ -50,7 +50,7 @@ function useIsTooNarrow(box: RefObject<HTMLElement | null>): boolean {
         sizes.observe(box.current!.firstElementChild!);
         return () => sizes.disconnect();
     }, []);
-    return room < needed;
+    return width < needed;
 }
 
 /** A cell with a bar behind its number. `part` is from 0 to 1. */

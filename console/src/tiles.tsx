@@ -9,9 +9,9 @@ import { dataBesideCache } from "./views/memory";
 export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
     const recent = (value: (sample: Sample) => number) => history.slice(-120).map(moment => value(moment.total));
     return (
-        <section class="tiles" aria-label="Numbers of the whole cluster">
+        <section class="tiles" aria-label="Cluster metrics">
             <Tile
-                name="Requests a second"
+                name="Requests per second"
                 value={compact(total.reads + total.writes)}
                 values={recent(s => s.reads + s.writes)}>
                 {compact(total.reads)} reads, {compact(total.writes)} writes
@@ -23,7 +23,7 @@ export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
                 {slowest(total.readP99, "reads")}
             </Tile>
             <Tile
-                name="Errors a second"
+                name="Errors per second"
                 value={count(total.errors)}
                 values={recent(s => s.errors)}
                 level={total.errors > 0 ? "bad" : undefined}>
@@ -38,13 +38,12 @@ export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
             </Tile>
             <Tile name="Keys" value={compact(total.keys)}>
                 {total.keys == null
-                    ? "unknown while no replica of some shard answers"
+                    ? "unknown while a shard is unreachable"
                     : `${bytes(total.bytes)} of data, each record counted once`}
             </Tile>
             <Tile name="Memory" value={bytes(total.memoryResident || null)}>
-                <Meter label="Memory for data" used={dataBesideCache(total)} of={total.memoryBudget} /> data takes{" "}
-                {bytes(dataBesideCache(total))} of its limit of {bytes(total.memoryBudget)}, beside a cache of{" "}
-                {bytes(total.memoryCache)}
+                <Meter label="Working memory" used={dataBesideCache(total)} of={total.memoryBudget} /> working memory:{" "}
+                {bytes(dataBesideCache(total))} of {bytes(total.memoryBudget)}; cache: {bytes(total.memoryCache)}
             </Tile>
             <Tile name="Disk" value={bytes(total.diskUsed)}>
                 on all nodes; {bytes(total.diskFree)} free on the fullest disk
@@ -56,13 +55,13 @@ export function Tiles({ total, cluster }: { total: Sample; cluster: Cluster }) {
 }
 
 const slowest = (p99: number, requests: string): string =>
-    p99 ? `1 in 100 takes ${latency(p99)} or more` : `no ${requests} now`;
+    p99 ? `median; p99 is ${latency(p99)}` : `no ${requests} now`;
 
 function LastBackup({ backup }: { backup: Cluster["lastBackup"] }) {
     if (!backup?.time) {
         return (
             <Tile name="Last backup" value={backup ? "None" : "–"} level={backup ? "warning" : undefined}>
-                {backup ? "flotilla backup has recorded none" : "not known to this node yet"}
+                {backup ? "no backup has been recorded" : "not known to this node yet"}
             </Tile>
         );
     }
@@ -82,7 +81,7 @@ function Certificates({ nodes }: { nodes: Cluster["nodes"] }) {
     if (!first) {
         return (
             <Tile name="Certificates" value="–">
-                no node reports one
+                no node reports a certificate
             </Tile>
         );
     }
@@ -91,7 +90,8 @@ function Certificates({ nodes }: { nodes: Cluster["nodes"] }) {
     const level = left <= 0 ? "bad" : left < 14 * day ? "warning" : undefined;
     return (
         <Tile name="Certificates" value={left > 0 ? span(left) : "Expired"} level={level}>
-            that of {first.id} is valid until {new Date(first.certificateExpires!).toLocaleDateString("en-GB")}
+            the certificate of {first.id} is valid until{" "}
+            {new Date(first.certificateExpires!).toLocaleDateString("en-GB")}
         </Tile>
     );
 }

@@ -13,7 +13,7 @@ export function Transactions(props: { replicas: Replica[][] }) {
 
     return (
         <section aria-label="Transactions">
-            <h2>Transactions of several shards</h2>
+            <h2>Cross-shard transactions</h2>
             <Table
                 label="Table of transactions"
                 columns={{

@@ -6,7 +6,7 @@ export function Transfers(props: { shards: Shard[] }) {
     const rows = props.shards.flatMap(shard => shard.transfers.map(transfer => ({ from: shard.shard, ...transfer })));
     return rows.length === 0 ? null : (
         <section>
-            <h2>Data on its way</h2>
+            <h2>Data transfers in progress</h2>
             <ul class="moves">
                 {rows.map(row => (
                     <li key={`${row.from}-${row.to}`}>

@@ -19,7 +19,7 @@ export function Zones(props: { cluster: Cluster }) {
     return (
         <section aria-label="Zones">
             <h2>Zones</h2>
-            <p>All shards survive {placement.survives}.</p>
+            <p>The cluster can survive {placement.survives}.</p>
             <div class="lab">
                 {zones.map(([zone, members]) => (
                     <div key={zone} class="card">
@@ -32,7 +32,7 @@ export function Zones(props: { cluster: Cluster }) {
                     </div>
                 ))}
             </div>
-            <ul class="plain-list" aria-label="What the cluster does next">
+            <ul class="plain-list" aria-label="Planned replica moves">
                 {placement.next.map(step => (
                     <li key={step}>{step}</li>
                 ))}

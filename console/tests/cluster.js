@@ -17,7 +17,7 @@ export const startBrowser = () =>
         args: ["--disable-gpu", "--host-resolver-rules=MAP *.example 127.0.0.1"],
     });
 
-/** A page without animations, which take much processor time. Its deadline only ends waits that never succeed. */
+/** A page without animations, which take much CPU time. Its deadline only ends waits that never succeed. */
 export async function newPage(browser, options = {}) {
     const page = await browser.newPage({ reducedMotion: "reduce", ...options });
     page.setDefaultTimeout(60_000);
@@ -54,12 +54,12 @@ export async function startCluster(...more) {
         };
         dev.stdout.on("data", read);
         dev.stderr.on("data", read);
-        dev.on("exit", code => reject(new Error(`flotilla dev ended with ${code}:\n${said}`)));
+        dev.on("exit", code => reject(new Error(`flotilla dev exited with ${code}:\n${said}`)));
     });
     await ready;
     return {
         folder,
-        /** Ends a node as a power failure would. */
+        /** Kills a node as a power failure would. */
         kill: node => process.kill(pidOf(dev.pid, node), "SIGKILL"),
         /** As Ctrl-C does. */
         stop: async () => {
@@ -86,7 +86,7 @@ function pidOf(parent, node) {
                 return Number(pid);
             }
         } catch {
-            // It ended meanwhile.
+            // The process has exited meanwhile.
         }
     }
 

@@ -65,10 +65,10 @@ test("Traffic leads from a hot key to its client and its size, and shows their t
     await table("Hot keys").locator("tbody tr").first().getByRole("button", { name: key }).click();
     await table("Clients").locator("tbody tr:only-child", { hasText: hostile }).waitFor();
     await table("Slow requests").getByText("batch of 2000").waitFor();
-    await page.getByLabel("Keys that begin with").fill("");
+    await page.getByLabel("Key prefix").fill("");
     await page.getByRole("button", { name: "Measure sizes" }).click();
     await table("Largest prefixes").getByRole("button", { name: "hot/" }).click();
-    await page.getByText("These keys have no further parts.").waitFor();
+    await page.getByText("These keys have no deeper prefixes.").waitFor();
     await table("Largest records").getByText(key).waitFor();
     assert.equal(await page.locator("main img").count(), 0);
     await call("DELETE", `/kv/${encodeURIComponent(key)}`);
@@ -148,7 +148,7 @@ test("Who saves over a newer value sees both, and decides", async () => {
     await value().fill("mine");
     await call("PUT", "/kv/hello", { value: "theirs" });
     await page.getByRole("button", { name: "Save" }).click();
-    await page.getByText("somebody else was faster").waitFor();
+    await page.getByText("someone else changed the record").waitFor();
     assert.equal(await page.locator(".conflict pre").textContent(), "theirs");
     assert.equal((await call("GET", "/kv/hello")).value, "theirs");
     await page.getByRole("button", { name: "Replace it with mine" }).click();
@@ -248,7 +248,7 @@ test("A mode switched on the page is the cluster's mode", async () => {
 test("A shard added on the page takes its place on the ring", async () => {
     await show("ring");
     const before = await page.locator(".band path").first().getAttribute("d");
-    await page.getByRole("button", { name: "Preview one more shard" }).click();
+    await page.getByRole("button", { name: "Preview adding a shard" }).click();
     await page.getByRole("button", { name: "Add shard 4" }).click();
     await page.locator("dialog").getByRole("button", { name: "Add shard 4" }).click();
     await page.keyboard.press("Escape");
@@ -256,7 +256,7 @@ test("A shard added on the page takes its place on the ring", async () => {
     await page.waitForFunction(old => document.querySelector(".band path").getAttribute("d") !== old, before);
 });
 
-test("The overview shows how far data on its way is, and when it will have arrived", async () => {
+test("The overview shows the progress of a data transfer, and the time that is left", async () => {
     // This cluster has too little data for a transfer that lasts. So one is added to what the page hears.
     const opened = await newPage(browser);
     await opened.addInitScript(() => {
@@ -281,15 +281,15 @@ test("The overview shows how far data on its way is, and when it will have arriv
 test("In the chaos lab no increment is lost or counted twice while a node is killed", async () => {
     await show("chaos");
     await page.getByRole("button", { name: "4 clients" }).click();
-    await page.getByText("They agree").waitFor();
+    await page.getByText("The counts match").waitFor();
     await page.getByRole("button", { name: "Kill n2" }).click();
     await page.getByText("killed").waitFor();
-    await page.getByRole("button", { name: "Start again n2" }).click();
+    await page.getByRole("button", { name: "Restart n2" }).click();
     await page.getByRole("button", { name: "Kill n2" }).waitFor();
     await page.getByRole("button", { name: "Stop the clients" }).click();
     await page.locator(".lab .good").nth(2).waitFor();
-    await page.getByText("They agree").waitFor();
-    // Both in one look: the last counts of the clients may still arrive.
+    await page.getByText("The counts match").waitFor();
+    // Read both at once: the last counts of the clients may still arrive.
     const [acknowledged, counted] = await page.locator(".counters .figure").allTextContents();
     assert.ok(Number(acknowledged.replaceAll(",", "")) > 0);
     assert.equal(counted, acknowledged);
@@ -384,7 +384,7 @@ test("A name that somebody lets point to a node leads to nothing", async () => {
     await page.close();
 });
 
-test("A killed node turns up in overview, shards and timeline, and its first command only looks", async () => {
+test("A killed node turns up in overview, shards and timeline, and its first command is read-only", async () => {
     await show("timeline");
     cluster.kill("n3");
     await page.locator("tbody").getByText(/n3/).first().waitFor();

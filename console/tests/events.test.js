@@ -44,10 +44,10 @@ test("Wherever a stream is cut, and whatever ends its lines, its events are the 
     }
 });
 
-test("An event is told at once, also when its last line ends with CR", () =>
+test("An event is reported at once, also when its last line ends with CR", () =>
     assert.deepEqual(read("data: a\r\r").events, ["message=a"]));
 
-/** Follows a server that gives one answer after the other, until the last one. Returns what was asked and told. */
+/** Follows a server that gives one answer after the other, until the last one. Returns the requests and the reported events. */
 async function listen(...answers) {
     const [asked, told] = [[], []];
     const server = createServer((request, response) => {
@@ -97,7 +97,7 @@ test("A character that is split over two parts stays whole", async () => {
     assert.deepEqual(told, ["end=\u{1F6A2}"]);
 });
 
-test("An answer that is no stream is told, and not asked for again", async () => {
+test("An answer that is no stream is reported, and not requested again", async () => {
     const refuse = status => response => response.writeHead(status, { "Content-Type": "text/plain" }).end();
     assert.deepEqual(await listen(refuse(410)), { asked: ["-"], told: [410] });
     assert.deepEqual(await listen(refuse(200)), { asked: ["-"], told: [200] });

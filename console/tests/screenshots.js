@@ -104,7 +104,7 @@ function run(...words) {
         stdio: ["pipe", "ignore", "inherit"],
     });
     const ended = new Promise((resolve, reject) =>
-        command.on("exit", code => (code ? reject(new Error(`flotilla ${words[0]} ended with ${code}`)) : resolve())),
+        command.on("exit", code => (code ? reject(new Error(`flotilla ${words[0]} exited with ${code}`)) : resolve())),
     );
     return { input: command.stdin, ended };
 }

@@ -1,4 +1,4 @@
-// Signing in, in a real browser, against a cluster with TLS and users: two of its three nodes are of other origins.
+// Authentication, in a real browser, against a cluster with TLS and users: two of its three nodes are of other origins.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
@@ -51,7 +51,7 @@ const show = (view, on = page) => showOn(view, on);
 
 async function signIn(name, on = page) {
     await field(on).fill(tokens[name]);
-    await on.getByRole("button", { name: "Sign in" }).click();
+    await on.getByRole("button", { name: "Log in" }).click();
     await on.getByText("Live from").waitFor();
 }
 
@@ -74,7 +74,7 @@ test("A wrong token leads back to the question, with the reason", async () => {
     await page.getByRole("alert").getByText(revoked).waitFor();
     await field().fill("zwölf €");
     await page.keyboard.press("Enter");
-    await page.getByText("A token is one word").waitFor();
+    await page.getByText("A token has only ASCII letters").waitFor();
     assert.equal(await page.getByText(revoked).count(), 0);
 });
 
@@ -88,7 +88,7 @@ test("The question has no violation of WCAG 2.2 AA, and sends no request while i
     await other.close();
 });
 
-test("With a token the page shows who is signed in, and keeps the token nowhere", async () => {
+test("With a token the page shows who is logged in, and keeps the token nowhere", async () => {
     await signIn("ann");
     await page.locator("header").getByText("ann").waitFor();
     const { cookies, origins } = await page.context().storageState();
@@ -98,7 +98,7 @@ test("With a token the page shows who is signed in, and keeps the token nowhere"
 
 test("The overview shows when the first certificate expires, and only an administrator sees the users", async () => {
     await show("overview");
-    await page.getByText(/that of n\d is valid until/).waitFor();
+    await page.getByText(/the certificate of n\d is valid until/).waitFor();
     await show("users");
     await page.getByText(/right admin/).waitFor();
     await call("PUT", "/users/ann", { rights: ["write", "operate", "admin"] });
@@ -116,22 +116,22 @@ test("Changes are followed live, and the lab answers", async () => {
     await page.getByRole("button", { name: "Kill n3" }).waitFor();
 });
 
-test("Who signs out is asked again, and leaves nothing on the page", async () => {
+test("Logging out clears the page, and asks for a token again", async () => {
     await show("data");
     await page.getByText("user/1").waitFor();
-    await page.getByRole("button", { name: "Sign out" }).click();
+    await page.getByRole("button", { name: "Log out" }).click();
     await field().waitFor();
     assert.equal(await page.getByText("user/1").count(), 0);
     assert.equal(await page.getByRole("alert").count(), 0);
 });
 
-test("Without the right operate the page changes records only, and a refusal has the node's words", async () => {
+test("Without the operate permission the page changes records only, and a refusal has the node's words", async () => {
     const other = await open();
     await signIn("bob", other);
     await show("ring", other);
-    await other.getByText("the right operate is missing").first().waitFor();
+    await other.getByText("the operate permission is missing").first().waitFor();
     await show("data", other);
-    await other.getByText("the right operate is missing").waitFor({ state: "detached" });
+    await other.getByText("the operate permission is missing").waitFor({ state: "detached" });
     await save("user/1", "Bob", other);
     await other.getByText("Saved as version").waitFor();
     await save("price", "0", other);

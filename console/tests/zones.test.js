@@ -1,4 +1,4 @@
-// A cluster with zones: the overview shows them, and the lab cuts one off.
+// A cluster with zones: the overview shows them, and the lab partitions one.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { address, newPage, show, startBrowser, startCluster, violations } from "./cluster.js";
@@ -12,21 +12,21 @@ before(async () => {
 
 after(() => Promise.all([browser?.close(), cluster?.stop()]));
 
-test("the overview says which loss the shards survive, also while the lab has cut a zone off", async () => {
+test("the overview says which loss the shards survive, also while the lab has partitioned a zone", async () => {
     const page = await newPage(browser, { bypassCSP: true });
     await page.goto(address("n1"));
     const zones = page.getByRole("region", { name: "Zones" });
-    await zones.getByText("All shards survive the loss of any zone.").waitFor();
+    await zones.getByText("The cluster can survive the loss of any zone.").waitFor();
     assert.deepEqual(await zones.getByRole("heading", { level: 3 }).allTextContents(), ["Zone a", "Zone b", "Zone c"]);
     assert.deepEqual(await violations(page), []);
 
     for (const [button, loss] of [
-        ["Cut off zone b", "no further loss"],
+        ["Partition zone b", "no further loss"],
         ["Reconnect zone b", "the loss of any zone"],
     ]) {
         await show("chaos", page);
         await page.getByRole("button", { name: button }).click();
         await show("overview", page);
-        await zones.getByText(`All shards survive ${loss}.`).waitFor();
+        await zones.getByText(`The cluster can survive ${loss}.`).waitFor();
     }
 });

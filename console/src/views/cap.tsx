@@ -33,7 +33,7 @@ export function CapView() {
 
     const choice = choices.find(c => c.mode === chosen) ?? choices.find(c => c.isCurrent);
     if (!choice) {
-        return <p class={problem ? "bad" : "empty"}>{problem ?? "Asking for the modes."}</p>;
+        return <p class={problem ? "bad" : "empty"}>{problem ?? "Loading the modes."}</p>;
     }
 
     const done = shards.filter(shard => shard.mode === choice.mode).length;
@@ -42,9 +42,9 @@ export function CapView() {
     return (
         <>
             <Explain>
-                When the network splits, a cluster must choose. CP: stay consistent, and refuse requests that it cannot
-                answer correctly. AP: stay available, and accept that the sides may disagree for a while. Flotilla lets
-                you choose, and change your mind while clients read and write.
+                During a network partition, a cluster must choose between consistency and availability. A CP mode stays
+                consistent, and rejects requests that it cannot answer correctly. An AP mode stays available, but the
+                two sides may diverge for a while. You can switch modes while clients read and write.
             </Explain>
             <div role="radiogroup" aria-label="Replication mode">
                 <Table
@@ -75,11 +75,11 @@ export function CapView() {
             </div>
             <div class="columns">
                 <section>
-                    <h2>If one node is cut off, in mode {choice.mode}</h2>
+                    <h2>If one node is partitioned in {choice.mode} mode</h2>
                     <CutDrawing mode={choice.mode} />
                 </section>
                 <section>
-                    <h2>What to expect here</h2>
+                    <h2>What to expect in this cluster</h2>
                     <p>{choice.expect}</p>
                     {choice.now.map(effect => (
                         <p key={effect}>
@@ -90,9 +90,7 @@ export function CapView() {
                         {isDone ? (
                             <p>
                                 <Mark level={stopped ? "bad" : "good"} /> Every shard is in mode {choice.mode}
-                                {stopped > 0 &&
-                                    `, and ${plural(stopped, "shard")} ${stopped === 1 ? "takes" : "take"} no writes now`}
-                                .
+                                {stopped > 0 && `, and ${plural(stopped, "shard")} cannot accept writes`}.
                             </p>
                         ) : (
                             <p>
@@ -108,7 +106,7 @@ export function CapView() {
                             deed={{
                                 name: `Switch every shard to ${choice.mode}`,
                                 effect:
-                                    choice.now.join(" ") || "Clients go on reading and writing, during the switch too.",
+                                    choice.now.join(" ") || "Clients can keep reading and writing during the switch.",
                                 call: {
                                     method: "PUT",
                                     path: "/config/mode",
@@ -151,7 +149,7 @@ function Measured() {
             <p class="quiet">
                 {last
                     ? `${last.text}${others > 0 ? ` ${plural(others, "other shard")} switched too.` : ""}`
-                    : "No switch in the last hour. This is how the cluster does now."}
+                    : "The mode has not changed in the last hour. These are the current figures."}
             </p>
             <div class="measured">
                 <table>

@@ -15,7 +15,7 @@ const states: Record<Node["state"], string> = {
     paused: "paused: it hangs, and its connections stay open",
     dead: "killed",
     starting: "starting",
-    "cut-off": "cut off from the other nodes",
+    "cut-off": "partitioned from the other nodes",
 };
 
 /** What can be done to a node in each state: the route, and the word on the button. */
@@ -23,13 +23,13 @@ const deeds: Record<Node["state"], [string, string][]> = {
     running: [
         ["kill", "Kill"],
         ["pause", "Pause"],
-        ["cut", "Cut off"],
+        ["cut", "Partition"],
     ],
     paused: [
         ["resume", "Resume"],
         ["kill", "Kill"],
     ],
-    dead: [["restart", "Start again"]],
+    dead: [["restart", "Restart"]],
     starting: [["kill", "Kill"]],
     "cut-off": [
         ["heal", "Reconnect"],
@@ -50,7 +50,7 @@ export function ChaosView() {
         return (
             <p class="notice">
                 The chaos lab breaks nodes on purpose. It exists only in a cluster started by <code>flotilla dev</code>,
-                for those who may change the cluster. {hello?.readOnly}
+                and only for users who have permission to change the cluster. {hello?.readOnly}
             </p>
         );
     }
@@ -63,9 +63,9 @@ export function ChaosView() {
     return (
         <>
             <Explain>
-                Start some clients: each adds 1 to a counter, again and again. Then kill the node that leads most
-                shards. Writes stop for the time that an election takes, then go on. In the end the counters show
-                exactly as many increments as were acknowledged.
+                Start some clients, which each increment a counter in a loop. Then kill the node that leads the most
+                shards. Writes pause during the leader election, and then resume. In the end the counters show exactly
+                as many increments as were acknowledged.
             </Explain>
             {!lab ? (
                 <p class="empty">Waiting for the lab.</p>
@@ -124,15 +124,13 @@ export function ChaosView() {
                     <ZoneButtons nodes={lab.nodes} onAct={act} />
                     <div role="status">
                         {last && (
-                            <p class={last.problem ? "bad" : "quiet"}>
-                                {last.problem ?? "Done. The same in a terminal:"}
-                            </p>
+                            <p class={last.problem ? "bad" : "quiet"}>{last.problem ?? "Done. Equivalent command:"}</p>
                         )}
                         {last && <Command text={last.line} />}
                     </div>
                 </>
             )}
-            <h2>What the cluster made of it</h2>
+            <h2>How the cluster reacted</h2>
             {incidents.length === 0 && <p class="quiet">Nothing yet. Start the clients, then kill a node.</p>}
             <ul class="plain-list">
                 {incidents.map(incident => (
@@ -146,7 +144,7 @@ export function ChaosView() {
     );
 }
 
-/** A button for each zone, which cuts its nodes off or reconnects them. */
+/** A button for each zone, which partitions its nodes from the others or reconnects them. */
 function ZoneButtons(props: { nodes: Node[]; onAct: (path: string) => void }) {
     const zones = Map.groupBy(
         props.nodes.filter(node => node.zone),
@@ -157,7 +155,7 @@ function ZoneButtons(props: { nodes: Node[]; onAct: (path: string) => void }) {
             {[...zones].map(([zone, nodes]) => {
                 const [deed, name] = nodes.some(node => node.state === "cut-off")
                     ? ["heal", "Reconnect"]
-                    : ["cut", "Cut off"];
+                    : ["cut", "Partition"];
                 return (
                     <button
                         type="button"
@@ -204,12 +202,12 @@ function Counters(props: { lab: Lab; onClients: (count: number) => void }) {
         counted === null
             ? !isFirst
                 ? "Reading the counters."
-                : "Begin here: start some clients, which add 1 to a counter each, again and again."
+                : "To begin, start some clients. Each client increments a counter in a loop."
             : !isRight
-              ? "They differ: please report this."
+              ? "The counts differ. Please report this as a bug."
               : counted === acknowledged
-                ? "They agree: nothing is lost, nothing is counted twice."
-                : `They agree, but for ${plural(counted - acknowledged, "increment")} whose answer was lost.`;
+                ? "The counts match: no increment was lost or counted twice."
+                : `The counts match, except for ${plural(counted - acknowledged, "increment")} whose response was lost.`;
     return (
         <section class="counters" aria-label="Increments">
             <div>
@@ -228,12 +226,13 @@ function Counters(props: { lab: Lab; onClients: (count: number) => void }) {
             <div class="verdict">
                 <Spark values={rates()} />
                 <p class="quiet">
-                    Increments over the last minute. Where the line touches the ground, nobody could write.
+                    Increments over the last minute. Where the line drops to zero, no client could write.
                 </p>
             </div>
             <p class="verdict">
                 {counted !== null && <Mark level={isRight ? "good" : "bad"} />} {verdict}
-                {unclear > 0 && ` ${plural(unclear, "increment")} without an answer may count or not.`}
+                {unclear > 0 &&
+                    ` ${plural(unclear, "increment")} got no response and may or may not have been applied.`}
             </p>
             {clients.problem && <p class="verdict bad">{clients.problem}</p>}
             <div class="buttons">

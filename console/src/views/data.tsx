@@ -49,7 +49,7 @@ export function DataView() {
     }, [prefix]);
 
     // The stream goes on with whichever node the page is connected to. Its first heartbeat says that from now on every
-    // change is told; what came before is read then.
+    // change is reported, so the existing records are read at that point.
     useEffect(() => {
         setFollowing(false);
         if (!isLive) {
@@ -59,18 +59,18 @@ export function DataView() {
         let hasBegun = false;
         return follow(url(`/watch?prefix=${encodeURIComponent(prefix)}`), ask, {
             async onEvent(name, data) {
-                const told = JSON.parse(data);
+                const event = JSON.parse(data);
                 if (name === "refused") {
                     // It can't begin yet. It is tried again.
                     hasBegun = false;
                     setFollowing(false);
-                    setProblem(explain(told, told.status));
+                    setProblem(explain(event, event.status));
                 } else if (name === "heartbeat" && !hasBegun) {
                     hasBegun = true;
                     await search(null);
                     setFollowing(true);
                 } else if (["put", "delete", "expire"].includes(name)) {
-                    setItems(old => apply(old, { ...told, expiresAtMs: null }, name === "put", more.current));
+                    setItems(old => apply(old, { ...event, expiresAtMs: null }, name === "put", more.current));
                 }
             },
             async onRefusal(answer) {
@@ -87,15 +87,15 @@ export function DataView() {
     return (
         <>
             <Explain>
-                Every record has a version. Saving here means: replace exactly the version that I saw. If somebody was
-                faster, nothing is overwritten, and you see both values.
+                Every record has a version. Saving is a compare-and-swap: it replaces only the version that you opened.
+                If someone else has changed the record, nothing is overwritten, and you see both values.
             </Explain>
             <div class="tools">
                 <input
                     type="search"
                     value={prefix}
-                    aria-label="Keys that begin with"
-                    placeholder="Keys that begin with …"
+                    aria-label="Key prefix"
+                    placeholder="Key prefix"
                     spellcheck={false}
                     onInput={event => setPrefix(event.currentTarget.value)}
                 />
@@ -155,7 +155,7 @@ export function DataView() {
                             ))}
                         </tbody>
                     </table>
-                    {items.length === 0 && !problem && <p class="empty">No record begins like this.</p>}
+                    {items.length === 0 && !problem && <p class="empty">No key has this prefix.</p>}
                     {cursor && (
                         <button type="button" onClick={() => search(cursor)}>
                             Show more

@@ -5,7 +5,7 @@ import { byName, bytes } from "../format";
 import { useKnown } from "../store";
 import { Table } from "../table";
 
-/** The data that can make a node full. The cache and the unwritten changes have limits of their own. */
+/** The working memory in use. The cache and the unwritten changes have limits of their own. */
 export const dataBesideCache = (sample: Sample): number =>
     Math.max(0, sample.memoryUsed - sample.memoryCache - sample.unwritten);
 
@@ -30,7 +30,7 @@ export function Accounts() {
     return (
         <section aria-label="Memory accounts">
             <h2>Memory accounts</h2>
-            <p class="quiet">What each part of a node may take. The cache gets what the others leave.</p>
+            <p class="quiet">The memory budget of each part of a node. The cache gets the remainder.</p>
             <Table
                 label="Table of memory accounts"
                 columns={{ Node: "text", ...Object.fromEntries(columns.map(([name]) => [name, "number"])) }}>

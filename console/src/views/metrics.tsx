@@ -22,7 +22,7 @@ interface Measure {
 const groups: Record<string, Measure[]> = {
     "What clients see": [
         {
-            title: "Requests a second",
+            title: "Requests per second",
             about: "Answered by the nodes' replicas.",
             format: compact,
             of: [
@@ -31,14 +31,14 @@ const groups: Record<string, Measure[]> = {
             ],
         },
         {
-            title: "Errors a second",
+            title: "Errors per second",
             about: "Requests that the cluster failed to serve.",
             format: count,
             of: [["errors", s => s.errors]],
         },
         {
             title: "Write latency",
-            about: "From a request's arrival to its answer.",
+            about: "Time from receiving a request to responding.",
             format: latency,
             of: [
                 ["p50", s => s.writeP50 || null],
@@ -47,7 +47,7 @@ const groups: Record<string, Measure[]> = {
         },
         {
             title: "Read latency",
-            about: "From a request's arrival to its answer.",
+            about: "Time from receiving a request to responding.",
             format: latency,
             of: [
                 ["p50", s => s.readP50 || null],
@@ -58,7 +58,7 @@ const groups: Record<string, Measure[]> = {
     "What can make it slow": [
         {
             title: "CPU load",
-            about: "Of the busiest node, and of its machine with all programs.",
+            about: "Load of the busiest node, and of its machine including all other programs.",
             format: percent,
             of: [
                 ["machine", s => s.machineLoad],
@@ -67,13 +67,13 @@ const groups: Record<string, Measure[]> = {
         },
         {
             title: "Log sync",
-            about: "Longest in each second. It bounds the latency of writes.",
+            about: "The slowest fsync in each second. Writes wait for these fsyncs.",
             format: latency,
             of: [["sync", s => s.sync]],
         },
         {
-            title: "Cache hits a second",
-            about: "A miss waits for the disk.",
+            title: "Cache hits per second",
+            about: "A cache miss has to read from disk.",
             format: compact,
             of: [
                 ["hits", s => s.cacheHits],
@@ -81,20 +81,20 @@ const groups: Record<string, Measure[]> = {
             ],
         },
         {
-            title: "Requests under way",
-            about: "If it grows and stays, the cluster is behind.",
+            title: "Requests in flight",
+            about: "If this number stays high, the cluster is not keeping up.",
             format: compact,
             of: [["requests", s => s.underWay]],
         },
         {
-            title: "Waiting for other nodes",
-            about: "Bytes in the queues between nodes.",
+            title: "Send queues",
+            about: "Bytes waiting to be sent to other nodes.",
             format: bytes,
             of: [["bytes", s => s.queuedBytes]],
         },
         {
             title: "Checkpoint lag",
-            about: "If it stays high, writes wait for the disk.",
+            about: "Changes not yet checkpointed. If this stays high, writes wait for the disk.",
             format: bytes,
             of: [["unwritten", s => s.unwritten]],
         },
@@ -102,7 +102,7 @@ const groups: Record<string, Measure[]> = {
     "What can fill up": [
         {
             title: "Memory",
-            about: "What the processes have in RAM, and what their data takes of it.",
+            about: "Resident memory (RSS) of the processes, and how much of it holds data.",
             format: bytes,
             of: [
                 ["RAM", s => s.memoryResident],
@@ -112,7 +112,7 @@ const groups: Record<string, Measure[]> = {
         },
         {
             title: "Disk",
-            about: "The data directories, and the files of the records in them.",
+            about: "Size of the data directories, and of the record files in them.",
             format: bytes,
             of: [
                 ["records", s => s.recordsOnDisk],
@@ -121,13 +121,13 @@ const groups: Record<string, Measure[]> = {
         },
         {
             title: "Free disk space",
-            about: "Of the fullest disk.",
+            about: "Free space on the fullest disk.",
             format: bytes,
             of: [["free", s => s.diskFree || null]],
         },
         {
             title: "Keys",
-            about: "Records held; a node counts its replicas' too.",
+            about: "Stored records. A node's count includes all its replicas.",
             format: compact,
             of: [["keys", s => s.keys]],
         },
@@ -172,13 +172,12 @@ export function MetricsView() {
     return (
         <>
             <Explain>
-                Each node counts its own requests every second and keeps an hour of them. p50 is the time within which
-                half of all requests are answered, p99 the time for 99 of 100. Point at a chart to read all of them at
-                the same moment.
+                Each node records its metrics every second and keeps them for an hour. p50 is the median latency, and
+                p99 is the 99th percentile. Point at a chart to see the values of all charts at that moment.
             </Explain>
             <div class="tools">
                 <Choice
-                    label="Whose numbers"
+                    label="Nodes to show"
                     value={mode}
                     onChange={setMode}
                     options={[
@@ -199,14 +198,14 @@ export function MetricsView() {
                             ))}
                         </select>
                     ))}
-                <Choice label="How far back" value={minutes} onChange={setMinutes} options={ranges} />
+                <Choice label="Time range" value={minutes} onChange={setMinutes} options={ranges} />
                 <button type="button" aria-pressed={!!paused} onClick={() => setPaused(paused ? null : [...history])}>
-                    {paused ? "Go on" : "Pause"}
+                    {paused ? "Resume" : "Pause"}
                 </button>
             </div>
             {mode === "nodes" && nodes.length > most && (
                 <p class="quiet">
-                    The {most} busiest of {nodes.length} nodes. Compare two to see any other.
+                    Showing the {most} busiest of {nodes.length} nodes. To see another node, choose “Compare two”.
                 </p>
             )}
             {Object.entries(groups).map(([heading, measures]) => (

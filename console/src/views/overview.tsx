@@ -39,9 +39,10 @@ export function OverviewView() {
             {cluster.hasQuotas && <Quotas />}
             <Zones cluster={cluster} />
             <Explain>
-                Flotilla splits its keys among shards: <a href="#/ring">see where a key lives</a>. Each shard is copied
-                to several nodes, which agree on every write by Raft: <a href="#/shards">watch their logs</a>. If the
-                network splits, either consistency or availability has to give way: <a href="#/cap">choose which</a>.
+                Flotilla splits its keys among shards: <a href="#/ring">see where a key lives</a>. Each shard is
+                replicated to several nodes, which agree on every write using Raft:{" "}
+                <a href="#/shards">watch their logs</a>. During a network partition, a cluster must give up either
+                consistency or availability: <a href="#/cap">choose which</a>.
                 {lab && (
                     <>
                         {" "}
@@ -53,7 +54,7 @@ export function OverviewView() {
     );
 }
 
-/** A command that can't be undone is folded away behind one that only looks. */
+/** A command that can't be undone is folded away behind a read-only diagnostic command. */
 function Warning({ warning }: { warning: Cluster["warnings"][number] }) {
     const command = warning.command && <Command text={warning.command} />;
     return (
@@ -63,7 +64,7 @@ function Warning({ warning }: { warning: Cluster["warnings"][number] }) {
                 <p>{warning.text}</p>
                 {warning.check ? (
                     <>
-                        <p class="quiet">Look first. This changes nothing:</p>
+                        <p class="quiet">Diagnose first, with this read-only command:</p>
                         <Command text={warning.check} />
                         <details>
                             <summary>Last resort</summary>
@@ -86,10 +87,7 @@ function Margins(props: { shards: Shard[] }) {
     );
     const words = [...groups]
         .sort(([a], [b]) => a - b)
-        .map(
-            ([spare, shards]) =>
-                `${plural(shards.length, "shard")} ${spare < 0 && shards.length > 1 ? "take no writes now" : margin(spare)}`,
-        );
+        .map(([spare, shards]) => `${plural(shards.length, "shard")} ${margin(spare)}`);
     return <p class="quiet">{words.join(", ")}.</p>;
 }
 

@@ -34,8 +34,8 @@ export function RingView(props: { rest: string }) {
     return (
         <>
             <Explain>
-                A checksum turns each key into one of 16,384 slots, which lie around the ring. Each shard owns some arcs
-                of it. This is consistent hashing: when a shard is added, it takes a little from every other shard, and
+                Each key is hashed to one of 16,384 slots, which form a ring. Each shard owns some arcs of the ring.
+                This is consistent hashing: when a shard is added, it takes some slots from every other shard, and
                 nothing else moves. Type a key to see where it lives.
                 {ring.shards.length > mostApart &&
                     ` With more than ${mostApart} shards, all slots of a shard are drawn as one arc.`}
@@ -43,8 +43,9 @@ export function RingView(props: { rest: string }) {
             {ring.version === 1 && (
                 <div class="notice">
                     <p>
-                        An earlier release began this cluster, so each shard's slots are scattered around the ring. This
-                        command says how much must move to join them, asks, and does it while clients go on:
+                        This cluster was created by an earlier release, so each shard's slots are scattered around the
+                        ring. This command shows how much data must move to consolidate them, asks for confirmation, and
+                        moves the slots without downtime:
                     </p>
                     <Command text={`${program} ring upgrade`} />
                 </div>
@@ -65,7 +66,7 @@ export function RingView(props: { rest: string }) {
                     <Moves moves={cluster.moves} />
                 </div>
             </div>
-            <h2>The same as a table</h2>
+            <h2>Slots by shard</h2>
             {table}
         </>
     );
@@ -171,7 +172,7 @@ function KeyFinder(props: { place: KeyLocation | null; onPlace: (place: KeyLocat
                         <dt>Shard</dt>
                         <dd>
                             {place.shard == null ? (
-                                "nobody owns the slot now"
+                                "no shard owns this slot at the moment"
                             ) : (
                                 <a href={`#/shards/${place.shard}`}>
                                     <span class="swatch of-shard" style={ofShard(place.shard)} />
@@ -179,7 +180,7 @@ function KeyFinder(props: { place: KeyLocation | null; onPlace: (place: KeyLocat
                                 </a>
                             )}
                         </dd>
-                        <dt>Copies on</dt>
+                        <dt>Replicas on</dt>
                         <dd>{place.replicas.join(", ") || "–"}</dd>
                         <dt>Leader</dt>
                         <dd>{place.leader ?? "none"}</dd>
@@ -197,7 +198,7 @@ function Changes(props: { preview: Preview | null; onPreview: (preview: Preview 
     /** The shard that the preview removes; null if it adds one. What is chosen may have changed since. */
     const [removed, setRemoved] = useState<number | null>(null);
     const { preview, onPreview } = props;
-    const look = async (what: "add" | "remove", value: number) => {
+    const loadPreview = async (what: "add" | "remove", value: number) => {
         const answer = await send<Preview>({ method: "GET", path: `/console/preview?${what}=${value}` });
         setRemoved(what === "remove" ? value : null);
         onPreview(answer.ok ? answer.body : null);
@@ -207,14 +208,14 @@ function Changes(props: { preview: Preview | null; onPreview: (preview: Preview 
     const deed = preview && change(preview, removed, () => onPreview(null));
     return (
         <section>
-            <h2>What if a shard came or went?</h2>
+            <h2>Add or remove a shard</h2>
             <div class="buttons">
-                <button type="button" onClick={() => look("add", 1)}>
-                    Preview one more shard
+                <button type="button" onClick={() => loadPreview("add", 1)}>
+                    Preview adding a shard
                 </button>
                 <span class="pair">
-                    <button type="button" disabled={shards.length < 2} onClick={() => look("remove", gone)}>
-                        Preview without
+                    <button type="button" disabled={shards.length < 2} onClick={() => loadPreview("remove", gone)}>
+                        Preview removing
                     </button>
                     <select
                         aria-label="Shard to remove"
@@ -234,7 +235,7 @@ function Changes(props: { preview: Preview | null; onPreview: (preview: Preview 
                     <div class="preview">
                         <p>{preview.sentence}</p>
                         <Table
-                            label="Moves of the preview"
+                            label="Planned slot moves"
                             class="short"
                             columns={{ From: "text", To: "text", Slots: "number", Data: "number" }}>
                             {preview.moves.map(move => (
@@ -265,7 +266,7 @@ function change(preview: Preview, removed: number | null, onDone: () => void): D
     return {
         name: isNew ? `Add shard ${shard}` : `Remove shard ${shard}`,
         effect:
-            `${preview.sentence} Clients go on reading and writing meanwhile.` +
+            `${preview.sentence} Clients can keep reading and writing during the rebalancing.` +
             (isNew ? "" : " The number of a removed shard is never used again."),
         call: { method: "POST", path: isNew ? "/addshard" : "/removeshard", body: `shardID=${shard}` },
         command: preview.command,
@@ -275,20 +276,20 @@ function change(preview: Preview, removed: number | null, onDone: () => void): D
 }
 
 const stages: Record<string, string> = {
-    offering: "asking the target",
-    comparing: "comparing what is there",
+    offering: "contacting the target shard",
+    comparing: "comparing existing data",
     staging: "copying",
-    "catching-up": "copying what changed meanwhile",
+    "catching-up": "copying recent changes",
     prepared: "ready to hand over",
     frozen: "handing over",
-    ending: "done, telling both",
+    ending: "done, notifying both shards",
 };
 
 function Moves(props: { moves: Move[] }) {
     return (
         <section>
-            <h2>Slots on their way</h2>
-            {props.moves.length === 0 && <p class="quiet">None. Every slot is where it belongs.</p>}
+            <h2>Slot moves in progress</h2>
+            {props.moves.length === 0 && <p class="quiet">No slots are moving.</p>}
             <ul class="moves">
                 {props.moves.map(move => (
                     <li key={`${move.from}-${move.to}-${move.began}`}>

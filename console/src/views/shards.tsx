@@ -14,7 +14,7 @@ const letters = { leader: "L", follower: "F", candidate: "C", learner: "+", remo
 export function ShardsView(props: { rest: string }) {
     const cluster = useKnown("cluster");
     const replicas = useKnown("replicas");
-    useKnown("numbers"); // How far replicas lag changes each second, also where they stand still.
+    useKnown("numbers"); // How far replicas lag changes each second, even if they are stalled.
     const [filter, setFilter] = useState("");
     const nodes = useMemo(() => cluster?.nodes.toSorted((a, b) => byName(a.id, b.id)) ?? [], [cluster]);
     const byShard = useMemo(() => Map.groupBy(replicas ?? [], replica => replica.shard), [replicas]);
@@ -34,15 +34,15 @@ export function ShardsView(props: { rest: string }) {
     return (
         <>
             <Explain>
-                Each shard's copies elect one leader. It writes every change into a log, sends it to the others, and
-                answers once a majority has it on disk. If the leader dies, the others elect a new one in a new term.
-                Select a shard to watch its logs and to move its leader.
+                The replicas of each shard elect a leader. The leader appends every change to a log, sends it to the
+                followers, and responds once a majority has it on disk. If the leader fails, the followers elect a new
+                one in a new term. Select a shard to watch its logs and to move its leader.
             </Explain>
             <div class="tools">
                 <input
                     type="search"
                     value={filter}
-                    aria-label="Show only one shard, node or mode"
+                    aria-label="Filter by shard, node or mode"
                     placeholder="Shard, node or mode"
                     onInput={event => setFilter(event.currentTarget.value)}
                 />
@@ -83,7 +83,8 @@ export function ShardsView(props: { rest: string }) {
                 <span class="replica leader">L</span> leader <span class="replica follower">F</span> follower{" "}
                 <span class="replica learner">+</span> learner, being brought up to date{" "}
                 <span class="replica candidate">C</span> candidate, asking for votes <span class="replica gone">?</span>{" "}
-                does not answer. Lag is the most entries that a replica lacks. {plural(shown.length, "shard")} shown.
+                does not answer. Lag is how many log entries the slowest replica is behind.{" "}
+                {plural(shown.length, "shard")} shown.
             </p>
             <Transactions replicas={shown.map(shard => byShard.get(shard.shard) ?? [])} />
             <Databases replicas={shown.map(shard => byShard.get(shard.shard) ?? [])} />

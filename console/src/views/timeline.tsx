@@ -40,12 +40,13 @@ export function TimelineView() {
     return (
         <>
             <Explain>
-                When a node dies, the shards that it led stop taking writes until the others have elected a new leader.
-                The height of a line is that time. Clients wait meanwhile; as a rule no request fails. In the modes sync
-                and chain, a replica that does not answer stops writes too, and they are refused.
+                When a node fails, the shards that it led cannot accept writes until they have elected a new leader. The
+                height of a line shows this write downtime. Clients wait during the election, and usually no request
+                fails. In the sync and chain modes, an unresponsive replica also causes downtime, during which writes
+                are rejected.
             </Explain>
             <div class="tools">
-                <Choice label="How far back" value={minutes} onChange={setMinutes} options={ranges} />
+                <Choice label="Time range" value={minutes} onChange={setMinutes} options={ranges} />
                 <select aria-label="Kind of event" value={lane} onChange={event => setLane(event.currentTarget.value)}>
                     <option value="all">Everything</option>
                     {lanes.map(name => (
@@ -99,7 +100,7 @@ function Lanes(props: { incidents: Incident[]; from: number; to: number; longest
             class="scroll"
             tabIndex={0}
             role="region"
-            aria-label="Events over time; the table below says the same">
+            aria-label="Events over time; the table below has the same data">
             <svg
                 class="lanes"
                 viewBox={`0 0 ${width} ${bottom + 16}`}

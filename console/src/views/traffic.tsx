@@ -75,13 +75,13 @@ export function TrafficView() {
         <>
             <Explain>
                 Every node and router keeps a sample of the last minute's requests, and a log of slow ones. Choose a key
-                to see who uses it. You see only what your rights allow, and never a value.
+                to see who uses it. You see only what your permissions allow. Values are never shown.
             </Explain>
             <div class="tools">
                 <input
                     type="search"
-                    aria-label="Keys that begin with"
-                    placeholder="Keys that begin with…"
+                    aria-label="Key prefix"
+                    placeholder="Key prefix"
                     value={prefix}
                     onInput={event => setPrefix(event.currentTarget.value)}
                 />
@@ -112,7 +112,7 @@ function Requests({ traffic, choose }: { traffic: Traffic; choose: Choose }) {
     const key: Column<Key> = ["Key", row => keyCell(row, choose), "text"];
     const client: Column<{ client: Client }> = ["Client", row => clientCell(row.client), "text"];
     const slow: Column<Slow>[] = [
-        ["Ended", row => <span title={new Date(row.timeMs).toString()}>{clock(row.timeMs)}</span>],
+        ["Finished", row => <span title={new Date(row.timeMs).toString()}>{clock(row.timeMs)}</span>],
         ["Took", row => latency(row.micros), "number"],
         ["Command", commandCell, "text"],
         key,
@@ -127,8 +127,8 @@ function Requests({ traffic, choose }: { traffic: Traffic; choose: Choose }) {
         <>
             {traffic.missing.length > 0 && (
                 <p class="notice warning">
-                    No answer from {traffic.missing.join(", ")}: requests sent there are missing. If that is due to
-                    overload, flotilla hot-keys --timeout 1m waits longer.
+                    No response from {traffic.missing.join(", ")}, so requests sent there are not shown. If the cause is
+                    overload, run flotilla hot-keys --timeout 1m, which waits longer.
                 </p>
             )}
             <div class="rankings">
@@ -181,7 +181,7 @@ function SizeTables({ prefix, choose }: { prefix: string; choose: Choose }) {
                 <div class="rankings">
                     <Ranking
                         title="Largest prefixes"
-                        none="These keys have no further parts."
+                        none="These keys have no deeper prefixes."
                         rows={sizes.prefixes}
                         restOf={rows => otherRecords(sizes, rows)}
                         columns={[

@@ -17,7 +17,7 @@ export function UsersView() {
     const [answer, setAnswer] = useState<Answer<{ users: User[] }> | null>(null);
     useEffect(() => void send<{ users: User[] }>({ method: "GET", path: "/users" }).then(setAnswer), []);
     if (!answer?.ok) {
-        return <p class={answer ? "notice" : "empty"}>{answer?.problem ?? "Asking for the users."}</p>;
+        return <p class={answer ? "notice" : "empty"}>{answer?.problem ?? "Loading the users."}</p>;
     }
 
     return (
@@ -26,7 +26,7 @@ export function UsersView() {
                 label="Table of users"
                 columns={{
                     User: "text",
-                    Rights: "text",
+                    Permissions: "text",
                     "Redis database": "text",
                     Tokens: "number",
                     "Next token expires": "text",
@@ -44,7 +44,7 @@ export function UsersView() {
                 ))}
             </Table>
             <p class="quiet">
-                Change them with <code>flotilla user</code>.
+                Manage users with <code>flotilla user</code>.
             </p>
         </>
     );

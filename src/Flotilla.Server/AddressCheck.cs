@@ -84,7 +84,7 @@ internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, 
         if (isMissed)
         {
             var (meaning, remedy) = address.IsLoopback ? ("", "")
-                : ($", which is {loopback} here", $", or take {address.Host} off the line of {loopback} in /etc/hosts");
+                : ($", which is {loopback} here", $", or remove {address.Host} from the line for {loopback} in /etc/hosts");
             log.OnlyReachedFromHere(address, meaning, flag, remedy);
         }
     }

@@ -75,7 +75,7 @@ internal sealed class ClusterEntry
             return $"{state} {_bootstrapper.Delay?.Reason ?? "It looks for its cluster, and bootstraps a new one if it finds none."}";
         }
 
-        var asks = _requester is null ? "" : $" It asks {_requester.Names} for its cluster again and again ({_complaint}).";
+        var asks = _requester is null ? "" : $" It keeps asking {_requester.Names} for its cluster ({_complaint}).";
         return $"{state}{asks} {howToAdd}";
     }
 
@@ -84,7 +84,7 @@ internal sealed class ClusterEntry
     {
         if (!IsWaiting)
         {
-            return new RpcStatus(RpcCode.FailedPrecondition, $"node {_options.NodeId} has a cluster");
+            return new RpcStatus(RpcCode.FailedPrecondition, $"node {_options.NodeId} already belongs to a cluster");
         }
 
         var self = new FirstNode(_options.NodeId, _directory.Incarnation, _options.Zone);

@@ -71,7 +71,8 @@ internal static class ClusterProblems
             yield return new(
                 StatusProblem.Bad,
                 $"{node} does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas."
-                    + (isAsync ? " In mode async that waits for it, unless flotilla mode raft --force gave up what only it took." : ""),
+                    + (isAsync ? " In mode async the removal waits for the node, unless you first discard the writes that only it has, "
+                    + "with flotilla mode raft --force." : ""),
                 ShellLine.Flotilla("remove-node", node))
             { Kind = StatusKinds.NodeDown, Node = node, Check = ProbeOf(status, node) };
         }
@@ -81,8 +82,8 @@ internal static class ClusterProblems
         {
             yield return new(
                 StatusProblem.Bad,
-                $"{Names(others)} {(others.Length == 1 ? "does" : "do")} not answer {status.Node}. Start what is down, or mend the network "
-                    + "between them. Only if a majority is lost for good, use flotilla recover.")
+                $"{Names(others)} {(others.Length == 1 ? "does" : "do")} not answer {status.Node}. Start any node that is down, "
+                    + "or repair the network between them. Use flotilla recover only if a majority is lost for good.")
             { Kind = StatusKinds.NodeDown, Node = others is [var only] ? only : null };
         }
     }
@@ -102,7 +103,7 @@ internal static class ClusterProblems
             .Distinct()
             .Select(static pair => new StatusProblem(
                 StatusProblem.Warning,
-                $"{pair.Node} and {pair.Silent} do not hear each other. Mend the network between the two.")
+                $"{pair.Node} and {pair.Silent} can't reach each other. Repair the network between them.")
             { Kind = StatusKinds.Partition });
     }
 
@@ -113,7 +114,7 @@ internal static class ClusterProblems
             .Concat(waiting.Select(replica => (Id: replica.Shard, Problem: new StatusProblem(
                 StatusProblem.Warning,
                 $"leaving async waits for {Names(replica.Epoch!.Missing!)}, which may hold writes that no other node has. "
-                    + "Start what is missing, or give these writes up.",
+                    + "Start the missing nodes, or discard these writes.",
                 ShellLine.Flotilla($"mode raft --force --shard {replica.Shard}"))
             { Kind = StatusKinds.ModeChangeBlocked, Check = ProbeOf(status, replica.Epoch!.Missing![0]) })))
             .GroupBy(static said => said.Problem, static said => said.Id)
@@ -126,28 +127,28 @@ internal static class ClusterProblems
             {
                 yield return new(
                     StatusProblem.Bad,
-                    $"no majority of the voters answers, so {status.Node} takes neither reads nor writes there.")
+                    $"no majority of the voters answers, so {status.Node} accepts neither reads nor writes there.")
                 { Kind = StatusKinds.NoMajority };
             }
             else if (shard is { Leader: null, Open: true })
             {
                 yield return new(
                     StatusProblem.Warning,
-                    $"no leader is known to {status.Node}, so members and mode can't change; reads and writes need none.")
+                    $"no leader is known to {status.Node}, so members and mode can't change; reads and writes still work.")
                 { Kind = StatusKinds.NoLeader };
             }
             else if (shard.Mode != "async" && !hasMajority)
             {
                 yield return new(
                     StatusProblem.Bad,
-                    $"no majority of the voters answers, so {status.Node} takes no writes there "
+                    $"no majority of the voters answers, so {status.Node} accepts no writes there "
                         + $"until most of {Names(shard.Voters.Order(StringComparer.Ordinal))} answer.")
                 { Kind = StatusKinds.NoMajority };
             }
             else if (shard.Leader is null)
             {
                 yield return new(
-                    StatusProblem.Bad, $"no leader is known, so {status.Node} takes no writes there. An election takes about a second.")
+                    StatusProblem.Bad, $"no leader is known, so {status.Node} accepts no writes there. An election takes about a second.")
                 { Kind = StatusKinds.NoLeader };
             }
 
@@ -155,8 +156,8 @@ internal static class ClusterProblems
             {
                 yield return new(
                     StatusProblem.Bad,
-                    $"no write is taken, since in mode {shard.Mode} each must be on {Names(missing)}, which does not answer; "
-                        + "--heal-after says when it goes on without.")
+                    $"writes are refused, because in mode {shard.Mode} every write must reach {Names(missing)}, which does not answer; "
+                        + "--heal-after sets when the shard continues without that replica.")
                 { Kind = StatusKinds.InSyncReplicaDown };
             }
         }
@@ -173,8 +174,8 @@ internal static class ClusterProblems
         [
             new(
                 StatusProblem.Bad,
-                $"{Named(stuck.Select(static shard => shard.Id))}: new records are refused, since no majority of the voters has room on "
-                    + $"its disk. Reads go on. Free space on {Names(low.Order(StringComparer.Ordinal))}.")
+                $"{Named(stuck.Select(static shard => shard.Id))}: new records are refused, since no majority of the voters has enough "
+                    + $"disk space. Reads still work. Free up space on {Names(low.Order(StringComparer.Ordinal))}.")
             { Kind = StatusKinds.MajorityDisksFull, Shard = Only(stuck.Select(static shard => shard.Id)) },
         ];
     }
@@ -194,11 +195,11 @@ internal static class ClusterProblems
 
         var names = Named(lacking.Select(static shard => shard.Id));
         var (has, survives) = lacking.Length == 1 ? ("has", "survives") : ("have", "survive");
-        var what = $"{names} {has} fewer than {status.Replicas} copies (--replicas), and so {survives} fewer failures.";
+        var what = $"{names} {has} fewer than {status.Replicas} replicas (--replicas), and so {survives} fewer failures.";
         var living = status.Nodes.Where(static node => node.Alive).ToArray();
         if (Array.Exists(lacking, shard => Array.Exists(living, node => shard.Learners.Contains(node.Id, StringComparer.Ordinal))))
         {
-            return [Warning($"{what} A copy is being made now.")];
+            return [Warning($"{what} A new replica is being created.")];
         }
 
         if (living.All(static node => node.Zone is not null) && status.Placement is { } placement)
@@ -216,7 +217,7 @@ internal static class ClusterProblems
 
         var target = Array.TrueForAll(active, shard => lacking.Contains(shard) && !Has(shard, free.Id)) ? ""
             : $" --shard {Array.Find(lacking, shard => !Has(shard, free.Id))!.Id}";
-        return [Warning($"{what} {free.Id} can take one.", ShellLine.Flotilla($"add-node{target}", free.Id, free.Rpc!))];
+        return [Warning($"{what} {free.Id} can host another replica.", ShellLine.Flotilla($"add-node{target}", free.Id, free.Rpc!))];
 
         StatusProblem Warning(string text, string? command = null) => new(StatusProblem.Warning, text, command)
         {
@@ -231,7 +232,7 @@ internal static class ClusterProblems
         {
             yield return new(
                 StatusProblem.Warning,
-                "Healing and balancing are paused. Let them go on once the maintenance is over.",
+                "Self-healing and rebalancing are paused. Resume them once the maintenance is over.",
                 ShellLine.Flotilla("placement resume"))
             { Kind = StatusKinds.PlacementPaused };
         }
@@ -253,7 +254,8 @@ internal static class ClusterProblems
         status.Nodes.Select(static node => node.Release).OfType<string>().Distinct(StringComparer.Ordinal).Count() < 2 ? []
             : [new StatusProblem(
                 StatusProblem.Warning,
-                "The nodes run different releases. Finish the upgrade once you need not go back. This says how far it is.",
+                "The nodes run different releases. Finish the upgrade once you no longer need to roll back. "
+                    + "This command shows its progress.",
                 ShellLine.Flotilla("upgrade"))
             { Kind = StatusKinds.MixedReleases }];
 

@@ -36,7 +36,7 @@ internal static class JoinRules
             if (!caller.Has(PermissionKind.Operate))
             {
                 // In mode log too: the node would stay admitted.
-                var reason = caller.Problem ?? $"{caller} needs the right operate to let a node in.";
+                var reason = caller.Problem ?? $"{caller} needs the operate permission to add a node.";
                 authorizer.NoteRefusal(caller.ToString(), caller.From, what, reason);
                 return KvStatus.Of(Problems.Forbidden, reason);
             }

@@ -50,7 +50,8 @@ public sealed class LineQueue : TextWriter
         {
             lock (_gate)
             {
-                return _failure ?? (_dropped > 0 ? $"nobody reads it, and {_dropped} lines are lost. Start what reads it again" : null);
+                return _failure ?? (_dropped > 0 ? $"nobody reads it, and {_dropped} lines are lost. Restart the program "
+                    + "that reads it" : null);
             }
         }
     }

@@ -38,7 +38,7 @@ public sealed partial class NodeHost
             return entry.IsWaiting ? entry.Explain(HowToAdd) : null; // The node has no data to read, so requests wait.
         }
 
-        return _starts is { } doing ? $"Node {_options.NodeId} starts and {doing}. It joins its cluster afterwards." : null;
+        return _starts is { } doing ? $"Node {_options.NodeId} is starting: it is {doing}. It joins its cluster afterwards." : null;
     }
 
     /// <summary>The same for gRPC callers, without the last answer to <c>--join</c>: that answer could contain this message.</summary>
@@ -119,7 +119,7 @@ public sealed partial class NodeHost
         _audit = _options.Auth.Mode == AuthMode.Off ? null
             : new AuditLog(_options.AuditLog ?? Path.Combine(_options.DataDir, "audit.log"), security);
         _problems.Register(Obstacles.SourceOf("writing the audit log", () => _audit?.Problem));
-        _problems.Register(Obstacles.SourceOf("taking new connections", () => _http?.Connections.Problem ?? _rpc?.Connections.Problem));
+        _problems.Register(Obstacles.SourceOf("accepting new connections", () => _http?.Connections.Problem ?? _rpc?.Connections.Problem));
         if (_options.Credentials is { } credentials)
         {
             credentials.Complain = security.CertificatesStay;
@@ -172,7 +172,7 @@ public sealed partial class NodeHost
             },
             _loggers,
             cancellation);
-        _problems.Register(Obstacles.SourceOf("taking new connections of Redis clients", () => _redis.Connections.Problem));
+        _problems.Register(Obstacles.SourceOf("accepting new connections of Redis clients", () => _redis.Connections.Problem));
         _problems.Register(_ => _redis.Metrics.Refusals.ProblemsOf(_options.NodeId.Value));
     }
 

@@ -53,7 +53,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     private RedisServer? _redis;
     private AuditLog? _audit;
     private volatile ClusterEntry? _entry;
-    private volatile string? _starts = "opens its data directory";
+    private volatile string? _starts = "opening its data directory";
     private int _ended;
 
     private NodeHost(NodeOptions options, ILoggerFactory loggers)
@@ -233,10 +233,10 @@ public sealed partial class NodeHost : IAsyncDisposable
         }
 
         var disk = _directory.WalDisk;
-        _starts = "reads its log";
+        _starts = "reading its log";
         _wal = await AsideAsync(() => _directory.OpenLog(_options.Wal));
         genesis = genesis with { Members = [.. genesis.Members.Select(CurrentAddress)] };
-        _starts = "loads its records";
+        _starts = "loading its records";
         var records = await AsideAsync(_directory.OpenRecords);
         _shell = await AsideAsync(() => new NodeShell(
             _options,
@@ -291,7 +291,7 @@ public sealed partial class NodeHost : IAsyncDisposable
             throw new NodeFailedException(
                 $"Node {_options.NodeId} is not in the initial cluster ({string.Join(", ", _options.InitialCluster.Select(m => m.Node))}). "
                     + $"Add {_options.NodeId}={_options.Rpc} to --initial-cluster on every node, "
-                    + "start this one under one of those ids, or let it enter a running cluster with --join HOST:RPC.");
+                    + "start this one under one of those ids, or let it join a running cluster with --join HOST:RPC.");
         }
 
         if (_options.Enters && AddressCheck.IsAny(_options.Rpc.Host))
@@ -317,7 +317,7 @@ public sealed partial class NodeHost : IAsyncDisposable
                 && !KnowsOthers(directory))
             {
                 throw new NodeFailedException(
-                    $"{directory.Path} belongs to another cluster, which node {_options.NodeId} began, so the node "
+                    $"{directory.Path} belongs to another cluster, which node {_options.NodeId} bootstrapped, so the node "
                     + $"can't join the cluster of {contact}. Start it without --join, or with an empty data directory.");
             }
 

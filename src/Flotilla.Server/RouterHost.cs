@@ -80,7 +80,7 @@ public sealed class RouterHost : IAsyncDisposable
             Traffic = { Slow = { ThresholdMicros = (long)options.SlowRequest.TotalMicroseconds } },
         };
         var http = HttpServer.Build(httpOptions, served, loggers);
-        shell.Problems.Register(Obstacles.SourceOf("taking new connections", () => http.Connections.Problem));
+        shell.Problems.Register(Obstacles.SourceOf("accepting new connections", () => http.Connections.Problem));
         try
         {
             await http.StartAsync(cancellation);

@@ -9,7 +9,7 @@ internal static partial class ServerLog
 {
     [LoggerMessage(
         EventId = 3000, Level = LogLevel.Warning,
-        Message = "{Difference} To end this warning, set the flag to its first value. "
+        Message = "{Difference} To end this warning, set the flag to its original value. "
             + "To use another value, start every node with an empty data directory.")]
     public static partial void FlagIgnored(this ILogger log, string difference);
 
@@ -43,18 +43,18 @@ internal static partial class ServerLog
         + "Give this machine's address with {Flag}{Remedy}.")]
     public static partial void OnlyReachedFromHere(this ILogger log, HostPort address, string meaning, string flag, string remedy);
 
-    [LoggerMessage(EventId = 3006, Level = LogLevel.Warning, Message = "Other nodes are told that this node is at {Told}, which is their "
-        + "own machine for each of them. Set an address that they can reach with --initial-cluster {Node}=HOST:RPC.")]
+    [LoggerMessage(EventId = 3006, Level = LogLevel.Warning, Message = "This node advertises the address {Told}, which each other node "
+        + "takes to mean its own machine. Set an address that they can reach with --initial-cluster {Node}=HOST:RPC.")]
     public static partial void AdvertisedAsAnyAddress(this ILogger log, HostPort told, NodeId node);
 
-    [LoggerMessage(EventId = 3007, Level = LogLevel.Warning, Message = "Other nodes are told that this node is at {Told}, but this "
-        + "machine can't resolve {Name}. If they can't either, they won't find it: check --initial-cluster {Node}=HOST:RPC.")]
+    [LoggerMessage(EventId = 3007, Level = LogLevel.Warning, Message = "This node advertises the address {Told}, but this "
+        + "machine can't resolve {Name}. If other nodes can't either, they won't find this node: check --initial-cluster {Node}=HOST:RPC.")]
     public static partial void AdvertisedAsUnknownName(this ILogger log, HostPort told, string name, NodeId node);
 
     [LoggerMessage(
         EventId = 3010, Level = LogLevel.Warning,
-        Message = "Node {Node} stops, which leaves {Count} of its shards without a majority of up-to-date voters. Their writes fail until "
-            + "a majority is back. {Examples} Next time ask first: flotilla ok-to-stop {Node}")]
+        Message = "Node {Node} is stopping, which leaves {Count} of its shards without a majority of up-to-date voters. "
+            + "Their writes fail until a majority is back. {Examples} Next time, check first: flotilla ok-to-stop {Node}")]
     public static partial void StopCostsMajority(this ILogger log, NodeId node, int count, string examples);
 
     [LoggerMessage(
@@ -65,6 +65,6 @@ internal static partial class ServerLog
 
     [LoggerMessage(
         EventId = 3022, Level = LogLevel.Warning,
-        Message = "New certificates can't be used, so the earlier ones stay in use until the files are right: {Reason}")]
+        Message = "New certificates can't be used, so the earlier ones stay in use until the files are fixed: {Reason}")]
     public static partial void CertificatesStay(this ILogger log, string reason);
 }

@@ -20,7 +20,7 @@ internal static class StartFailures
         DamagedRecordsException => $"{failure.Message} {Rebuilding.Advice}",
         DllNotFoundException => failure.Message,
         IOException or UnauthorizedAccessException =>
-            $"The data directory {options.DataDir} can't be used: {NoSpace.ReasonOf(failure).TrimEnd('.')}. Mend that, and start again.",
+            $"The data directory {options.DataDir} can't be used: {NoSpace.ReasonOf(failure).TrimEnd('.')}. Fix that, and start again.",
         _ => null,
     };
 }

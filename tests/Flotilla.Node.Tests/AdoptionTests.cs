@@ -103,7 +103,7 @@ public sealed class AdoptionTests
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         var node = cluster[cluster.Add(contact: null, static options => options with { Join = new("n1", 1) })];
         await cluster.WaitsAsync(node.StartAsync(), 2007, "waits to join the cluster of n1:1");
-        Assert.Contains("It asks n1:1 for its cluster again and again", (await node.HttpGetAsync("/kv/a")).Text, StringComparison.Ordinal);
+        Assert.Contains("It keeps asking n1:1 for its cluster", (await node.HttpGetAsync("/kv/a")).Text, StringComparison.Ordinal);
         await cluster[0].AddAsync(node).IsDoneAsync();
         await node.StopAsync();
         await node.StartAsync();

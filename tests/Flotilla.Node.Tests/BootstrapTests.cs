@@ -103,7 +103,7 @@ public sealed class BootstrapTests
         cluster.Change(0, static options => options with { Level = FormatLevel.BootstrapIds - 1 });
         await cluster.InTurnAsync(static node => node.StartAsync());
         await Claim.PassAsync(2);
-        Assert.Contains("start them with one release", (await cluster[1].HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
+        Assert.Contains("start them with the same release", (await cluster[1].HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
 
         await cluster.InTurnAsync(static node => node.LoseDiskAsync());
         cluster[0].Options = cluster[0].Options with { Level = FormatLevel.Newest };

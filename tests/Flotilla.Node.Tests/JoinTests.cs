@@ -73,7 +73,7 @@ public sealed class JoinTests
             Assert.Contains("waits itself", (await node.HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
             var refused = await Assert.ThrowsAsync<RpcException>(() => node.GrpcGetAsync("k"));
             Assert.Equal("not_joined", refused.Status.FlotillaCode);
-            Assert.DoesNotMatch("waits itself|again and again", refused.Status.Message);
+            Assert.DoesNotMatch("waits itself|again and again|keeps asking", refused.Status.Message);
         }
     }
 }

@@ -27,7 +27,7 @@ public sealed class OkToStopTests
             [new(1, "n3 does not answer", false), new(2, "n3 does not answer", false), new(3, "n3 does not answer", false)],
             (await RequestAsync(cluster[0], cluster[1])).Shards);
         await cluster[1].StopAsync();
-        Assert.True(cluster.Log.Has(StopCostsMajority, "Node n2 stops, which leaves 3 of its shards without a majority"));
+        Assert.True(cluster.Log.Has(StopCostsMajority, "Node n2 is stopping, which leaves 3 of its shards without a majority"));
     }
 
     [SimulatedFact(Seeds = "1")]
@@ -92,7 +92,7 @@ public sealed class OkToStopTests
     }
 
     [SimulatedTheory(Seeds = "1")]
-    [InlineData("", "Name the node"), InlineData("?node=n1,n9", "There is no node n9"), InlineData("?node=n1&wait=1", "means nothing")]
+    [InlineData("", "Name the node"), InlineData("?node=n1,n9", "There is no node n9"), InlineData("?node=n1&wait=1", "not supported")]
     public async Task A_wrong_question_is_never_answered_with_yes(string query, string words)
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);

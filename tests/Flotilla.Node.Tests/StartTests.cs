@@ -20,7 +20,7 @@ public sealed class StartTests
         Assert.Equal((HttpStatusCode.OK, "ok\n"), await node.HttpGetAsync("/livez"));
         var (ready, status) = (await node.HttpGetAsync("/readyz"), await node.HttpGetAsync("/status"));
         Assert.Equal((HttpStatusCode.ServiceUnavailable, HttpStatusCode.ServiceUnavailable), (ready.Status, status.Status));
-        Assert.Contains("reads its log", ready.Text, StringComparison.Ordinal);
+        Assert.Contains("reading its log", ready.Text, StringComparison.Ordinal);
         Assert.Contains("\"not_joined\"", status.Text, StringComparison.Ordinal);
         Assert.DoesNotContain("\"node\"", status.Text, StringComparison.Ordinal); // Nobody may take it for a node that waits to be added.
         Assert.Equal("not_joined", (await Assert.ThrowsAsync<RpcException>(() => node.GrpcGetAsync("k"))).Status.FlotillaCode);

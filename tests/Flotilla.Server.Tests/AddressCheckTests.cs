@@ -20,12 +20,12 @@ public sealed class AddressCheckTests
 
     [Theory]
     [InlineData("alpha", "a=alpha:1,b=beta:1", "alpha:1, which is 127.0.1.1 here. Give this machine's address with --http HOST:PORT and")]
-    [InlineData("alpha", "a=alpha:1,b=gamma:1", "HOST:PORT, or take alpha off the line of 127.0.1.1 in /etc/hosts.")]
+    [InlineData("alpha", "a=alpha:1,b=gamma:1", "HOST:PORT, or remove alpha from the line for 127.0.1.1 in /etc/hosts.")]
     [InlineData("alpha", "a=alpha:1,b=unknown:1", "Other machines can't reach alpha:1")]
     [InlineData("alpha", "a=alpha:1", "Other machines can't reach alpha:1")]
     [InlineData("127.0.0.1", "a=127.0.0.1:1,b=beta:1", "Other machines can't reach 127.0.0.1:1. Give this machine's address")]
     [InlineData("0.0.0.0", "a=127.0.0.1:1,b=beta:1", "Give this machine's address with --initial-cluster a=HOST:RPC.")]
-    [InlineData("0.0.0.0", "a=0.0.0.0:1", "Other nodes are told that this node is at 0.0.0.0:1")]
+    [InlineData("0.0.0.0", "a=0.0.0.0:1", "This node advertises the address 0.0.0.0:1")]
     [InlineData("0.0.0.0", "a=unknown:1,b=beta:1", "this machine can't resolve unknown")]
     public async Task A_node_that_others_miss_says_so_in_one_line(string host, string cluster, string warning)
     {

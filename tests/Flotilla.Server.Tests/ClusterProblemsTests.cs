@@ -19,30 +19,31 @@ public sealed class ClusterProblemsTests
             + " $ ./flotilla remove-node n3")]
     [InlineData(
         "n1 -n2 -n3", "raft -:n1n2n3, raft -:n1n2n3",
-        "bad: n2 and n3 do not answer n1. Start what is down, or mend the network between them. "
-            + "Only if a majority is lost for good, use flotilla recover.",
-        "bad: Shards 1 and 2: no majority of the voters answers, so n1 takes no writes there until most of n1, n2 and n3 answer.")]
+        "bad: n2 and n3 do not answer n1. Start any node that is down, or repair the network between them. "
+            + "Use flotilla recover only if a majority is lost for good.",
+        "bad: Shards 1 and 2: no majority of the voters answers, so n1 accepts no writes there until most of n1, n2 and n3 answer.")]
     [InlineData(
         "n1 -n2 -n3", "raft n2:n1n2n3",
-        "bad: n2 and n3 do not answer n1. Start what is down, or mend the network between them. "
-            + "Only if a majority is lost for good, use flotilla recover.",
-        "bad: Shard 1: no majority of the voters answers, so n1 takes no writes there until most of n1, n2 and n3 answer.")]
+        "bad: n2 and n3 do not answer n1. Start any node that is down, or repair the network between them. "
+            + "Use flotilla recover only if a majority is lost for good.",
+        "bad: Shard 1: no majority of the voters answers, so n1 accepts no writes there until most of n1, n2 and n3 answer.")]
     [InlineData(
         "n1 n2 -n3", "async n1:n1n2n3",
         "bad: n3 does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas. "
-            + "In mode async that waits for it, unless flotilla mode raft --force gave up what only it took."
+            + "In mode async the removal waits for the node, unless you first discard the writes that only it has, "
+            + "with flotilla mode raft --force."
             + " $ ./flotilla remove-node n3")]
     [InlineData(
         "n1 n2 -n3 -n4", "raft n1:n1n2n3, raft -:n1n3n4",
-        "bad: n3 and n4 do not answer n1. Start what is down, or mend the network between them. "
-            + "Only if a majority is lost for good, use flotilla recover.",
-        "bad: Shard 2: no majority of the voters answers, so n1 takes no writes there until most of n1, n3 and n4 answer.")]
+        "bad: n3 and n4 do not answer n1. Start any node that is down, or repair the network between them. "
+            + "Use flotilla recover only if a majority is lost for good.",
+        "bad: Shard 2: no majority of the voters answers, so n1 accepts no writes there until most of n1, n3 and n4 answer.")]
     [InlineData(
         "n1 n2 n3", "raft n1:n1n2n3, raft -:n1n2n3",
-        "bad: Shard 2: no leader is known, so n1 takes no writes there. An election takes about a second.")]
+        "bad: Shard 2: no leader is known, so n1 accepts no writes there. An election takes about a second.")]
     [InlineData(
         "n1 n2 n3", "quorum! -:n1n2n3",
-        "warning: Shard 1: no leader is known to n1, so members and mode can't change; reads and writes need none.")]
+        "warning: Shard 1: no leader is known to n1, so members and mode can't change; reads and writes still work.")]
     public void Problems_name_what_is_down_and_what_to_do(string nodes, string shards, params string[] expected) =>
         Assert.Equal(expected, Shown(Statuses.Of(nodes, shards)));
 
@@ -51,10 +52,10 @@ public sealed class ClusterProblemsTests
     [InlineData("n1 n2", "raft n1:n1n2", "Shard 1 has", "survives", "Start another node with --join, and add it.")]
     [InlineData(
         "n1 n2 n5", "raft n1:n1n2, raft n2:n1n2", "Shards 1 and 2 have", "survive",
-        "n5 can take one. $ ./flotilla add-node n5 10.0.0.5:50051")]
+        "n5 can host another replica. $ ./flotilla add-node n5 10.0.0.5:50051")]
     [InlineData(
         "n1 n2 n3 n4", "raft n1:n1n2n3, raft n2:n2n3", "Shard 2 has", "survives",
-        "n4 can take one. $ ./flotilla add-node --shard 2 n4 10.0.0.4:50051")]
+        "n4 can host another replica. $ ./flotilla add-node --shard 2 n4 10.0.0.4:50051")]
     public void A_shard_that_lacks_a_copy_is_a_problem_with_the_command_that_makes_one(
         string nodes, string shards, string? has = null, string? survives = null, string? remedy = null)
     {
@@ -65,7 +66,7 @@ public sealed class ClusterProblemsTests
             Nodes = [.. status.Nodes.Select(static node => node with { Rpc = $"10.0.0.{node.Node.Value![1..]}:50051" })],
         };
         Assert.Equal(
-            has is null ? [] : [$"warning: {has} fewer than 3 copies (--replicas), and so {survives} fewer failures. {remedy}"],
+            has is null ? [] : [$"warning: {has} fewer than 3 replicas (--replicas), and so {survives} fewer failures. {remedy}"],
             Shown(status));
     }
 
@@ -74,7 +75,7 @@ public sealed class ClusterProblemsTests
     {
         var status = Statuses.Of("n1 n2 n3", "raft n1:n1n2");
         Assert.Equal(
-            ["warning: Shard 1 has fewer than 3 copies (--replicas), and so survives fewer failures. A copy is being made now."],
+            ["warning: Shard 1 has fewer than 3 replicas (--replicas), and so survives fewer failures. A new replica is being created."],
             Shown(status with { Replicas = 3, Shards = [status.Shards[0] with { Learners = [new("n3")] }] }));
     }
 
@@ -133,7 +134,7 @@ public sealed class ClusterProblemsTests
         var status = Statuses.Of("n1 n2 n3 n4 -n5", "raft n1:n1n2n3");
         var cut = ClusterDocuments.Problems(status, unheard: [("n3", "n2"), ("n2", "n3"), ("n2", "n5"), ("n5", "n2")])
             .Where(static problem => problem.Text.Contains("each other", StringComparison.Ordinal));
-        Assert.Equal("n2 and n3 do not hear each other. Mend the network between the two.", Assert.Single(cut).Text);
+        Assert.Equal("n2 and n3 can't reach each other. Repair the network between them.", Assert.Single(cut).Text);
     }
 
     [Theory]

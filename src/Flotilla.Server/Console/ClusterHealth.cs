@@ -58,9 +58,10 @@ internal static class ClusterHealth
             // Others may take writes, if it is this process that is cut off.
             < 0 => (
                 StatusProblem.Bad,
-                $"{status.Node} takes no writes for {which}: "
+                $"{status.Node} accepts no writes for {which}: "
                     + $"{ClusterProblems.Names(missing)} {(missing.Length == 1 ? "does" : "do")} not answer."),
-            0 when down.Length > 0 => (StatusProblem.Warning, $"Works without {down}, but one more loss would stop writes in {which}."),
+            0 when down.Length > 0 =>
+                (StatusProblem.Warning, $"Works without {down}, but one more node failure would stop writes in {which}."),
             0 => (StatusProblem.Warning, $"Works, but the loss of one node may stop writes in {which}: too few replicas."),
             _ when down.Length > 0 => (StatusProblem.Warning, $"Works without {down}, and {margin} more."),
             _ when problems.Any(static problem => problem.Level == StatusProblem.Bad) =>

@@ -166,7 +166,7 @@ internal sealed partial class ConsoleHub(IGateway gateway, IReports reports, ILo
             : new Section(name, (before?.Version ?? 0) + 1, json);
     }
 
-    [LoggerMessage(1016, LogLevel.Error, "Internal error in the console: it shows the data of a second ago. "
+    [LoggerMessage(1016, LogLevel.Error, "Internal error in the console: it shows data from a second ago. "
         + "Please report it with this line.")]
     private static partial void LogBroken(ILogger logger, Exception exception);
 

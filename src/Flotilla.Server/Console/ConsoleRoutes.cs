@@ -96,12 +96,12 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
             }
 
             user = caller.Identity!.Value.Name;
-            obstacle = caller.Has(PermissionKind.Operate) ? null : $"{user} cannot change the cluster: the right operate is missing.";
+            obstacle = caller.Has(PermissionKind.Operate) ? null : $"{user} cannot change the cluster: the operate permission is missing.";
         }
         else
         {
             obstacle = IsNear(exchange) ? null
-                : "This node does not check who signs in, so the console allows changes only from this machine. Use the command line.";
+                : "This node does not authenticate users, so the console allows changes only from this machine. Use the command line.";
         }
 
         var status = served.Gateway.Status;
@@ -153,7 +153,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
         {
             return ShardPreview.OfRemoving(status, reported, new ShardId(shard)) is { } preview
                 ? exchange.Send(200, preview, ConsoleJson.Default.PreviewPart)
-                : exchange.Fail(Problems.BadRequest, $"Shard {shard} can't be removed: there is no such shard, or no other one.");
+                : exchange.Fail(Problems.BadRequest, $"Shard {shard} can't be removed: there is no such shard, or it is the only one.");
         }
 
         return target.Query.StartsWith("add=")

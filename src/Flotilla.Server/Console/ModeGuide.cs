@@ -16,28 +16,28 @@ internal static class ModeGuide
         var minority = Math.Max(0, (voters - 1) / 2);
         var survived = minority == 0
             ? "Writes stop when a node fails: there are too few replicas."
-            : $"Writes go on while {minority} of {voters} replicas {(minority == 1 ? "is" : "are")} down";
+            : $"Writes continue while {minority} of {voters} replicas {(minority == 1 ? "is" : "are")} down";
         return
         [
             Choice("raft", "CP", "No acknowledged write is lost, and every read sees the newest one. All commands work.",
-                "When a leader dies, its shards take no writes until another one is elected: a few hundred milliseconds.",
+                "When a leader dies, its shards accept no writes until another one is elected: a few hundred milliseconds.",
                 $"A write takes one round trip to the other nodes and one disk sync. {survived}{(minority == 0 ? "" : ".")}"),
             Choice(
                 "sync", "CP",
                 "Like raft, but a write is on every in-sync replica before it is acknowledged. "
                 + "It survives the loss of all disks but one.",
-                "When a replica fails, writes are refused until it is taken out of the set, after 10 s by default.",
+                "When a replica fails, writes are refused until it is removed from the in-sync set, after 10 s by default.",
                 $"A write waits for the slowest of {voters} disks instead of the median one."),
-            Choice("chain", "CP", "As sync. The leader sends each write once, and the replicas pass it on to each other.",
-                "As sync. Each replica in the chain adds a hop to the latency.",
+            Choice("chain", "CP", "Like sync. The leader sends each write once, and the replicas pass it on to each other.",
+                "Like sync. Each replica in the chain adds a hop to the latency.",
                 $"A write passes {Math.Max(0, voters - 1)} hops, one after the other. Large values need less of the leader's network."),
-            Choice("quorum", "CP", "Each key is linearizable, and no leader is needed: when a replica dies, clients go on at once.",
+            Choice("quorum", "CP", "Each key is linearizable, and no leader is needed: when a replica dies, clients continue immediately.",
                 "Compare-and-swap, increments, transactions, watches, and the collections, queues and scripts of Redis are refused.",
                 $"A write takes two round trips and two disk syncs. {survived}{(minority == 0 ? "" : ", without a pause.")}"),
-            Choice("async", "AP", "Every replica takes reads and writes by itself, also when it is cut off from the others.",
-                "Refuses all that quorum does. Reads may be stale. If two replicas write the same key, the later write wins. "
+            Choice("async", "AP", "Every replica accepts reads and writes on its own, even during a network partition.",
+                "Refuses everything that quorum refuses. Reads may be stale. If two replicas write the same key, the later write wins. "
                 + "A lost disk loses the writes that it had not sent yet.",
-                $"A write takes one disk sync and no round trip. Writes go on while 1 of {voters} replicas lives."),
+                $"A write takes one disk sync and no round trip. Writes continue while 1 of {voters} replicas is up."),
         ];
 
         ModeChoice Choice(string mode, string cap, string promise, string risk, string expect) =>

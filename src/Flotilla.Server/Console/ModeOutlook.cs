@@ -8,8 +8,8 @@ namespace Flotilla.Server.Console;
 /// </summary>
 internal static class ModeOutlook
 {
-    private const string Refused = "compare-and-swap, put-if-absent, increments, kept or changed expiries, atomic batches, transactions, "
-        + "watches, self-made idempotency keys";
+    private const string Refused = "compare-and-swap, put-if-absent, increments, keeping or changing an expiry, atomic batches, "
+        + "transactions, watches, client-generated idempotency keys";
 
     /// <summary>One sentence for each effect; none if clients notice nothing.</summary>
     /// <param name="config">The cluster.</param>
@@ -46,14 +46,14 @@ internal static class ModeOutlook
         yield return $"Refused in mode {mode}: {Refused}{also} and reading several keys together. Watches of other shards end too.";
         yield return "Refused for Redis clients: lists, sets, sorted sets, streams, large hashes, blocking commands, scripts and MULTI, "
             + "so job queues stop. Also refused: all databases but 0, bitmaps, TTL, SORT, and writes that depend on the old value, "
-            + "such as HSET, INCR, EXPIRE, RENAME and SET NX. DEL deletes, but answers an error. MSET and MGET are not atomic. "
+            + "such as HSET, INCR, EXPIRE, RENAME and SET NX. DEL deletes, but returns an error. MSET and MGET are not atomic. "
             + "Collections keep their elements.";
         yield return "Refused in .NET: UpdateAsync, TransactAsync, locks, sliding expiry, the output cache, the hybrid cache, "
             + "reloads of the configuration, and Orleans.";
         yield return "Refused for restore and copy-redis: collections and idempotency keys. Backups still work.";
         if (mode == "async")
         {
-            yield return "May be lost: writes that a node had not passed on when its disk was lost, "
+            yield return "May be lost: writes that a node had not yet replicated when its disk was lost, "
                 + "and the older of two writes to one key.";
         }
     }
@@ -72,9 +72,9 @@ internal static class ModeOutlook
 
         if (shard.Mode == "async" && mode != "async")
         {
-            return force ? $"Lost in {{0}}: writes that only {names} took."
-                : $"The switch of {{0}} waits until {names} {answer}, because of writes that no other node may have. "
-                    + "With --force it does not wait, and they are lost.";
+            return force ? $"Lost in {{0}}: writes that only {names} accepted."
+                : $"The switch of {{0}} waits until {names} {answer}, to keep writes that may exist on no other node. "
+                    + "With --force the switch does not wait, and those writes are lost.";
         }
 
         if (mode != "async" && 2 * shard.Voters.Count(alive.Contains) <= shard.Voters.Count)
@@ -84,7 +84,7 @@ internal static class ModeOutlook
         }
 
         return isInSync
-                ? $"Writes to {{0}} are refused until {names} {answer}, or {(silent.Length == 1 ? "is" : "are")} taken out of the "
+                ? $"Writes to {{0}} are refused until {names} {answer}, or {(silent.Length == 1 ? "is" : "are")} removed from the "
                     + "in-sync set: after 10 s, unless --heal-after says otherwise."
             : mode == "async" ? $"No way back from async for {{0}} until {names} {answer}, except with --force." : null;
     }

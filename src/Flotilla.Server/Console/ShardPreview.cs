@@ -22,7 +22,7 @@ internal static class ShardPreview
     public static PreviewPart? OfRemoving(ClusterStatus status, IReadOnlyList<ProcessReport> reports, ShardId shard) =>
         status.Shards.Any(known => known.Shard == shard) && status.Shards.Count(static known => known.State == "active") > 1
             ? Of(
-                status, reports, new RingEdit.Remove(shard), shard, $"Shard {shard} would give away",
+                status, reports, new RingEdit.Remove(shard), shard, $"Shard {shard} would hand over",
                 ShellLine.Flotilla($"remove-shard {shard}"))
             : null;
 

@@ -132,7 +132,7 @@ internal sealed class KvCommands(RequestLimits limits)
     }
 
     private static RpcStatus NotAVersion(string text) =>
-        KvStatus.BadRequest($"'{text}' is not a version: take the one that a Get or Put answered.");
+        KvStatus.BadRequest($"'{text}' is not a version: use one that Get or Put returned.");
 
     private static string IssuedKey(in Answer answer) => Encoding.ASCII.GetString(answer.Result.Value.Span);
 }

@@ -103,7 +103,7 @@ internal static class KvStatus
             }
         }
 
-        var clock = result.Reason is Reason.KeyEnded late ? $" It is at {late.LogTimeMs} ms since 1970." : "";
+        var clock = result.Reason is Reason.KeyEnded late ? $" The shard's clock is at {late.LogTimeMs} ms since 1970." : "";
         return new RpcStatus(kind.Rpc, (detail ?? kind.Detail) + clock, trailers);
     }
 

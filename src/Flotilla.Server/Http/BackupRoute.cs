@@ -68,7 +68,7 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
         var (keys, problem) = await ShortBody.ReadAsync<byte[]>(exchange, static body => (body.ToArray(), null), ValueRequest.MaxBytes);
         if (keys is null || ValueRequest.Parse(keys) is null)
         {
-            await exchange.Fail(Problems.BadRequest, problem ?? "The body must be keys, each behind its length in 2 bytes.");
+            await exchange.Fail(Problems.BadRequest, problem ?? "The body must be keys, each preceded by its length in 2 bytes.");
             return;
         }
 
@@ -158,8 +158,8 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
 
     [LoggerMessage(
         1043, LogLevel.Warning,
-        "Shard {Shard} takes part in transactions, and is backed up without a view, as by flotilla backup before 1.8.0. "
-        + "That backup may hold half a transaction: use the command of this release.")]
+        "Shard {Shard} takes part in transactions, and is backed up without a backup snapshot, as flotilla backup did before 1.8.0. "
+        + "That backup may hold half a transaction: use flotilla backup from this release.")]
     private static partial void LogWithoutSnapshot(ILogger logger, ShardId shard);
 
     [LoggerMessage(

@@ -138,7 +138,7 @@ internal sealed class BatchBody(RequestLimits limits)
         reader.Read();
         if (!IsAtomic && Commands.FindIndex(static command => command.Kind == CommandKind.Check) is >= 0 and var check)
         {
-            detail = $"commands[{Indexes[check]}]: \"check\" goes in batches with \"atomic\":true. Nothing was written.";
+            detail = $"commands[{Indexes[check]}]: \"check\" is allowed only in batches with \"atomic\":true. Nothing was written.";
             return Problems.BadRequest;
         }
 
@@ -244,7 +244,7 @@ internal sealed class BatchBody(RequestLimits limits)
                 var version = Version.None;
                 if (reader.TokenType != JsonTokenType.String || !Version.TryParse(reader.GetString(), out version))
                 {
-                    detail = "\"ifVersion\" must be a version as an answer gave it, like \"1.0.42.3\".";
+                    detail = "\"ifVersion\" must be a version from an earlier response, like \"1.0.42.3\".";
                 }
 
                 command = command with { Expected = version };

@@ -86,7 +86,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
         if (!Takes(host) && !known().Any(address => Same(NameIn(address.Host), NameIn(host))))
         {
             reason = $"Host: {Short(host!)} is not a known name of this process, so the request may come from a foreign web page. "
-                + $"{Nothing} If the name is right, as behind a proxy, start the "
+                + $"{Nothing} If the name is correct, for example behind a proxy, start the "
                 + $"process with --allowed-hosts {Short(NameIn(host).ToString())}.";
             return BrowserVerdict.Refuse;
         }
@@ -116,7 +116,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
             }
 
             reason = $"Sec-Fetch-Site: {Short(site)} means that another site's web page sent the request. "
-                + $"{Nothing} A link may only lead to /; for anything else type the address, or ask from a program.";
+                + $"{Nothing} A link may only lead to /; for anything else type the address, or use a program such as curl.";
             return BrowserVerdict.Refuse;
         }
 
@@ -139,8 +139,8 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
     private static string Foreign(string header, string url)
     {
         var remedy = AuthorityOf(url, out _) is { } authority
-            ? $"If it is a page of this cluster, as behind a proxy, start the process with --allowed-hosts {Short(authority)}."
-            : "Open the page at an address of the cluster, or ask from a program.";
+            ? $"If it is a page of this cluster, for example behind a proxy, start the process with --allowed-hosts {Short(authority)}."
+            : "Open the page at an address of the cluster, or use a program such as curl.";
         return $"{header}: {Short(url)} belongs to another site. "
             + $"Only pages of this cluster's nodes and routers may send requests. {Nothing} {remedy}";
     }

@@ -98,7 +98,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
             case Route.ConfigQuota when fields["shard"] is not null:
                 return (null, "\"shard\" has no meaning here: a quota is for the whole cluster.");
             case Route.ConfigQuota when exchange.Verb == Verbs.Delete:
-                return fields["prefix"] is not { } prefix ? (null, "\"prefix\" is needed: that of the quota to remove.")
+                return fields["prefix"] is not { } prefix ? (null, "\"prefix\" is needed: the prefix of the quota to remove.")
                     : (new(Quota.NameOf(prefix), default, () => changes!.SetQuotaAsync(prefix, null, request.Timeout)), null);
             case Route.ConfigQuota:
                 var (quota, badQuota) = await QuotaRequest.ReadAsync(exchange);
@@ -199,7 +199,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
         var needsNode = route is Route.RaftJoin or Route.RaftLeave or Route.AddVoter or Route.PlanLeave or Route.Maintenance;
         if (node is null && needsNode)
         {
-            return "\"nodeid\" is needed: the name of the node that is meant.";
+            return "\"nodeid\" is needed: the name of the node.";
         }
 
         HostPort rpc = default;
@@ -225,7 +225,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
         node = NodeNumbers.NameOf(node, single, shards);
         if (route == Route.RaftTransfer && shards.Only is null)
         {
-            return "\"shard\" is needed: the number of the shard that is to be led by another node.";
+            return "\"shard\" is needed: the number of the shard whose leadership you want to transfer.";
         }
 
         if (route == Route.RaftRecover && (shards.Only is null || fields["confirm"] is not (null or "true" or "false")))

@@ -43,7 +43,7 @@ internal readonly record struct Condition(ConditionKind Kind, Version Version, S
 
         if (!TryCount(match, out var strong, out var version) || !TryCount(noneMatch, out var others, out _))
         {
-            problem = "If-Match and If-None-Match take * or ETags in quotes, as answers have them: If-Match: \"1.0.42.3\".";
+            problem = "If-Match and If-None-Match take * or ETags in quotes, as in a response: If-Match: \"1.0.42.3\".";
             return false;
         }
 

@@ -92,7 +92,7 @@ internal sealed class ElementsRoute(IGateway gateway, RequestLimits limits)
 
         if (!ElementPage.IsCursor(type, cursor))
         {
-            return Failed("\"cursor\" is not one that a page of this record gave.");
+            return Failed("\"cursor\" must come from an earlier page of this record.");
         }
 
         var fitting = limits.MaxPageBytes / Math.Max(1, (root?.Bytes ?? 0) / Math.Max(1, length));

@@ -143,7 +143,8 @@ internal sealed class HttpExchange
     {
         if (HasLostPermissions())
         {
-            throw new BadHttpRequestException("The rights have ended while the body arrived.", Caller!.Identity is null ? 401 : 403);
+            throw new BadHttpRequestException(
+                "The caller's permissions expired or were revoked while the body arrived.", Caller!.Identity is null ? 401 : 403);
         }
     }
 

@@ -59,7 +59,7 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
 
         if (prefix.Length > Shown.KeyBytes)
         {
-            return exchange.Fail(Problems.BadRequest, $"\"prefix\" may have {Shown.KeyBytes} bytes here.");
+            return exchange.Fail(Problems.BadRequest, $"\"prefix\" may have at most {Shown.KeyBytes} bytes here.");
         }
 
         var visible = VisiblePrefixes.Of(served.Authorizer, exchange.Caller, prefix);
@@ -106,7 +106,7 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
 
         await (document is null ? exchange.Fail(Problems.Overloaded, $"{MaxAtOnce} such requests are under way here. Try again later.")
             : exchange.HasLostPermissions() || !VisiblePrefixes.Of(served.Authorizer, exchange.Caller, visible.Prefix).Includes(visible)
-                ? exchange.Fail(Problems.Forbidden, "Your rights have changed during this request. Send it again.")
+                ? exchange.Fail(Problems.Forbidden, "Your permissions have changed during this request. Send it again.")
             : Reply(exchange, document, type));
     }
 }

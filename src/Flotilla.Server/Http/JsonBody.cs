@@ -47,7 +47,7 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
         }
         catch (JsonException e)
         {
-            detail = $"{Explain(e)} Raw bytes go with Content-Type: application/octet-stream.";
+            detail = $"{Explain(e)} Send raw bytes with Content-Type: application/octet-stream.";
             return Problems.BadRequest;
         }
         catch (InvalidOperationException)
@@ -70,7 +70,7 @@ internal readonly record struct JsonBody(ReadOnlyMemory<byte> Value, long TtlMs,
     /// Says where text is not UTF-8 or has half a surrogate pair. The reader throws <see cref="InvalidOperationException"/> there.
     /// </summary>
     public static string NoUnicode(long at) =>
-        $"The text that begins at byte {at + 1} is not valid Unicode. Bytes that are no UTF-8 go as \"valueBase64\".";
+        $"The text that begins at byte {at + 1} is not valid Unicode. Send bytes that are not UTF-8 as \"valueBase64\".";
 
     private static ProblemKind? Walk(ref Utf8JsonReader reader, BodyKind kind, int maxValueBytes, out JsonBody result, out string? detail)
     {

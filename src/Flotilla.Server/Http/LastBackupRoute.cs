@@ -45,7 +45,7 @@ internal static class LastBackupRoute
             ? await keeper.BeginBackupAsync(id!, Timeout)
             : await keeper.RecordBackupAsync(bytes, Timeout, series, id, replaces, folder);
         await (answer.Code == ChangeCode.Done ? exchange.SendNothing(204)
-            : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Its record was not confirmed in time.")
+            : answer.Code == ChangeCode.UnderWay ? exchange.Fail(Problems.Indeterminate, "Recording the backup timed out.")
             : exchange.Fail(Problems.Of(answer.Code), answer.Detail));
     }
 }

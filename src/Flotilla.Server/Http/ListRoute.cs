@@ -31,7 +31,7 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
 
         if (query.Has(Parameters.KeyBase64))
         {
-            return "\"keyBase64\" names one record: it goes with none of prefix, limit and cursor.";
+            return "\"keyBase64\" names one record: it can't be combined with prefix, limit or cursor.";
         }
 
         var limit = RecordRules.DefaultPage;
@@ -50,7 +50,7 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
         {
             if (!ListCursor.TryDecode(query.Cursor, out prefix, out from))
             {
-                return "\"cursor\" is not one that a listing gave.";
+                return "\"cursor\" must come from an earlier page of a listing.";
             }
 
             if (query.Has(Parameters.Prefix) && !prefix.Span.SequenceEqual(given))

@@ -45,12 +45,12 @@ internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>?
 
             if (!ShardModes.TryParse(named.GetString(), out var mode))
             {
-                return (null, $"'{named.GetString()}' is no mode: raft, sync, chain, quorum or async.");
+                return (null, $"'{named.GetString()}' is not a mode: use raft, sync, chain, quorum or async.");
             }
 
             if (!TryShards(root, out var shards))
             {
-                return (null, $"\"shards\" must be \"all\" or a list of shards' numbers. {Needed}.");
+                return (null, $"\"shards\" must be \"all\" or a list of shard numbers. {Needed}.");
             }
 
             var force = root.TryGetProperty("force", out var forced) ? forced.ValueKind : JsonValueKind.False;
@@ -61,7 +61,7 @@ internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>?
         catch (Exception wrong) when (wrong is JsonException or InvalidOperationException)
         {
             // InvalidOperationException: the text was cut inside a character.
-            return (null, $"It is not valid JSON. {Needed}.");
+            return (null, $"The body is not valid JSON. {Needed}.");
         }
     }
 

@@ -61,7 +61,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
 
         var known = current.Nodes.FirstOrDefault(one => one.Node.ToString() == name);
         answered = known is null ? exchange.Fail(Problems.BadRequest, $"There is no node {name} in this cluster: /status lists them.")
-            : known.Http is null ? exchange.Fail(Problems.ReplicaUnavailable, $"Where node {name} serves HTTP is not known here.")
+            : known.Http is null ? exchange.Fail(Problems.ReplicaUnavailable, $"The HTTP address of node {name} is not known here.")
             : PassOnAsync(exchange, name, new Uri($"http://{known.Http}{target}"), content);
         return true;
     }

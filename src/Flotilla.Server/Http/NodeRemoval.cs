@@ -30,7 +30,7 @@ internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IG
             return removal.Code == ChangeCode.UnderWay ? removal : removal with
             {
                 Detail = $"{removal.Detail} The certificates of {node} are still accepted, since a shard would lack a majority without it. "
-                    + "To refuse them all the same, stop the node, and run the same command again.",
+                    + "To revoke them anyway, stop the node, and run the same command again.",
             };
         }
 

@@ -163,7 +163,7 @@ internal ref struct QueryParameters
             {
                 if (strict)
                 {
-                    problem = $"The query parameter \"{name}\" means nothing here. Known here: {Names(allowed)}.";
+                    problem = $"The query parameter \"{name}\" is not supported here. Known here: {Names(allowed)}.";
                     return false;
                 }
 

@@ -67,7 +67,7 @@ internal static class Readiness
 
         if (replica.MembershipIsTaken)
         {
-            return "seat taken: the shard knows this node with another one, so this replica is not used. "
+            return "seat taken: the shard knows this node with a different data directory, so this replica is not used. "
                 + $"Restore the old directory, or remove the node: {ShellLine.Of("flotilla remove-node", status.Node.Value)}. "
                 + "If the shard does not add it again by itself, use flotilla add-node. "
                 + "If the shard was recovered without this node, start it with an empty data directory and --join";
@@ -80,10 +80,11 @@ internal static class Readiness
         // Nodes that joined can't tell a cluster that has not begun from one whose first nodes were all wiped, so they start no shard.
         var isOfEarlierRelease = status.Shards.Any(shard => shard.Shard == replica.Shard && shard.Level < FormatLevel.BootstrapIds);
         var mixedReleases = isOfEarlierRelease && replica.Term == Term.Zero
-            ? ". A new cluster does not start if its first nodes mix releases before and from 1.10.0. "
-                + "If this cluster has never held data, empty the data directories of all first nodes, and start them with one release"
+            ? ". A new cluster does not start if some initial nodes run a release before 1.10.0 and others do not. "
+                + "If this cluster has never held data, empty the data directories of all initial nodes, and start them with the "
+                + "same release"
             : "";
-        return $"{awaited}: all first replicas of a new shard must have been up together once{mixedReleases}";
+        return $"{awaited}: all initial replicas of a new shard must have been up together once{mixedReleases}";
     }
 
     /// <summary>
@@ -138,7 +139,7 @@ internal static class Readiness
                     Say(
                         false, $"shard-{replica.Shard}-checked",
                         $"waiting for node {string.Join(", ", witnesses)} to confirm that this data directory is up to date. "
-                        + "A node that starts answers once it has read its data; stop it if it hangs",
+                        + "A starting node answers once it has loaded its data; stop it if it hangs",
                         wasReady);
                 }
 

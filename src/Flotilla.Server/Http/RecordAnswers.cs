@@ -18,10 +18,11 @@ internal static class RecordAnswers
     private static readonly JsonEncodedText Deleted = JsonEncodedText.Encode("deleted");
 
     /// <summary>The message for a read whose answer finds no memory.</summary>
-    public const string TooManyAnswers = "Too many long answers are under way here. Read again a little later, or at another node.";
+    public const string TooManyAnswers = "This node is sending too many large responses. Try again later, or at another node.";
 
     /// <summary>The message for a write whose body finds no memory.</summary>
-    public const string TooManyBodies = "Other long requests take this node's memory for requests. Nothing was written; try again later.";
+    public const string TooManyBodies = "Other large requests are using all of this node's request memory. Nothing was written; try "
+        + "again later.";
 
     /// <summary>Answers a get.</summary>
     public static Task Got(HttpExchange exchange, byte[] key, in Answer answer)

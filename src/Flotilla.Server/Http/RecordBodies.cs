@@ -126,7 +126,7 @@ internal sealed partial class RecordRoutes
                 if (problem is null && put.TtlMs != 0 && write.TtlMs != 0)
                 {
                     problem = Problems.BadRequest;
-                    detail = "\"ttlSeconds\" stands both in the body and in the query.";
+                    detail = "\"ttlSeconds\" is given both in the body and in the query.";
                 }
 
                 command = write.Condition.On(Command.Put(write.Key, put.Value, Math.Max(put.TtlMs, write.TtlMs)));

@@ -47,7 +47,7 @@ internal sealed record RingRequest(int? Version, bool? IsPaused)
                 }
                 else
                 {
-                    return (null, $"\"{property.Name}\" is not known here, or has no such value. {Needed}.");
+                    return (null, $"\"{property.Name}\" is not known here, or has an invalid value. {Needed}.");
                 }
             }
 
@@ -56,7 +56,7 @@ internal sealed record RingRequest(int? Version, bool? IsPaused)
         catch (Exception wrong) when (wrong is JsonException or InvalidOperationException)
         {
             // InvalidOperationException: the text was cut inside a character.
-            return (null, $"It is not valid JSON. {Needed}.");
+            return (null, $"The body is not valid JSON. {Needed}.");
         }
     }
 }

@@ -55,7 +55,7 @@ internal sealed class ServedRoutes(
             exchange.ResponseHeaders.Connection = "close";
             return exchange.Fail(
                 Problems.Overloaded,
-                "This process has no room for more connections. Nothing was written; try again later, or at another node.");
+                "This process has reached its connection limit. Nothing was written; try again later, or at another node.");
         }
 
         if ((info.Verbs & exchange.Verb) == Verbs.None)

@@ -58,7 +58,8 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         if (exchange.Route != Route.Users && !Genesis.IsNodeId(name))
         {
             await exchange.Fail(
-                Problems.BadRequest, $"'{name}' can't name a user: 1 to 64 visible ASCII characters other than , = / and quotes.");
+                Problems.BadRequest,
+                $"'{name}' is not a valid user name: use 1 to 64 visible ASCII characters other than , = / and quotes.");
             return;
         }
 
@@ -107,7 +108,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
     private (UserChange? Change, string? Problem)? LevelRefusal(List<Permission> permissions) =>
         permissions.Find(static permission => permission.NeedsUpgrade) is { } unknown
             && gateway.Status.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
-            ? (new UserChange(UserChanges.NeedsUpgrade($"the right {unknown}"), null), null)
+            ? (new UserChange(UserChanges.NeedsUpgrade($"the permission {unknown}"), null), null)
             : null;
 
     private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name) => name is null or "0" ? null
@@ -117,7 +118,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
 
     private async Task<(UserChange? Change, string? Problem)> AddTokenAsync(HttpExchange exchange, string name)
     {
-        const string Needed = "The body may be missing, or {\"ttlSeconds\": NUMBER}, 1 or more: the token then ends by itself.";
+        const string Needed = "The body may be missing, or {\"ttlSeconds\": NUMBER}, 1 or more: the token expires after that time.";
         var (wish, problem) = await ReadAsync(exchange, UserDocumentsJson.Default.TokenWishDocument, Needed, new TokenWishDocument(null));
         if (wish is null || wish.TtlSeconds is < 1 or > MostTtlSeconds or double.NaN)
         {
@@ -181,7 +182,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         {
             if (Permission.Parse(text ?? "", out var wrong) is not { } permission)
             {
-                problem = $"A right is wrong: {wrong}.";
+                problem = $"Invalid permission: {wrong}.";
                 return null;
             }
 

@@ -73,7 +73,8 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
         if (query.Has(Parameters.KeyBase64) ? !PercentEncoding.TryDecodeBase64(query.KeyBase64, out bytes) : !PercentEncoding.TryDecode(
             query.Has(Parameters.Key) ? query.Key : query.Prefix, plusIsSpace: true, out bytes))
         {
-            return "The key or prefix is not encoded as it should be: a % must be followed by two hex digits, and base64 be base64.";
+            return "The key or prefix is not encoded as it should be: a % must be followed by two hex digits, and keyBase64 "
+                + "must be base64.";
         }
 
         var isKey = query.Has(Parameters.Key) || query.Has(Parameters.KeyBase64);
@@ -84,12 +85,12 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
 
         if (bytes.Length > ReplicaOptions.LongestKeyBytes)
         {
-            return "It is longer than any key may be.";
+            return "The key or prefix is longer than any key may be.";
         }
 
         if (!PercentEncoding.TryDecode(query.From, plusIsSpace: false, out var given))
         {
-            return "\"from\" is no cursor that a watch gave.";
+            return "\"from\" must be a cursor from an earlier watch.";
         }
 
         // When a browser connects again, it repeats its first address and sends its latest cursor in the header.
@@ -339,7 +340,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
                 "slow",
                 "The client read too slowly, and events after its cursor have been deleted. "
                 + "Read the records again, then watch without a cursor."),
-            WatchEnd.Forbidden => ("forbidden", "The right to read these records has ended."),
+            WatchEnd.Forbidden => ("forbidden", "The permission to read these records has expired or was revoked."),
             WatchEnd.Failed => ("failed", "This node has an internal error; its log has the details. "
                 + "Continue with the cursor at another node."),
             _ => ("stopping", "This node is stopping. Continue with the cursor at another node."),

@@ -129,7 +129,7 @@ internal sealed class ClusterInsight
         if (ranges.Sum(static range => range.Last - range.First + 1) != Slot.Count
             || !ranges.SequenceEqual(Status.Shards.SelectMany(static shard => shard.Ranges)))
         {
-            yield return "Slots have moved, or their shard is not known here. Their records may be missing, or count twice.";
+            yield return "Slots have moved, or their shard is not known here. Their records may be missing, or be counted twice.";
         }
     }
 

@@ -27,35 +27,35 @@ internal sealed class ClusterMetrics : IDisposable
         Transactions();
         Quotas();
         Placement();
-        _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 for a node that answers, as far as this process knows.");
+        _meter.CreateObservableGauge("flotilla_node_alive", Nodes, null, "1 if the node responds, as far as this process knows.");
         _meter.CreateObservableGauge(
             "flotilla_node_stalled", () => gateway.Status.StalledBecause is null ? 0 : 1, null,
-            "1 while this node makes no progress, and so is not ready.");
+            "1 while this node is stalled (makes no progress), and therefore not ready.");
         _meter.CreateObservableGauge(
-            "flotilla_shard_replicas_differ", Differing, null, "1 while the shard takes no writes because its replicas differ.");
+            "flotilla_shard_replicas_differ", Differing, null, "1 while the shard refuses writes because its replicas have diverged.");
         _meter.CreateObservableGauge(
             "flotilla_problems", Problems, null,
-            "Problems that this process knows of, by level: bad for an outage, and warning for what may become one.");
+            "Problems that this process knows of, by level: bad for an outage, and warning for a problem that may cause one.");
         _meter.CreateObservableGauge(
             "flotilla_clock_ahead_seconds", Clocks, "s",
-            "How far the clock of a node is ahead of this process's; below 0 if it is behind.");
+            "Clock skew: how far a node's clock is ahead of the clock of this process; negative if it is behind.");
         _meter.CreateObservableGauge(
             "flotilla_certificate_expires_seconds",
             () => credentials?.Expires is { } end
                 ? [new Measurement<double>((end - Machine.Current.GetUtcNow()).TotalSeconds)]
                 : Array.Empty<Measurement<double>>(),
-            "s", "Until the certificate of this process expires; only with TLS.");
+            "s", "Time until the certificate of this process expires. Reported only with TLS.");
         _meter.CreateObservableGauge(
             "flotilla_topology_age_seconds", () => gateway.Status.AgeMs / 1000.0, "s",
-            "Since the oldest part of what this process knows of the cluster was learned.");
+            "Age of the oldest information that this process has about the cluster topology.");
         _meter.CreateObservableGauge(
             "flotilla_upgrade_unfinished",
             Upgrade,
             null,
-            "1 while some shard has an earlier format level than the newest release in the cluster reads.");
+            "1 while an upgrade is unfinished: some shard has a lower format level than the newest release in the cluster supports.");
         _meter.CreateObservableGauge(
             "flotilla_last_backup_timestamp_seconds", () => LastBackup(static backup => backup.AtMs / 1000), "s",
-            "When the last backup of the cluster was complete, since 1970; 0 if none is recorded.");
+            "Unix time at which the last backup of the cluster completed; 0 if none is recorded.");
         _meter.CreateObservableGauge(
             "flotilla_last_backup_bytes", () => LastBackup(static backup => backup.Bytes), "By", "Size of the last backup of the cluster.");
     }
@@ -71,75 +71,83 @@ internal sealed class ClusterMetrics : IDisposable
                 1,
                 new KeyValuePair<string, object?>("version", version),
                 new KeyValuePair<string, object?>("runtime", Environment.Version)),
-            null, "Always 1; the labels say what runs.");
+            null, "Always 1; the labels give the versions of Flotilla and .NET.");
         _meter.CreateObservableCounter(
             "flotilla_process_cpu_seconds_total",
             () => Machine.Current.CpuTime is var (user, system) ? (user + system).TotalSeconds : 0, "s",
             "CPU time of the process, user and system.");
         _meter.CreateObservableGauge(
-            "flotilla_process_resident_memory_bytes", () => Machine.Current.ResidentBytes, "By", "Memory of the process that is in RAM.");
+            "flotilla_process_resident_memory_bytes", () => Machine.Current.ResidentBytes, "By", "Resident memory (RSS) of the process.");
         _meter.CreateObservableGauge(
-            "flotilla_process_uptime_seconds", () => (Machine.Current.NowMs - _startedAt) / 1000.0, "s", "Since the node was built.");
+            "flotilla_process_uptime_seconds", () => (Machine.Current.NowMs - _startedAt) / 1000.0, "s",
+                "Time since this node or router started.");
         _meter.CreateObservableGauge(
             "flotilla_process_gc_heap_bytes", () => GC.GetTotalMemory(forceFullCollection: false), "By", "Managed memory in use.");
         _meter.CreateObservableCounter(
-            "flotilla_process_gc_allocated_bytes_total", () => GC.GetTotalAllocatedBytes(), "By", "Managed memory ever allocated.");
+            "flotilla_process_gc_allocated_bytes_total", () => GC.GetTotalAllocatedBytes(), "By",
+                "Total managed memory allocated since the process started.");
         _meter.CreateObservableCounter(
             "flotilla_process_gc_pause_seconds_total", () => GC.GetTotalPauseDuration().TotalSeconds, "s",
-            "Time that garbage collections stopped the process.");
+            "Total time for which garbage collections paused the process.");
         _meter.CreateObservableCounter("flotilla_process_gc_collections_total", Collections, null, "Garbage collections by generation.");
         _meter.CreateObservableGauge(
-            "flotilla_process_threadpool_threads", () => Machine.Current.PoolLoad.Threads, null, "Threads of the thread pool.");
+            "flotilla_process_threadpool_threads", () => Machine.Current.PoolLoad.Threads, null, "Threads in the .NET thread pool.");
         _meter.CreateObservableGauge(
             "flotilla_process_threadpool_queue", () => Machine.Current.PoolLoad.Waiting, null,
-            "Work that waits for a thread of the pool.");
+            "Work items queued in the .NET thread pool.");
     }
 
     private void Replicas()
     {
         _meter.CreateObservableGauge(
-            "flotilla_shard_role", RoleOfEach, null, "1 for the role that the replica hosted here plays, 0 for the others.");
-        Gauge("flotilla_shard_term", null, "The replica's term.", r => (long)r.Term.Value);
+            "flotilla_shard_role", RoleOfEach, null, "1 for the current role of this node's replica, 0 for the other roles.");
+        Gauge("flotilla_shard_term", null, "The replica's current Raft term.", r => (long)r.Term.Value);
         Gauge(
-            "flotilla_shard_commit_index", null, "The last entry that the replica knows to be committed.", r => (long)r.CommitIndex.Value);
-        Gauge("flotilla_shard_applied_index", null, "The last entry that the replica has applied.", r => (long)r.LastApplied.Value);
-        Gauge("flotilla_shard_last_log_index", null, "The last entry in the replica's log.", r => (long)r.LastLogIndex.Value);
+            "flotilla_shard_commit_index", null,
+                "Index of the last log entry that the replica knows to be committed.", r => (long)r.CommitIndex.Value);
         Gauge(
-            "flotilla_shard_snapshot_index", null, "The last entry of its checkpoint or snapshot.", r => (long)r.SnapshotIndex.Value);
-        Gauge("flotilla_shard_has_leader", null, "1 if the replica knows a leader.", r => r.Leader.IsNone ? 0 : 1);
-        Gauge("flotilla_shard_admitted", null, "1 if the replica may vote and acknowledge.", r => r.Admitted ? 1 : 0);
+            "flotilla_shard_applied_index", null, "Index of the last entry that the replica has applied.", r => (long)r.LastApplied.Value);
+        Gauge("flotilla_shard_last_log_index", null, "Index of the last entry in the replica's log.", r => (long)r.LastLogIndex.Value);
+        Gauge(
+            "flotilla_shard_snapshot_index", null,
+                "Index of the last log entry in the replica's checkpoint or snapshot.", r => (long)r.SnapshotIndex.Value);
+        Gauge("flotilla_shard_has_leader", null, "1 if the replica knows the shard's leader.", r => r.Leader.IsNone ? 0 : 1);
+        Gauge("flotilla_shard_admitted", null, "1 if the replica may vote and acknowledge writes.", r => r.Admitted ? 1 : 0);
         Gauge("flotilla_shard_keys", null, "Records that the replica holds.", r => r.Keys);
-        Gauge("flotilla_shard_slots", null, "Slots that the shard owns, by what the replica has applied.", r => r.Slots);
+        Gauge(
+            "flotilla_shard_slots", null, "Slots that the shard owns, as of the last entry that the replica has applied.", r => r.Slots);
         _meter.CreateObservableGauge("flotilla_shard_voters", () => Voters(static (_, _) => true), null, "Voting members of the shard.");
         _meter.CreateObservableGauge(
-            "flotilla_shard_voters_alive", () => Voters(IsAlive), null, "Voting members of the shard whose nodes answer this one.");
+            "flotilla_shard_voters_alive", () => Voters(IsAlive), null, "Voting members of the shard whose nodes respond to this process.");
         _meter.CreateObservableGauge(
             "flotilla_shard_moves", MovesOfEach, null,
-            "Moves of slots from (out) and to (in) the shards led here that are not settled, by stage.");
+            "Unfinished slot moves out of or into the shards that this node leads, by direction and stage.");
         _meter.CreateObservableGauge(
             "flotilla_memory_used_bytes", () => Memory(static memory => memory.Used), "By",
-            "Memory that the node's data takes beside the cache and the unwritten changes, without garbage and estimated buffers.");
+            "Working memory in use. Excludes the cache, changes that await a checkpoint, garbage and estimated buffers.");
         _meter.CreateObservableGauge(
-            "flotilla_memory_account_bytes", MemoryAccounts, "By", "What each part of the node may take now; the sum is its memory.");
+            "flotilla_memory_account_bytes", MemoryAccounts, "By",
+                "Memory that each part of the node may currently use. The parts add up to the node's total memory.");
         _meter.CreateObservableGauge(
             "flotilla_cache_bytes", () => Memory(static memory => memory.Cache), "By", "Memory that caches records from the disk.");
         _meter.CreateObservableCounter(
             "flotilla_cache_hits_total", () => _gateway.Status.Memory?.Lookups.Hits ?? 0, "{read}",
-            "Gets and pages that found all their records in memory, in the modes with a log.");
+            "Gets and listing pages that found all their records in memory, in the modes raft, sync and chain.");
         _meter.CreateObservableCounter(
             "flotilla_cache_misses_total", () => _gateway.Status.Memory?.Lookups.Misses ?? 0, "{read}",
-            "Gets and pages that waited for the disk, in the modes with a log.");
+            "Gets and listing pages that waited for the disk, in the modes raft, sync and chain.");
         _meter.CreateObservableGauge(
             "flotilla_checkpoint_lag_bytes", () => Memory(static memory => memory.Unwritten), "By",
-            "Memory of the changes that are in the log, and in no checkpoint yet.");
+            "Memory used by changes that are in the log, but not yet in a checkpoint.");
         _meter.CreateObservableGauge(
-            "flotilla_records_disk_bytes", () => Memory(static memory => memory.OnDisk), "By", "Size of the files with the records.");
+            "flotilla_records_disk_bytes", () => Memory(static memory => memory.OnDisk), "By",
+                "Size on disk of the files that store the records.");
         _meter.CreateObservableGauge(
             "flotilla_memory_budget_bytes", () => Memory(static memory => memory.Budget), "By",
-            "Memory that the node's data may take; at 95 % of it the node takes no more records.");
+            "Limit of the node's working memory. At 95 % of this limit, the node refuses new records.");
         Gauge("flotilla_shard_bytes", "By", "Bytes of the keys and values that the replica holds.", r => r.Bytes);
         _meter.CreateObservableGauge(
-            "flotilla_requests_waiting", WaitingRequests, null, "Requests that wait at the replicas hosted here, by what they wait for.");
+            "flotilla_requests_waiting", WaitingRequests, null, "Requests that are waiting at this node's replicas, by reason.");
     }
 
     private void Placement()
@@ -149,10 +157,10 @@ internal sealed class ClusterMetrics : IDisposable
             "Shards with fewer working voters than --replicas. A voter that is down, full or in a crash loop does not count.");
         _meter.CreateObservableGauge(
             "flotilla_shards_without_zone_tolerance", () => Measure(static redundancy => redundancy.WithoutZoneTolerance), null,
-            "Shards that the loss of one zone could stop. With fewer than three zones these are all shards.");
+            "Shards that the loss of one zone could stop. With fewer than three zones, every shard counts.");
         _meter.CreateObservableGauge(
             "flotilla_zones", () => Measure(static redundancy => redundancy.Zones), null,
-            "Zones whose nodes have replicas or may get some.");
+            "Zones whose nodes host replicas or are eligible to host them.");
 
         IEnumerable<Measurement<int>> Measure(Func<Redundancy, int> value) =>
             _gateway.Status.Redundancy() is { } redundancy ? [new Measurement<int>(value(redundancy))] : [];
@@ -170,10 +178,10 @@ internal sealed class ClusterMetrics : IDisposable
     {
         _meter.CreateObservableCounter(
             "flotilla_transactions_committed_total", () => OfEach(static t => t.Committed), "{transaction}",
-            "Transactions of several shards that the shard has decided to commit while this node led it.");
+            "Cross-shard transactions that the shard decided to commit while this node was its leader.");
         _meter.CreateObservableCounter(
             "flotilla_transaction_conflicts_total", () => OfEach(static t => t.Conflicts), "{attempt}",
-            "Attempts of transactions that the shard has turned away while this node led it. Their gateways repeat them.");
+            "Transaction attempts that the shard rejected while this node was its leader. They are retried automatically.");
         _meter.CreateObservableGauge(
             "flotilla_transactions_open", () => OfEach(static t => t.Open), null, "Transactions that have keys locked at the replica.");
         _meter.CreateObservableGauge(
@@ -181,7 +189,7 @@ internal sealed class ClusterMetrics : IDisposable
             "Age of the oldest transaction that has keys locked at the replica; 0 for none.");
         _meter.CreateObservableGauge(
             "flotilla_transaction_awaited_shard", () => OfEach(static t => t.WaitsFor ?? 0), null,
-            "The shard that decides the replica's oldest open transaction; 0 for none.");
+            "Number of the shard that decides the outcome of the replica's oldest open transaction; 0 for none.");
 
         IEnumerable<Measurement<double>> OfEach(Func<TransactionsDocument, double> value) =>
             _gateway.Status.Local.Select(r => new Measurement<double>(r.Transactions is { } seen ? value(seen.Now) : 0, Shard(r)));
@@ -191,16 +199,16 @@ internal sealed class ClusterMetrics : IDisposable
     {
         _meter.CreateObservableGauge(
             "flotilla_quota_used_bytes", () => OfEach(static quota => quota.Use?.Bytes), "By",
-            "Keys and values that count for a quota, in a shard that this node leads.");
+            "Size of the keys and values that count toward a quota, in each shard that this node leads.");
         _meter.CreateObservableGauge(
             "flotilla_quota_limit_bytes", () => OfEach(static quota => quota.LimitBytes), "By",
-            "That shard's share of the quota; less for a cache if the disks are too small.");
+            "The shard's share of the quota. For a quota that evicts records, the limit is lower if the disks are too small.");
         _meter.CreateObservableCounter(
             "flotilla_quota_refused_total", () => OfEach(static quota => quota.Refused), "{write}",
-            "Writes that this node has refused for the quota in that shard.");
+            "Writes that this node has refused in the shard because the quota was full.");
         _meter.CreateObservableCounter(
             "flotilla_quota_evicted_total", () => OfEach(static quota => quota.Evicted), "{record}",
-            "Records that the quota has evicted in that shard.");
+            "Records that the quota has evicted from the shard.");
 
         IEnumerable<Measurement<long>> OfEach(Func<QuotaUse, long?> value) =>
             from replica in _gateway.Status.Local

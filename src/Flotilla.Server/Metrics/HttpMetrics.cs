@@ -25,21 +25,22 @@ internal sealed class HttpMetrics : IDisposable
         _seconds = [.. Routes.All.Select(route => _meter.CreateHistogram<double>(
             "flotilla_http_request_duration_seconds",
             "s",
-            "From a request's first byte to the end of its answer.",
+            "Time from the first byte of a request to the end of its response.",
             [new("route", route.Template)]))];
         _meter.CreateObservableGauge(
-            "flotilla_http_requests_in_flight", () => intake.InFlight, null, "Requests under way, this one included.");
+            "flotilla_http_requests_in_flight", () => intake.InFlight, null,
+                "Requests in progress, including the request for these metrics.");
         _meter.CreateObservableGauge(
             "flotilla_http_body_bytes_in_flight", () => intake.HeldBytes, "By",
-            "Bytes held by request bodies and long answers, over all protocols.");
+            "Bytes held by request bodies and large responses, across all protocols.");
         _meter.CreateObservableGauge(
             "flotilla_connections", () => Each(static l => l.Open), "{connection}", "Open connections, by listener.");
         _meter.CreateObservableCounter(
             "flotilla_connections_refused_total", () => Each(static l => l.Refused), "{connection}",
-            "Connections closed as they came, since the listener was full.");
+            "New connections that were closed immediately, because the listener was at its connection limit.");
         _meter.CreateObservableCounter(
             "flotilla_connections_replaced_total", () => Each(static l => l.Replaced), "{connection}",
-            "Idle connections closed to make room for new ones, since the listener was full.");
+            "Idle connections that were closed to admit new ones, because the listener was at its connection limit.");
 
         IEnumerable<Measurement<long>> Each(Func<ConnectionLimit, long> count) =>
             listeners().Select(l => new Measurement<long>(count(l), new KeyValuePair<string, object?>("listener", l.Listener)));
@@ -85,7 +86,7 @@ internal sealed class HttpMetrics : IDisposable
             return counters[status] ??= _meter.CreateCounter<long>(
                 "flotilla_http_requests_total",
                 null,
-                "Requests answered, by route and status; code 0 got no answer because the client was gone.",
+                "HTTP requests, by route and status code. Code 0 means that the client disconnected before the response.",
                 [new("code", status), new("route", Routes.All[(int)route].Template)]);
         }
     }

@@ -103,7 +103,7 @@ internal static class ConnectionCommands
 
         var token = Encoding.UTF8.GetString(password.Span);
         return client.TryAuthenticate(authorizer, name is "" or "default" ? null : name, token) ? null
-            : $"{wrong} The password is a token of flotilla user.";
+            : $"{wrong} Use a token from flotilla user as the password.";
     }
 
     private static ValueTask Hello(RedisClient client, RespCommand command)
@@ -152,7 +152,7 @@ internal static class ConnectionCommands
 
         if (client.Served.Authorizer is { Mode: AuthMode.On } && client.Caller?.Identity is null)
         {
-            client.NoteRefusal("hello", "It came without a token, and before any.");
+            client.NoteRefusal("hello", "The client sent HELLO without a token before it had authenticated.");
             return client.Fail(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option "
                 + "can be used to authenticate the client and select the RESP protocol version at the same time");

@@ -91,9 +91,9 @@ internal sealed class LimitRefusals
         {
             return [.. _recent.Where(static one => one.IsShown).Select(one => new StatusProblem(
                 StatusProblem.Warning,
-                $"node {node} has refused {one.What} {(one.Times == 1 ? "once" : $"{one.Times} times")} at a limit, and its application "
-                    + $"may not have noticed: {one.Limit.TrimEnd('.')}. The last refusal was at {one.LastUtc:HH:mm:ss} UTC, "
-                    + $"and this warning ends {ShownFor.TotalMinutes} minutes later",
+                $"node {node} has refused {one.What} {(one.Times == 1 ? "once" : $"{one.Times} times")} because of a limit, "
+                    + $"and the application may not have noticed: {one.Limit.TrimEnd('.')}. "
+                    + $"The last refusal was at {one.LastUtc:HH:mm:ss} UTC, and this warning ends {ShownFor.TotalMinutes} minutes later",
                 ShellLine.Flotilla("slowlog"))
             { Kind = StatusKinds.LimitExceeded, Node = node })];
         }

@@ -40,7 +40,7 @@ internal static class ListingCommands
 
         if ((cursor == 0 ? [] : await client.Server.Cursors.FindAsync(cursor)) is not { } from)
         {
-            reply.WriteError("ERR invalid cursor: it is too old, or this node was away when it was made. Begin again with 0");
+            reply.WriteError("ERR invalid cursor: it is too old, or this node was unreachable when it was created. Start again with 0");
             return;
         }
 
@@ -150,7 +150,7 @@ internal static class ListingCommands
         }
 
         await (problem is null ? client.ReplyOk()
-            : client.Fail(hasDeleted ? $"UNCERTAIN only a part of the keys was deleted: {problem}" : problem));
+            : client.Fail(hasDeleted ? $"UNCERTAIN only some of the keys were deleted: {problem}" : problem));
 
         async ValueTask<string?> DeleteAsync(Command[] deletes)
         {

@@ -39,7 +39,7 @@ internal static class Patterns
 
             if (command[i].Length - Glob.PrefixOf(command[i]).Length > MaxBytes)
             {
-                return $"ERR a pattern may have {MaxBytes} bytes from its first special character on";
+                return $"ERR a pattern may have at most {MaxBytes} bytes from its first special character on";
             }
         }
 

@@ -10,7 +10,7 @@ namespace Flotilla.Server.Redis;
 internal sealed partial class Pipeline
 {
     private const int FlushBytes = 32 << 10;
-    private const string Partly = "UNCERTAIN keys are changed one by one, and only a part of them may have been. The first error: ";
+    private const string Partly = "UNCERTAIN keys are changed one by one, and possibly only some of them were changed. The first error: ";
 
     private int _written; // The commands before it have their replies written.
 
@@ -105,6 +105,6 @@ internal sealed partial class Pipeline
     private async ValueTask EndConnectionAsync()
     {
         await _client.FlushAsync(); // Earlier replies may be those of writes.
-        throw new IOException("The rights of this client have ended.");
+        throw new IOException("The permissions of this client have expired or were revoked.");
     }
 }

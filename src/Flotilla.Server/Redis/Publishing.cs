@@ -42,7 +42,7 @@ internal sealed class Publishing(RedisClient client)
 
         if (client.Transaction.IsRunning && !UserLimits.Allow(client, command[1]))
         {
-            client.NoteRefusal("publish", "The user has no right for the channel at EXEC.");
+            client.NoteRefusal("publish", "The user has no permission for the channel at EXEC.");
             return client.Fail(UserLimits.ChangedSinceMulti);
         }
 
@@ -101,7 +101,8 @@ internal sealed class Publishing(RedisClient client)
     /// <summary>The error for a channel or message that is too long, or a channel that is reserved; otherwise null.</summary>
     public static string? SizeRefusal(RedisClient client, RespCommand command) =>
         client.Server.Options is var options && (command[1].Length > options.MaxKeyBytes || command[2].Length > options.MaxValueBytes)
-            ? $"ERR a channel may have {options.MaxKeyBytes} bytes and a message {options.MaxValueBytes}; nothing was published"
+            ? $"ERR a channel may have at most {options.MaxKeyBytes} bytes and a message at most {options.MaxValueBytes}; nothing "
+                + "was published"
             : ChannelNames.IsReserved(command[1].Span) ? Reserved
             : null;
 

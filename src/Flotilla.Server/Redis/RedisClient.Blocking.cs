@@ -64,7 +64,8 @@ internal sealed partial class RedisClient
         await FinishPipelineAsync();
         await FlushAsync();
         _stream.KeptBytes = Transaction.Bytes + (CopiesOfCommand * command.Bytes);
-        var refusal = command.Bytes > WaitMessage.MaxCommandBytes ? $"ERR a blocking command may have {WaitMessage.MaxCommandBytes} bytes"
+        var refusal = command.Bytes > WaitMessage.MaxCommandBytes
+            ? $"ERR a blocking command may have at most {WaitMessage.MaxCommandBytes} bytes"
             : _stream.TryHold() ? null
             : $"OOM {RedisErrors.NoMemory}";
         await (refusal is null ? BlockAsync(entry, new(this, arguments, blocking.TimeoutMs)) : RunAloneAsync(entry, command, refusal));

@@ -50,7 +50,7 @@ internal sealed partial class RedisClient
         var caller = authorizer.Identify(null, _security, token.AsMemory(), _security.From);
         if (caller.Identity is null || (user is not null && user != caller.Identity.Value.Name))
         {
-            NoteRefusal("auth", caller.Problem ?? $"The token is of {caller}, and came with another name.");
+            NoteRefusal("auth", caller.Problem ?? $"The token belongs to {caller}, but was sent with another user name.");
             return false;
         }
 
@@ -184,7 +184,7 @@ internal sealed partial class RedisClient
         {
             if (waitedMs >= NodeTimeoutMs || HasEnded)
             {
-                _failure = _server.IsLoading ? RedisErrors.Loading : "LOADING this node has not learned yet who may do what";
+                _failure = _server.IsLoading ? RedisErrors.Loading : "LOADING this node has not loaded the users and their permissions yet";
                 return false;
             }
 

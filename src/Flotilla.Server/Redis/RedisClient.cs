@@ -278,7 +278,7 @@ internal sealed partial class RedisClient : IDisposable
             if (_stream.Commands is { IsTooLong: true, Limits: var limits })
             {
                 var (value, all) = (_server.Options.MaxValueBytes, limits.MaxCommandBytes);
-                await DropCommandAsync($"ERR a value may have {value} bytes and a command {all}; nothing was written");
+                await DropCommandAsync($"ERR a value may have at most {value} bytes and a command at most {all}; nothing was written");
                 continue;
             }
 

@@ -19,11 +19,11 @@ internal static class RedisErrors
 
     public const string LongReply = "ERR a reply may have 8 MiB; nothing was written";
     public const string Discarded = "EXECABORT Transaction discarded because of: ";
-    public const string Loading = "LOADING this node has not joined its cluster yet, or reads its data";
+    public const string Loading = "LOADING this node has not joined its cluster yet, or is loading its data";
     public const string TooManyClients = "ERR max number of clients reached";
 
     /// <summary>Why the listener itself refuses a command, behind the word OOM.</summary>
-    public const string NoMemory = "this node has no memory for so many or so long requests now; nothing was written";
+    public const string NoMemory = "this node has no memory for so many or such large requests now; nothing was written";
 
     private const int LongestName = 128;
     private const int LongestLimit = 512;

@@ -50,7 +50,8 @@ internal sealed class RedisMetrics : IDisposable
     {
         _meter = new Meter(new MeterOptions("Flotilla.Redis") { Scope = scope });
         _seconds = [.. Ports.Select(port => Enum.GetNames<CommandClass>().Select(kind => new BatchHistogram(
-            _meter, "flotilla_redis_command_duration_seconds", "s", "From a command's arrival to its reply: read, write or other.",
+            _meter, "flotilla_redis_command_duration_seconds", "s",
+                "Time from the arrival of a Redis command to its reply, by kind: read, write or other.",
             [new("kind", kind.ToLowerInvariant()), new("port", port)])).ToArray())];
         foreach (var key in Ports.SelectMany(static _ => UsualErrors, static (port, word) => (port, word)))
         {
@@ -60,29 +61,30 @@ internal sealed class RedisMetrics : IDisposable
         _meter.CreateObservableGauge(
             "flotilla_redis_connections",
             () => Ports.Select(port => Of(clients().Count(client => PortOf(client.Ends) == port), "port", port)),
-            "{connection}", "Connected clients, by the flag of their port.");
+            "{connection}", "Connected Redis clients, by port: resp or resp-cluster.");
         _meter.CreateObservableGauge(
-            "flotilla_redis_connections_limit", () => maxClients, "{connection}", "The most clients of both ports together.");
+            "flotilla_redis_connections_limit", () => maxClients, "{connection}",
+                "Maximum number of Redis clients on both ports together.");
         _meter.CreateObservableCounter(
             "flotilla_redis_commands_total",
             () => RedisCommand.WithSubcommands.Where(entry => CountsOf(entry).Calls > 0 || entry.Name is "get" or "set")
                 .Select(entry => Of(CountsOf(entry).Calls, "command", entry.Name)),
-            null, "Commands that were carried out, with or without success.");
+            null, "Redis commands executed, including those that failed.");
         _meter.CreateObservableCounter(
             "flotilla_redis_errors_total",
             () => _errors.Select(static one => new Measurement<long>(one.Value, new("error", one.Key.Word), new("port", one.Key.Port))),
-            null, "Errors that clients got, by their first word.");
+            null, "Error replies sent to Redis clients, by the first word of the error.");
         _meter.CreateObservableCounter(
             "flotilla_redis_limit_refusals_total",
             () => Refusals.Counts.Select(static one =>
                 new Measurement<long>(one.Value, new("script", one.Key.Script), new("limit", one.Key.Kind))),
-            null, "Commands, scripts and transactions that a limit of time, memory or size has refused.");
+            null, "Commands, scripts and transactions that were refused because they exceeded a time, memory or size limit.");
         _meter.CreateObservableCounter(
             "flotilla_redis_lookups_total", () => new[] { Of(Hits, "result", "hit"), Of(Misses, "result", "miss") }, null,
-            "Keys that were read outside of transactions: hit or miss.");
+            "Key lookups outside of transactions, by result: hit or miss.");
         _meter.CreateObservableCounter(
             "flotilla_redis_bytes_total", () => new[] { Of(ReceivedBytes, "direction", "in"), Of(SentBytes, "direction", "out") }, "By",
-            "Bytes from (in) and to (out) clients.");
+            "Bytes received from (in) and sent to (out) Redis clients.");
     }
 
     /// <summary>What limits have refused.</summary>

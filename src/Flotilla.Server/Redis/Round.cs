@@ -234,7 +234,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             || NeedOf(command.Data.Flags) == NeedOf(subBatch.Flags))
         {
             command.Fail(code, !command.Data.IsWrite && code.MayHaveWritten()
-                ? RedisErrors.Of(ResultCode.NoQuorum, "the writes that this command went with have no answer")
+                ? RedisErrors.Of(ResultCode.NoQuorum, "this command was batched with writes that got no response")
                 : RedisErrors.OfRedisBatch(client, in answer));
             command.IsBeyondLimit = LimitRefusals.IsOfLimit(answer.Result);
         }

@@ -83,7 +83,7 @@ internal static class SentinelCommands
     {
         if (!state.KnowsMaster)
         {
-            return client.Fail("IDONTKNOW this node can't tell which node serves; ask another Sentinel");
+            return client.Fail("IDONTKNOW this node can't tell which node is the master; ask another Sentinel");
         }
 
         Write(client, FieldsOf(client, state));
@@ -115,7 +115,7 @@ internal static class SentinelCommands
         var usable = $"{1 + state.Sentinels.Count(static sentinel => !sentinel.IsDown)} usable Sentinels.";
         if (!state.KnowsMaster)
         {
-            return client.Fail($"NOQUORUM {usable} This node can't tell which node serves");
+            return client.Fail($"NOQUORUM {usable} This node can't tell which node is the master");
         }
 
         client.Reply.WriteSimpleString(Encoding.ASCII.GetBytes($"OK {usable} Quorum and failover authorization can be reached"));

@@ -17,7 +17,7 @@ internal static class ServerCommands
     public const int MaxPatternBytes = 4096;
 
     /// <summary>The error for longer ones.</summary>
-    public const string LongPattern = "ERR the patterns of this command may have 4096 bytes";
+    public const string LongPattern = "ERR the patterns of this command may have at most 4096 bytes";
 
     /// <summary>How long <c>WAIT</c> gives the replicas at a time, and how long it pauses before it asks again.</summary>
     private const int WaitRoundMs = 1000;

@@ -255,7 +255,7 @@ internal sealed class Subscriptions(RedisClient client)
         if (hasLostChannel ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
             : authorizer.Check(caller, permission: null, What) is not null)
         {
-            throw new IOException("The rights of this subscriber have ended.");
+            throw new IOException("The permissions of this subscriber have expired or were revoked.");
         }
 
         _checked = caller;
@@ -346,7 +346,7 @@ internal sealed class Subscriptions(RedisClient client)
             {
                 if (!own.TryReserve(CostOf(name)))
                 {
-                    return client.Fail("OOM this node has no memory for more subscriptions; those that were confirmed stay");
+                    return client.Fail("OOM this node has no memory for more subscriptions; confirmed subscriptions stay active");
                 }
 
                 own.Since = own.Count == 0 ? Machine.Current.GetTimestamp() : own.Since;

@@ -284,7 +284,7 @@ internal sealed class Transaction
         var spans = slots is not ([] or [not null]);
         if ((spans && !client.SpansSlots) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.Prefix.Span)))
         {
-            client.Reply.WriteError(client.Database is null ? client.CrossSlot : "CROSSSLOT a watched key is of another database");
+            client.Reply.WriteError(client.Database is null ? client.CrossSlot : "CROSSSLOT a watched key belongs to another database");
             return;
         }
 

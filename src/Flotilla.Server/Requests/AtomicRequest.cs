@@ -25,8 +25,8 @@ internal static class AtomicRequest
         if (commands.Count < Math.Max(count, 1) || commands.Any(static c => c.Kind is CommandKind.Get or CommandKind.Expire))
         {
             return Refused(ResultCode.BadRequest,
-                "An atomic batch has puts, deletes, increments and checks, at least one, and no gets, no expires and no gaps. "
-                + "Nothing was written.");
+                "An atomic batch needs at least one command, and allows only puts, deletes, increments and checks: no gets, expires or "
+                    + "null entries. Nothing was written.");
         }
 
         atomic = Command.Atomic(commands) with { WriteIdentity = once };

@@ -10,7 +10,7 @@ internal static class ConditionalWrite
     // As the gateway's default for one call.
     private const int DefaultMs = 5000;
 
-    private const string TooBusy = "Others change the record all the time, so the condition could not be checked. Nothing was written.";
+    private const string TooBusy = "Other clients keep changing the record, so the condition could not be checked. Nothing was written.";
 
     /// <summary>The same put or delete, only if the record has a version.</summary>
     /// <param name="command">A put or a delete.</param>

@@ -37,7 +37,7 @@ internal static class IdempotencyHeader
         isRetry = retry is not null;
         if (key is null)
         {
-            return isRetry ? $"{RetryName} goes with the {Name} of the first request." : null;
+            return isRetry ? $"{RetryName} must be sent with the {Name} of the first request." : null;
         }
 
         if (prepares)

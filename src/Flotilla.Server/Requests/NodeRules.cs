@@ -10,7 +10,8 @@ internal static class NodeRules
 
     /// <summary>What is wrong with a node's name; null if nothing is.</summary>
     public static string? NameRefusal(string name) =>
-        Genesis.IsNodeId(name) ? null : $"'{name}' can't name a node: 1 to 64 visible ASCII characters other than , = / and quotes.";
+        Genesis.IsNodeId(name) ? null
+            : $"'{name}' is not a valid node name: use 1 to 64 visible ASCII characters other than , = / and quotes.";
 
     /// <summary>Reads a node's RPC address. Returns what is wrong with it, or null.</summary>
     /// <param name="text">The address.</param>

@@ -45,8 +45,8 @@ internal static class Problems
 
     public static ProblemKind KeyExpired { get; } = new(
         409, RpcCode.FailedPrecondition, "key_expired", "The Idempotency-Key has expired",
-        "The until of the Idempotency-Key has passed by the shard's clock, or is later than its life allows. Nothing was written. "
-        + "Compute a new until from that clock, and send the write again.");
+        "The until time of the Idempotency-Key has passed by the shard's clock, or is later than its life parameter allows. "
+            + "Nothing was written. Compute a new until time from that clock, and send the write again.");
 
     public static ProblemKind CrossSite { get; } = new(
         403, RpcCode.PermissionDenied, "cross_site", "Requests from other sites' web pages are not allowed",
@@ -57,13 +57,13 @@ internal static class Problems
         "The request came without TLS, and nothing was read or written. Use https:// and the CA of the cluster (ca.crt).");
 
     public static ProblemKind Unauthenticated { get; } = new(
-        401, RpcCode.Unauthenticated, "unauthenticated", "Sign in first",
-        "The request does not say who sends it. Send a token, or use a client certificate. Nothing was read or written.",
+        401, RpcCode.Unauthenticated, "unauthenticated", "Authentication required",
+        "The request has no credentials. Send a token, or use a client certificate. Nothing was read or written.",
         Redis: "NOAUTH");
 
     public static ProblemKind Forbidden { get; } = new(
-        403, RpcCode.PermissionDenied, "forbidden", "The right for this is missing",
-        "Nothing was read or written. flotilla user list shows the rights of all users.",
+        403, RpcCode.PermissionDenied, "forbidden", "Permission denied",
+        "Nothing was read or written. flotilla user list shows the permissions of all users.",
         Redis: "NOPERM");
 
     public static ProblemKind NotFound { get; } = new(
@@ -84,13 +84,13 @@ internal static class Problems
         409, RpcCode.FailedPrecondition,
         "unsupported_in_mode",
         "The shard's mode does not support this",
-        "In the modes quorum and async a shard has put, get, delete and listings, with a time to live: no conditions, "
-            + "increments, kept or changed expiries, atomic batches, watches, Idempotency-Keys and reads of several keys together, "
-            + "which need one order of all writes. Nothing was written: leave that out, or switch the shard to raft, sync or chain.");
+        "In the modes quorum and async a shard supports only put (also with a time to live), get, delete and listings. Conditions, "
+            + "increments, keeping or changing an expiry, atomic batches, watches, Idempotency-Keys and reads of several keys together "
+            + "need a total order of writes. Nothing was written: leave that out, or switch the shard to raft, sync or chain.");
 
     public static ProblemKind NeedsUpgrade { get; } = new(
         409, RpcCode.FailedPrecondition, "needs_upgrade", "The upgrade of the cluster is not finished",
-        "Logs that an earlier release may still read can't hold this. Nothing was written. "
+        "This request needs a log format that earlier releases can't read. Nothing was written. "
         + "Once every node runs the new release: flotilla upgrade finish.");
 
     public static ProblemKind SeatTaken { get; } = new(
@@ -119,7 +119,7 @@ internal static class Problems
 
     public static ProblemKind ChangeUnderWay { get; } = new(
         503, RpcCode.Unavailable, "change_under_way", "Another change is under way",
-        "Changes of a shard's members go one at a time. Nothing was changed; try again.",
+        "A shard allows only one membership change at a time. Nothing was changed; try again.",
         Redis: "TRYAGAIN", RetryAfter: true);
 
     public static ProblemKind ReplicaUnavailable { get; } = new(
@@ -179,8 +179,8 @@ internal static class Problems
     public static ProblemKind ReplicaSilent { get; } = new(
         503, RpcCode.Unavailable, "replica_unavailable",
         "A replica that the write needs does not answer, or differs",
-        "In the modes sync and chain a write must be on every replica in sync, and one does not answer. Nothing was written. "
-            + "Start it, wait until it is taken out of the in-sync set (--heal-after), or switch to mode raft.",
+        "In the modes sync and chain a write must reach every in-sync replica, and one does not answer. Nothing was written. "
+            + "Start it, wait until it is removed from the in-sync set (--heal-after), or switch to mode raft.",
         Redis: "NOREPLICAS", RetryAfter: true);
 
     public static ProblemKind SlotMoving { get; } = new(
@@ -190,7 +190,7 @@ internal static class Problems
 
     public static ProblemKind Indeterminate { get; } = new(
         504, RpcCode.DeadlineExceeded, "indeterminate", "The outcome is unknown",
-        "The write may have happened, may still happen, or may not: read the key to find out.",
+        "The write may have happened, may still happen, or may never happen: read the key to find out.",
         Redis: "UNCERTAIN");
 
     /// <summary>

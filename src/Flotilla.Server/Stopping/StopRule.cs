@@ -21,7 +21,7 @@ internal sealed class StopRule(IReadOnlyList<string> stopping, IReadOnlyDictiona
         if (waiting.Count > 0)
         {
             yield return $"In the modes sync and chain (shard {string.Join(", ", waiting)}), writes fail until the node is back, "
-                + "or until --heal-after takes it out of the in-sync set.";
+                + "or until --heal-after removes it from the in-sync set.";
         }
     }
 

@@ -47,7 +47,7 @@ public sealed class Statuses
             Shards = [server.Status.Shards[0] with { Voters = ["n1"] }],
         };
         Assert.Equal(
-            "n1 and router-1 do not hear each other. Mend the network between the two.\n"
+            "n1 and router-1 can't reach each other. Repair the network between them.\n"
                 + "Its certificate expires: ./flotilla cert node n1 kv1\n"
                 + $"N9 was restored: ./flotilla remove-node --endpoint {server.Url} n9\n",
             (await Terminal.RunAsync("status", "--endpoint", server.Url)).Err);
@@ -72,7 +72,7 @@ public sealed class Statuses
         var row = result.Out.Split('\n')[5].Split('\t');
         Assert.Equal((mode, shown), (row[2], row[6]));
         Assert.Contains(
-            $"Shards 1 and 2: no write is taken, since in mode {mode} each must be on n2", result.Err, StringComparison.Ordinal);
+            $"Shards 1 and 2: writes are refused, because in mode {mode} every write must reach n2", result.Err, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -105,11 +105,11 @@ public sealed class Statuses
         Assert.Equal("2\tactive\tquorum\t-\t3\tn1 n2\t-\t8192\t~7\t5\tn2:?", lines[6]);
         Assert.Contains("Shard 1: leaving async waits for n2", result.Err, StringComparison.Ordinal);
         Assert.Contains(
-            "Shard 2: no majority of the voters answers, so n1 takes neither reads nor writes there",
+            "Shard 2: no majority of the voters answers, so n1 accepts neither reads nor writes there",
             result.Err,
             StringComparison.Ordinal);
         Assert.Contains(
-            "Shard 3: no leader is known to n1, so members and mode can't change; reads and writes need none",
+            "Shard 3: no leader is known to n1, so members and mode can't change; reads and writes still work",
             result.Err,
             StringComparison.Ordinal);
         var shard = JsonDocument.Parse((await Terminal.RunAsync("status", "--endpoint", server.Url, "--output", "json")).Out)

@@ -12,16 +12,18 @@ public sealed class ClusterHealthTests
     [InlineData("n1 n2 n3 n4 n5", "raft n1:n1n2n3n4n5, raft n1:n1n2n3", "good", "Healthy: survives the loss of any 1 node.")]
     [InlineData("n1 n2", "raft n1:n1n2", "warning", "Works, but the loss of one node may stop writes in all shards: too few replicas.")]
     [InlineData(
-        "n1 n2 -n3", "raft n1:n1n2n3, raft n2:n1n2n3", "warning", "Works without n3, but one more loss would stop writes in all shards.")]
+        "n1 n2 -n3", "raft n1:n1n2n3, raft n2:n1n2n3", "warning",
+            "Works without n3, but one more node failure would stop writes in all shards.")]
     [InlineData(
-        "n1 n2 n3 -n4", "raft n1:n1n2n3, raft n2:n2n3n4", "warning", "Works without n4, but one more loss would stop writes in shard 2.")]
+        "n1 n2 n3 -n4", "raft n1:n1n2n3, raft n2:n2n3n4", "warning",
+            "Works without n4, but one more node failure would stop writes in shard 2.")]
     [InlineData("n1 n2 n3 -n4", "raft n1:n1n2n3", "warning", "Works without n4, and survives the loss of any 1 node more.")]
-    [InlineData("n1 -n2 -n3", "raft -:n1n2n3", "bad", "n1 takes no writes for all shards: n2 and n3 do not answer.")]
+    [InlineData("n1 -n2 -n3", "raft -:n1n2n3", "bad", "n1 accepts no writes for all shards: n2 and n3 do not answer.")]
     [InlineData("n1 n2 n3", "raft -:n1n2n3, raft n1:n1n2n3", "bad", "No writes in shard 1: a leader is being elected.")]
     [InlineData("n1 n2 n3 -n4", "raft -:n1n2n3, raft n1:n1n2n4", "bad", "No writes in shard 1: a leader is being elected.")]
-    [InlineData("n1 n2 -n3", "sync n1:n1n2n3, raft n1:n1n2n3", "bad", "n1 takes no writes for shard 1: n3 does not answer.")]
+    [InlineData("n1 n2 -n3", "sync n1:n1n2n3, raft n1:n1n2n3", "bad", "n1 accepts no writes for shard 1: n3 does not answer.")]
     [InlineData("n1 n2 n3", "quorum! -:n1n2n3", "good", "Healthy: survives the loss of any 1 node.")]
-    [InlineData("n1 -n2 -n3", "quorum! -:n1n2n3", "bad", "n1 takes no writes for all shards: n2 and n3 do not answer.")]
+    [InlineData("n1 -n2 -n3", "quorum! -:n1n2n3", "bad", "n1 accepts no writes for all shards: n2 and n3 do not answer.")]
     [InlineData("n1 -n2 n3", "async! -:n1n2n3", "warning",
         "Works without n2, and goes on serving after the loss of any 1 node more. "
             + "The newest acknowledged writes of a lost node may be lost: mode async in all shards.")]

@@ -61,7 +61,7 @@ public sealed class ConsoleRouteTests
             "raft CP True, sync CP False, chain CP False, quorum CP False, async AP False",
             string.Join(", ", modes.Select(static m => $"{m.GetProperty("mode")} {m.GetProperty("cap")} {m.GetProperty("isCurrent")}")));
         Assert.EndsWith(
-            "Writes go on while 1 of 3 replicas is down.", modes[0].GetProperty("expect").GetString(), StringComparison.Ordinal);
+            "Writes continue while 1 of 3 replicas is down.", modes[0].GetProperty("expect").GetString(), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -96,7 +96,7 @@ public sealed class ConsoleRouteTests
         door.Client.DefaultRequestHeaders.Authorization = new("Bearer", token);
         using var stream = new StreamReader(await door.Client.GetStreamAsync(
             new Uri(door.Door.Url + "/console/events"), TestContext.Current.CancellationToken));
-        Assert.Equal(("ann", "ann cannot change the cluster: the right operate is missing."), await HelloAsync(stream));
+        Assert.Equal(("ann", "ann cannot change the cluster: the operate permission is missing."), await HelloAsync(stream));
 
         await access.Users.SetAsync("ann", [Permission.Parse("operate", out _)!], FakeAccess.Timeout);
         Assert.Equal(("ann", null), await HelloAsync(stream));

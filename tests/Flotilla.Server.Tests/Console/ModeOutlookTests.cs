@@ -15,7 +15,7 @@ public sealed class ModeOutlookTests
     [InlineData("raft", "raft", All)]
     [InlineData("raft", "sync", All)]
     [InlineData("sync", "raft", "n1 n2")]
-    [InlineData("raft", "sync", "n1 n2", "Writes to all shards are refused until n3 answers, or is taken out of the in-sync set")]
+    [InlineData("raft", "sync", "n1 n2", "Writes to all shards are refused until n3 answers, or is removed from the in-sync set")]
     [InlineData("raft", "chain", "n1 n2", "Writes to all shards are refused until n3 answers")]
     [InlineData("raft", "chain", "n1", "The switch of all shards waits until most of n1, n2 and n3 answer.")]
     [InlineData("raft", "raft", "n1", "Writes to all shards are refused until most of n1, n2 and n3 answer.")]
@@ -23,7 +23,7 @@ public sealed class ModeOutlookTests
     [InlineData("quorum", "quorum", "n1 n2")]
     [InlineData(
         "quorum", "async", All, "Refused in mode async: compare-and-swap", Redis, Packages, Tools,
-        "May be lost: writes that a node had not passed on")]
+        "May be lost: writes that a node had not yet replicated")]
     [InlineData("async", "async", "n1 n2", "No way back from async for all shards until n3 answers, except with --force.")]
     [InlineData("async", "raft", All)]
     [InlineData("async", "raft", "n1", "The switch of all shards waits until n2 and n3 answer")]
@@ -47,7 +47,7 @@ public sealed class ModeOutlookTests
 
     [Fact]
     public void Force_tells_what_it_loses() => Assert.Equal(
-        ["Lost in all shards: writes that only n3 took."], ModeOutlook.Of(Cluster("n1 n2", Shard(1, "async")), "raft", force: true));
+        ["Lost in all shards: writes that only n3 accepted."], ModeOutlook.Of(Cluster("n1 n2", Shard(1, "async")), "raft", force: true));
 
     private static ConfigDocument Cluster(string alive, params ShardDocument[] shards) => new(
         [.. All.Split(' ').Select(node => new NodeDocument(node, null, null, null, alive.Split(' ').Contains(node)))], shards);

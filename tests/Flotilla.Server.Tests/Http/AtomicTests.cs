@@ -47,7 +47,7 @@ public sealed class AtomicTests
 
     [Theory]
     [InlineData("""{"op":"get","key":"a"}""", 400, "bad_request", "no gets")]
-    [InlineData("""{"op":"delete","key":"a"},null""", 400, "bad_request", "no gaps")]
+    [InlineData("""{"op":"delete","key":"a"},null""", 400, "bad_request", "null entries")]
     [InlineData("", 400, "bad_request", "at least one")]
     [InlineData("""{"op":"check","key":"a"}""", 400, "bad_request", "One of \"ifVersion\" and \"ifAbsent\"")]
     public async Task What_can_not_be_one_is_refused(string commands, int status, string code, string why)

@@ -160,7 +160,7 @@ public sealed class ChangeTests
 
     [Theory]
     [InlineData("POST", "/raft/join?addr=127.0.0.1:1", "nodeid")]
-    [InlineData("POST", "/raft/join?nodeid=a%2Fb&addr=127.0.0.1:1", "can't name a node")]
+    [InlineData("POST", "/raft/join?nodeid=a%2Fb&addr=127.0.0.1:1", "is not a valid node name")]
     [InlineData("POST", "/raft/join?nodeid=n4&addr=nowhere", "HOST:PORT")]
     [InlineData("POST", "/raft/join?nodeid=n4&nodeid=n5", "given twice")]
     [InlineData("POST", "/raft/join?nodeid=n4&addr=127.0.0.1:1&shard=x", "the number of a shard")]

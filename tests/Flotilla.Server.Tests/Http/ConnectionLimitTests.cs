@@ -52,7 +52,7 @@ public sealed class ConnectionLimitTests
         await RequestAsync(reported);
         var refusal = await HttpFixture.ReadAsync(reported);
         Assert.StartsWith("HTTP/1.1 429", refusal, StringComparison.Ordinal);
-        Assert.Contains("no room for more connections", refusal, StringComparison.Ordinal);
+        Assert.Contains("has reached its connection limit", refusal, StringComparison.Ordinal);
 
         answer.SetResult(Fakes.FakeGateway.Answered(ResultCode.NotFound));
         foreach (var client in busy)

@@ -136,7 +136,7 @@ public sealed class IdempotencyTests
     {
         await using var door = await HttpFixture.StartAsync();
         Assert.Contains(
-            "goes with",
+            "must be sent with",
             (await door.PutAsync("/kv/a", "v", ("Idempotency-Retry", "true"))).IsProblem(400, "bad_request"),
             StringComparison.Ordinal);
         (await door.PutAsync("/kv/a", "v", ("Idempotency-Retry", "2"), ("Idempotency-Key", "a"))).IsProblem(400, "bad_request");

@@ -67,7 +67,7 @@ public sealed class OperationTests
             "[+]ping ok\n[+]shutdown ok\n[+]shard-1-admitted ok\n[+]shard-1-leader ok\n[+]shard-2-admitted ok\n[+]shard-2-leader ok\n"
             + "[!]n3 does not answer. Start it again. If it is lost for good, remove it, so that other nodes get its replicas. "
             + $"Look first: curl 'http://{door.Gateway.Status.Nodes[2].Http}/readyz?verbose'  Last resort: ./flotilla remove-node n3\n"
-            + "[!]Shard 2: no leader is known, so n1 takes no writes there. An election takes about a second.\n"
+            + "[!]Shard 2: no leader is known, so n1 accepts no writes there. An election takes about a second.\n"
             + "readyz check passed\n",
             (await door.GetAsync("/readyz?verbose")).Text);
     }

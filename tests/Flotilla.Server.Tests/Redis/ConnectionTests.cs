@@ -155,7 +155,7 @@ public sealed class ConnectionTests : IAsyncDisposable
         var (text, part) = (new string('x', 20 << 20), new string('x', 1 << 20));
         foreach (var command in new[] { ["SET", "a", text, "GET"], Enumerable.Repeat(part, 20).Prepend("MSET").ToArray() })
         {
-            Assert.StartsWith("-ERR a value may have 1048576 bytes", await client.CallAsync(command), StringComparison.Ordinal);
+            Assert.StartsWith("-ERR a value may have at most 1048576 bytes", await client.CallAsync(command), StringComparison.Ordinal);
             Assert.Equal("+PONG", await client.CallAsync("PING"));
         }
 

@@ -159,7 +159,7 @@ public sealed class SubscriptionTests : IAsyncLifetime
         }
 
         var refusal = await publisher.CallAsync("PUBLISH", "news", text + "x");
-        Assert.StartsWith("-ERR a channel may have 4096 bytes", refusal, StringComparison.Ordinal);
+        Assert.StartsWith("-ERR a channel may have at most 4096 bytes", refusal, StringComparison.Ordinal);
         Assert.Equal(":1", await publisher.CallAsync("PUBLISH", "news", "last"));
         Assert.Equal("*[$message $news $last]", await subscriber.ReadAsync());
         while (await slow.ReadAsync() is not null)

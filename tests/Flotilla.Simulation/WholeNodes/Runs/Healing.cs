@@ -40,7 +40,7 @@ internal static class Healing
 
     // Where clients meet small limits or full quotas all the time, nodes rightly warn of that. So they do of an undersized zone.
     private static bool IsOfCluster(JsonNode? problem) =>
-        !$"{problem}".Contains("at a limit, and its application may not have noticed", StringComparison.Ordinal)
+        !$"{problem}".Contains("because of a limit, and the application may not have noticed", StringComparison.Ordinal)
         && !$"{problem}".Contains("too few nodes for a replica of every shard", StringComparison.Ordinal)
         && !$"{problem}".Contains("Delete records, or raise it", StringComparison.Ordinal);
 

@@ -11,11 +11,11 @@ internal static class Help
     private const int LongestLine = 110;
 
     private const string Notes =
-        "Settings: a flag --some-thing can also be the environment variable FLOTILLA_SOME_THING, or \"some-thing\" in the JSON file that "
-        + "--config names. A flag beats the environment, and the environment beats the file. Text after -- is taken as it stands: "
-        + "flotilla put k -- -h\n\n"
-        + "Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 version mismatch, 5 unavailable (nothing was written), "
-        + "6 outcome unknown (a write may or may not have happened).";
+        "Settings: you can also set a flag --some-thing with the environment variable FLOTILLA_SOME_THING, or as \"some-thing\" in the "
+            + "JSON file that --config names. Flags override environment variables, which override the file. "
+            + "Arguments after -- are taken literally: flotilla put k -- -h\n\n"
+            + "Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 version mismatch, 5 unavailable (nothing was written), 6 outcome "
+            + "unknown (a write may or may not have happened).";
 
     /// <summary>Prints the help of one command, or of all.</summary>
     public static async Task WriteAsync(ParseResult parse, Shell shell, TextWriter to)

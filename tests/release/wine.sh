@@ -100,7 +100,7 @@ refused() {
 # start_dev LOG FLAG…
 start_dev() {
     flotilla dev --ready-within 2m --segment-size 1MiB "${@:2}" > "$1" 2>&1 &
-    await grep -E 'Ctrl-C stops|have ended|Unhandled' "$1"
+    await grep -E 'Ctrl-C stops|have exited|Unhandled' "$1"
     grep -q 'Ctrl-C stops' "$1" || fail "$(cat "$1")"
 }
 

@@ -7,13 +7,17 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla add-node</c>.</summary>
 internal sealed class AddNodeCommand : CliCommand
 {
-    private readonly Argument<string> _node = new("ID") { Description = "The node's name; the node must run, started with --join" };
-    private readonly Argument<string> _address = new("HOST:RPC") { Description = "Its RPC address" };
+    private readonly Argument<string> _node = new("ID")
+    {
+        Description = "The name of the node. The node must already be running with --join",
+    };
+    private readonly Argument<string> _address = new("HOST:RPC") { Description = "The RPC address of the node" };
 
     public AddNodeCommand()
         : base(
             "add-node",
-            "Lets a node take its share if all nodes have zones. Otherwise copies every shard to the node, and waits until it votes.",
+            "Adds a node to the cluster. If all nodes have zones, the cluster rebalances replicas onto the new node. "
+                + "Otherwise, the command copies every shard to the node and waits until the node is a voter.",
             "flotilla add-node n4 127.0.0.1:50054", "without zones, every shard gets one more replica",
             "flotilla add-node n4 127.0.0.1:50054 --shard 2", "shard 2 gets one more replica")
     {

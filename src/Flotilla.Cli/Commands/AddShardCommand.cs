@@ -8,19 +8,22 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla add-shard</c>.</summary>
 internal sealed class AddShardCommand : CliCommand
 {
-    private readonly Argument<string> _shard = new("SHARD") { Description = "A new number, which no shard has ever had" };
+    private readonly Argument<string> _shard = new("SHARD")
+    {
+        Description = "The number of the new shard. It must never have been used in this cluster",
+    };
     private readonly Argument<string?> _address = new("HOST:PORT")
     {
-        Description = "HTTP or RPC address of its first node [default: the node with the fewest replicas]",
+        Description = "HTTP or RPC address of the node that gets the shard's first replica [default: the node with the fewest replicas]",
         Arity = ArgumentArity.ZeroOrOne,
     };
 
     public AddShardCommand()
         : base(
             "add-shard",
-            "Adds a shard, which takes its share of the slots while clients read and write.",
-            "flotilla add-shard 4", "on the node with the fewest replicas",
-            "flotilla add-shard 4 127.0.0.1:8002", "on that node")
+            "Adds a shard and rebalances slots onto it. Clients can keep reading and writing.",
+            "flotilla add-shard 4", "starts the shard on the node with the fewest replicas",
+            "flotilla add-shard 4 127.0.0.1:8002", "starts the shard on the given node")
     {
         Add(_shard);
         Add(_address);

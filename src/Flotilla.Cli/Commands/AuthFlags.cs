@@ -9,11 +9,12 @@ namespace Flotilla.Cli.Commands;
 internal static class AuthFlags
 {
     private static readonly Flag<string> Authorities = new(
-        "--ca", "FILE", "The cluster's CA, ca.crt [default with https: the CAs that this machine trusts]", Readers.SomeText);
+        "--ca", "FILE", "The cluster's CA certificate (ca.crt) [default with https: the CAs that this machine trusts]", Readers.SomeText);
     private static readonly Flag<string> Certificate = new(
-        "--cert", "FILE", "Certificate that names you; its key is in the same file, or beside it in a file that ends in .key",
+        "--cert", "FILE", "Client certificate to authenticate with. The private key must be in the same file, or in a .key file next to it",
         Readers.SomeText);
-    private static readonly Flag<string> Token = new("--token-file", "FILE", "File with a token that names you", Readers.SomeText);
+    private static readonly Flag<string> Token = new(
+        "--token-file", "FILE", "File that contains the token to authenticate with", Readers.SomeText);
 
     /// <summary>All of them.</summary>
     public static IReadOnlyList<Flag> Flags { get; } = [Authorities, Certificate, Token];

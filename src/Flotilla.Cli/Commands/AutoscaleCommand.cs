@@ -10,20 +10,20 @@ internal sealed class AutoscaleCommand : CliCommand
 
     private static readonly Flag<string> OnScale = new(
         "--on-scale", "COMMAND",
-        "Command that starts or ends nodes. Its last argument and FLOTILLA_NODES are the wanted number of nodes; "
-        + "FLOTILLA_REMOVED names the node to end",
+        "Command that starts or stops nodes. It receives the desired number of nodes as its last argument and in FLOTILLA_NODES. "
+            + "FLOTILLA_REMOVED names the node to stop",
         Readers.SomeText);
 
-    private static readonly Flag<int> MinNodes = new("--min-nodes", "N", "The smallest number of nodes", Readers.Number(1, MostNodes), "3");
+    private static readonly Flag<int> MinNodes = new("--min-nodes", "N", "Minimum number of nodes", Readers.Number(1, MostNodes), "3");
 
     private static readonly Flag<int> ShardsPerNode = new(
-        "--shards-per-node", "N", "Shards for each node", Readers.Number(1, 1000), "1");
+        "--shards-per-node", "N", "Number of shards per node", Readers.Number(1, 1000), "1");
 
     public AutoscaleCommand()
         : base(
             "autoscale",
-            "Adds nodes and shards when the load rises, and removes them when it falls, until Ctrl-C. "
-            + "Without --on-scale it only shows what it would do.",
+            "Adds nodes and shards when the load rises, and removes them when it falls. Runs until you press Ctrl-C. "
+                + "Without --on-scale, it only shows what it would do.",
             "flotilla autoscale", "shows what it would do, and why",
             "flotilla autoscale --max-nodes 9 --on-scale 'kubectl scale statefulset/flotilla --replicas'",
             "runs: kubectl scale statefulset/flotilla --replicas 5")

@@ -16,34 +16,39 @@ namespace Flotilla.Cli.Commands;
 internal sealed class BackupCommand : CliCommand
 {
     private static readonly Toggle Verify = new("--verify", "Check that a backup is complete, and show what it contains");
-    private static readonly Toggle List = new("--list", "Show the backups in a folder") { IsOnlyTyped = true };
+    private static readonly Toggle List = new("--list", "List the backups in a folder") { IsOnlyTyped = true };
     private static readonly Toggle Incremental = new("--incremental", "Store only what has changed since the last backup in the folder");
 
     private static readonly Flag<int> FullEvery = new(
         "--full-every", "N", "With --incremental, every Nth backup is a full one", Readers.Number(1, BackupName.LongestChain), "7");
 
     private static readonly Flag<int> Keep = new(
-        "--keep", "N", "Then delete this cluster's backups in the folder, except the newest N and what they need [default: keep all]",
+        "--keep", "N",
+        "After the backup, delete this cluster's backups in the folder, except the newest N and the backups that they "
+            + "depend on [default: keep all]",
         Readers.Number(1, 100_000));
 
     private static readonly Flag<string> Node = new(
-        "--node", "NAME", "Read the shards of this node only from it; exports its side if replicas differ", Readers.NodeName);
+        "--node", "NAME",
+        "Read the shards that this node hosts from this node only. Use it to export the node's data if replicas have diverged",
+        Readers.NodeName);
 
     private static readonly Toggle IgnoreTransactions = new(
-        "--ignore-transactions", "Do not wait for transactions that are stuck; the file may then hold half of any transaction");
+        "--ignore-transactions", "Do not wait for stuck transactions. Any transaction may then be only partly in the backup");
 
     private readonly Argument<string> _place = new("PLACE")
     {
-        Description = "A file, or a folder with / at its end; both also as s3://BUCKET/…. Or - for a pipe",
+        Description = "Where to write the backup: a file, a folder (with a trailing /), or - for a pipe. "
+            + "A file or folder can also be in S3: s3://BUCKET/…",
     };
 
     public BackupCommand()
         : base(
             "backup",
-            "Writes all records of a cluster into one compressed file while clients read and write. "
-                + "The file has every write that was acknowledged before the backup began, and never half a transaction.",
-            "flotilla backup monday.flotilla", "replaces the file when it is complete",
-            "flotilla backup s3://shop/nightly/ --incremental --keep 14", "every night",
+            "Backs up all records of a cluster to one compressed file. Clients can keep reading and writing. "
+                + "The backup contains every write that was acknowledged before it began, and never a partial transaction.",
+            "flotilla backup monday.flotilla", "replaces the file only when the new backup is complete",
+            "flotilla backup s3://shop/nightly/ --incremental --keep 14", "a nightly incremental backup that keeps the newest 14",
             "flotilla backup --verify monday.flotilla", "checks the file; needs no cluster")
     {
         Add(_place);
@@ -73,7 +78,7 @@ internal sealed class BackupCommand : CliCommand
         Flag[] forWriting = [Incremental, FullEvery, Keep, Node, IgnoreTransactions, .. S3Flags.ForWriting];
         if (reads is not null && Typed([Verify, .. forWriting]) is { } other)
         {
-            return $"{reads.Name} makes no backup: leave out {other.Name}";
+            return $"{reads.Name} does not create a backup: leave out {other.Name}";
         }
 
         if (place.Folder is null && (reads == List ? List : Typed(Incremental, FullEvery, Keep)) is { } many)
@@ -88,7 +93,7 @@ internal sealed class BackupCommand : CliCommand
 
         return reads is not null || place.Store is not null ? null
             : invocation.Shell.OutIsTerminal ? "a backup is not written to a terminal: give a file, or a pipe to another command"
-            : CommonFlags.Json(invocation) ? "standard output has the backup itself: leave out --output json"
+            : CommonFlags.Json(invocation) ? "the backup itself goes to standard output: leave out --output json"
             : null;
 
         Flag? Typed(params Flag[] flags) => flags.FirstOrDefault(flag => flag != reads && invocation.IsTyped(flag));
@@ -146,7 +151,7 @@ internal sealed class BackupCommand : CliCommand
         await ReportAsync(invocation, summary, summary.IgnoresTransactions ? "undamaged:" : "whole:");
         if (new BackedUpUsers(reader.Users) is { Count: > 0 } users)
         {
-            await shell.Err.WriteLineAsync($"{users.Count} users, who come back with restore --users:");
+            await shell.Err.WriteLineAsync($"{users.Count} users, which restore --users can restore:");
             foreach (var line in users.Lines(shell.Time.GetUtcNow()))
             {
                 await shell.Err.WriteLineAsync(line);
@@ -242,12 +247,12 @@ internal sealed class BackupCommand : CliCommand
         {
             return cluster.Shards.Any(shard => shard.Voters.Contains(node, StringComparer.Ordinal))
                 ? node
-                : throw new UsageException($"--node {node} is a voter of no shard: flotilla status lists the nodes");
+                : throw new UsageException($"--node {node} is not a voter of any shard: flotilla status lists the nodes");
         }
 
         foreach (var problem in cluster.Problems.Where(static p => p.Kind == StatusKinds.ReplicasDiffer))
         {
-            invocation.Shell.Err.WriteLine($"flotilla backup: the file will hold only one side. {problem}");
+            invocation.Shell.Err.WriteLine($"flotilla backup: the file will contain only one side of the diverged replicas. {problem}");
         }
 
         return null;

@@ -11,59 +11,65 @@ internal sealed class BenchCommand : CliCommand
     /// <summary>The least size of a unique value: it holds run, client and sequence number.</summary>
     private const int SmallestUniqueValue = 32;
 
-    private static readonly Flag<string> Mix = new("--mix", "put|get|mixed", "What to do", Readers.OneOf("put", "get", "mixed"), "put");
+    private static readonly Flag<string> Mix = new(
+        "--mix", "put|get|mixed", "The operations to run", Readers.OneOf("put", "get", "mixed"), "put");
     private static readonly Flag<string> Workloads =
-        new("--workload", "a|b|c|d|e|f", "A YCSB workload instead of --mix", Readers.OneOf("a", "b", "c", "d", "e", "f"));
+        new("--workload", "a|b|c|d|e|f", "Run a YCSB workload instead of --mix", Readers.OneOf("a", "b", "c", "d", "e", "f"));
     private static readonly Flag<double> ReadRatio =
-        new("--read-ratio", "0..1", "The share of reads in a mixed run", Readers.Fraction(0, 1), "0.5");
+        new("--read-ratio", "0..1", "Fraction of operations that are reads, with --mix mixed", Readers.Fraction(0, 1), "0.5");
     private static readonly Flag<int> Clients =
-        new("--clients", "N", "Clients, each with one request at a time", Readers.Number(1, 4096), "64");
-    private static readonly Flag<int> Batch = new("--batch", "N", "Operations in a request", Readers.Number(1, 10_000), "1");
+        new("--clients", "N", "Number of concurrent clients. Each sends one request at a time", Readers.Number(1, 4096), "64");
+    private static readonly Flag<int> Batch = new("--batch", "N", "Number of operations per request", Readers.Number(1, 10_000), "1");
     private static readonly Flag<int> Rate = new(
         "--rate", "N",
-        "Operations a second of all clients together; latencies then count from when an operation was due", Readers.Number(1, 10_000_000));
+        "Target operations per second, for all clients together. "
+            + "Latency is then measured from the time at which each operation was scheduled",
+        Readers.Number(1, 10_000_000));
     private static readonly Flag<TimeSpan> Duration =
         new("--duration", "TIME", "How long to measure", Readers.Time(TimeSpan.FromMilliseconds(100), TimeSpan.FromDays(7)), "10s");
     private static readonly Flag<TimeSpan> WarmUp =
         new("--warm-up", "TIME", "How long to run before measuring", Readers.Time(TimeSpan.Zero, TimeSpan.FromHours(1)), "2s");
     private static readonly Flag<int> Keys = new("--keys", "N", "Number of keys", Readers.Number(1, 100_000_000), "10000");
-    private static readonly Flag<long> KeySize = new("--key-size", "SIZE", "Bytes of a key", Readers.Size(2, 4096), "16");
+    private static readonly Flag<long> KeySize = new("--key-size", "SIZE", "Key size in bytes", Readers.Size(2, 4096), "16");
     private static readonly Flag<(long Min, long Max)> ValueSize =
-        new("--value-size", "SIZE", "Bytes of a value, or a range: 100..4KB", Readers.Sizes(0, 64 << 20), "100");
+        new("--value-size", "SIZE", "Value size in bytes, or a range such as 100..4KB", Readers.Sizes(0, 64 << 20), "100");
     private static readonly Flag<string> Distribution = new(
         "--distribution", "uniform|zipf|latest",
-        "Which keys: all equally often, a few very often (Zipf 0.99), or the newest most often",
+        "How keys are chosen: all equally often (uniform), a few very often (zipf, with exponent 0.99), or the newest most often (latest)",
         Readers.OneOf("uniform", "zipf", "latest"), "uniform");
     private static readonly Flag<string> Transport =
-        new("--transport", "http|grpc", "The protocol", Readers.OneOf("http", "grpc"), "http");
-    private static readonly Flag<int> Connections =
-        new("--connections", "N", "Connections to each node, shared by all clients, with --transport grpc", Readers.Number(1, 256), "4");
+        new("--transport", "http|grpc", "The protocol to use", Readers.OneOf("http", "grpc"), "http");
+    private static readonly Flag<int> Connections = new(
+        "--connections", "N", "With --transport grpc, the number of connections per node. All clients share them",
+        Readers.Number(1, 256), "4");
     private static readonly Flag<string> Routing = new(
         "--routing", "direct|any",
-        "Send requests to the leader of the key's shard, or to the endpoints in turn", Readers.OneOf("direct", "any"), "direct");
+        "Send each request to the leader of the key's shard (direct), or to the endpoints in round-robin order (any)",
+        Readers.OneOf("direct", "any"), "direct");
     private static readonly Flag<TimeSpan> OperationTimeout = new(
         "--op-timeout", "TIME",
-        "How long to wait for an answer before a write counts as unknown, or a read goes to another node",
+        "Timeout for one operation. After it, a write counts as having an unknown outcome, and a read is retried on another node",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "500ms");
     private static readonly Flag<string> History =
         new("--history", "FILE", "Record every operation as a JSON line, for the linearizability checker", Readers.SomeText);
-    private static readonly Flag<int> Seed = new("--seed", "N", "Seed of the random choices", Readers.Number(0, int.MaxValue), "1");
+    private static readonly Flag<int> Seed = new(
+        "--seed", "N", "Seed for the random number generator", Readers.Number(0, int.MaxValue), "1");
     private static readonly Toggle WriteIdentity =
         new("--exactly-once", "Use idempotency keys, and retry writes with an unknown outcome");
     private static readonly Toggle AutoBatch =
-        new("--auto-batch", "Send concurrent requests as one batch, by the .NET client");
+        new("--auto-batch", "Let the .NET client combine concurrent requests into batches");
     private static readonly Toggle NoFill = new(
-        "--no-fill", "Use existing records: write none before the run, and remove none after it");
+        "--no-fill", "Use the existing records. Do not load records before the run or delete them afterwards");
 
     public BenchCommand()
         : base(
             "bench",
-            "Measures throughput and latency. Its records have the prefix bench: "
-            + "and are removed at the end, unless --history or --no-fill is given.",
+            "Measures throughput and latency. The benchmark's keys have the prefix bench: and are deleted at the end, unless you "
+                + "pass --history or --no-fill.",
             "flotilla bench", "puts with 64 clients for 10 s",
             "flotilla bench --mix mixed --read-ratio 0.9 --clients 256 --duration 1m", "nine reads for each write",
             "flotilla bench --workload b --rate 5000 --transport grpc", "YCSB's workload b, 5,000 requests a second",
-            "flotilla bench --distribution zipf --history ops.jsonl --output json", "records every request; the report as JSON")
+            "flotilla bench --distribution zipf --history ops.jsonl --output json", "records every request, and prints the report as JSON")
     {
         Use(Mix, ReadRatio, Workloads, Clients, Batch, Rate, Duration, WarmUp, Keys, KeySize, ValueSize, Distribution);
         Use(Routing, Transport, Connections, OperationTimeout, AutoBatch, History, Seed, WriteIdentity, NoFill);
@@ -190,7 +196,7 @@ internal sealed class BenchCommand : CliCommand
         {
             if (invocation.Has(Mix) || invocation.Has(ReadRatio))
             {
-                throw new UsageException("--workload: has a mix of its own; leave out --mix and --read-ratio");
+                throw new UsageException("--workload: a workload defines its own mix; leave out --mix and --read-ratio");
             }
 
             var workload = Workload.Ycsb(letter);

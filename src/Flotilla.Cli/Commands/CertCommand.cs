@@ -13,7 +13,7 @@ internal sealed class CertCommand : CliCommand
     private const int DaysOfAuthority = 3650;
     private const int DaysOfOthers = 365;
 
-    private static readonly Flag<string> Folder = new("--certs", "DIR", "The folder of the CA", Readers.SomeText, "certs");
+    private static readonly Flag<string> Folder = new("--certs", "DIR", "The folder that holds the CA", Readers.SomeText, "certs");
     private static readonly Flag<int> Days = new(
         "--days", "N", $"Days until the certificate expires [default: {DaysOfOthers}, and {DaysOfAuthority} for a CA]",
         Readers.Number(1, 36_500));
@@ -21,19 +21,20 @@ internal sealed class CertCommand : CliCommand
     private readonly Argument<string> _kind = new("KIND") { Description = "ca, node, router or user" };
     private readonly Argument<string[]> _words = new("NAME")
     {
-        Description = "The name; for a node or router also the host names and IP addresses at which others reach it",
+        Description = "The name of the node, router or user. For a node or router, add the host names and IP "
+            + "addresses at which others reach it",
         Arity = ArgumentArity.ZeroOrMore,
     };
 
     public CertCommand()
         : base(
             "cert",
-            "Makes the certificates of a cluster with TLS: first its CA, then one for each node, router and user. "
-            + "The same command again replaces a certificate, for example before it expires. Needs no cluster.",
-            "flotilla cert ca", "makes the CA: certs/ca.crt and certs/ca.key",
-            "flotilla cert node n1 kv1.example.com 10.0.0.1", "makes certs/n1, the folder for the machine of n1",
-            "flotilla cert router r1 kv.example.com", "makes certs/r1",
-            "flotilla cert user ann", "makes certs/ann.crt and certs/ann.key")
+            "Creates the TLS certificates for a cluster. Create the CA first, and then one certificate for each node, router and user. "
+                + "To renew a certificate, run the same command again. This command does not need a running cluster.",
+            "flotilla cert ca", "creates the CA: certs/ca.crt and certs/ca.key",
+            "flotilla cert node n1 kv1.example.com 10.0.0.1", "creates the folder certs/n1, which you copy to the machine of n1",
+            "flotilla cert router r1 kv.example.com", "creates the folder certs/r1",
+            "flotilla cert user ann", "creates certs/ann.crt and certs/ann.key")
     {
         Add(_kind);
         Add(_words);
@@ -57,7 +58,7 @@ internal sealed class CertCommand : CliCommand
                 $"a name is needed, and the host names or IP addresses at which others reach it: flotilla cert {kind} NAME HOST…"),
             ("user", [var name]) => MakeUser(folder, Checked(name), days),
             ("user", _) => throw new UsageException("one name is needed: flotilla cert user NAME"),
-            _ => throw new UsageException($"'{kind}' has no certificate: ca, node, router or user is needed"),
+            _ => throw new UsageException($"'{kind}' is not a kind of certificate: ca, node, router or user is needed"),
         });
         return Task.FromResult(ExitCode.Done);
     }
@@ -73,12 +74,12 @@ internal sealed class CertCommand : CliCommand
     {
         if (Array.Find(hosts, static host => Uri.CheckHostName(host) == UriHostNameType.Unknown) is { } wrong)
         {
-            throw new UsageException($"'{wrong}' is no host name or IP address; leave out http:// and the port");
+            throw new UsageException($"'{wrong}' is not a host name or IP address; leave out http:// and the port");
         }
 
         var (made, end) = folder.AddProcess(identity, hosts, days);
         return $"{made} holds ca.crt, node.crt and node.key, valid until {end:yyyy-MM-dd}.\n"
-            + $"Copy this folder to the machine of {identity.Name}. If it runs already, it uses the new files by itself.";
+            + $"Copy this folder to the machine of {identity.Name}. If it is already running, it reloads the files automatically.";
     }
 
     private static string MakeUser(CertificateFolder folder, string name, int days)
@@ -89,7 +90,7 @@ internal sealed class CertCommand : CliCommand
         }
 
         var (made, end) = folder.AddUser(name, days);
-        return $"{made} names {name} until {end:yyyy-MM-dd}; its key is beside it.\n"
+        return $"{made} identifies {name} until {end:yyyy-MM-dd}; its private key is in the same folder.\n"
             + $"To use it: flotilla status --ca {ShellLine.Word(folder.AuthorityFile)} --cert {ShellLine.Word(made)}";
     }
 
@@ -97,5 +98,6 @@ internal sealed class CertCommand : CliCommand
     private static string Checked(string name) => Genesis.IsNodeId(name) && name[0] is not ('.' or '-')
         ? name
         : throw new UsageException(
-            $"'{name}' can't be a name: 1 to 64 visible ASCII characters are needed, without , = / and quotes, and no . or - first");
+            $"'{name}' can't be a name: 1 to 64 visible ASCII characters are needed, without , = / or quotes, "
+                + "and not starting with . or -");
 }

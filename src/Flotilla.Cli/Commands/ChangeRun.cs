@@ -11,10 +11,12 @@ internal static class ChangeRun
 {
     /// <summary>How long to wait.</summary>
     public static Flag<TimeSpan> Wait { get; } = new(
-        "--wait", "TIME", "How long to wait for the end", Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1)), "10m");
+        "--wait", "TIME", "How long to wait for the operation to finish",
+        Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1)), "10m");
 
     /// <summary>Restricts the command to one shard.</summary>
-    public static Flag<int> Shard { get; } = new("--shard", "N", "Only this shard [default: every shard]", Readers.Number(1, 1_000_000));
+    public static Flag<int> Shard { get; } = new(
+        "--shard", "N", "Apply the command to this shard only [default: every shard]", Readers.Number(1, 1_000_000));
 
     private const string GoesOn = "the change continues by itself; run the same command again to see its state";
 

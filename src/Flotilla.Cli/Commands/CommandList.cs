@@ -25,7 +25,7 @@ internal static class CommandList
             new LoadCommand(),
             new CopyRedisCommand(),
         ]),
-        ("Look at the cluster",
+        ("Inspect the cluster",
         [
             new StatusCommand(),
             new MonitorCommand(),
@@ -49,7 +49,7 @@ internal static class CommandList
             new UpgradeCommand(),
             new AutoscaleCommand(),
         ]),
-        ("Keep and restore data",
+        ("Back up and recover",
         [
             new BackupCommand(),
             new RestoreCommand(),
@@ -68,7 +68,7 @@ internal static class CommandList
             new NodeCommand(),
             new RouterCommand(),
         ]),
-        ("Earlier programs",
+        ("Compatibility commands",
         [
             new ShardCommand(),
             new WorkerCommand(),

@@ -11,22 +11,24 @@ internal static class CommonFlags
     public const string DefaultEndpoints = "127.0.0.1:3000,127.0.0.1:8001,127.0.0.1:8002,127.0.0.1:8003";
 
     /// <summary>The configuration file.</summary>
-    public static Flag<string> Config { get; } = new("--config", "FILE", "JSON file with settings, named like flags", Readers.SomeText);
+    public static Flag<string> Config { get; } = new(
+        "--config", "FILE", "JSON file with settings, which have the same names as the flags", Readers.SomeText);
 
     /// <summary>The endpoints of the cluster.</summary>
     public static Flag<IReadOnlyList<HostPort>> Endpoint { get; } = new(
         "--endpoint", "URL",
-        "Node or router; several with commas or repeated, in order of preference",
+        "Address of a node or router. To give several in order of preference, separate them with commas or repeat the flag",
         Readers.Endpoints, DefaultEndpoints)
     { Repeatable = true };
 
     /// <summary>The format of results.</summary>
     public static Flag<string> Output { get; } = new(
-        "--output", "table|json", "Format of the results", Readers.OneOf("table", "json"), "table");
+        "--output", "table|json", "Output format", Readers.OneOf("table", "json"), "table");
 
     /// <summary>How long a command tries.</summary>
     public static Flag<TimeSpan> Timeout { get; } = new(
-        "--timeout", "TIME", "How long a command tries", Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "10s");
+        "--timeout", "TIME", "How long the command keeps trying before it gives up",
+        Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "10s");
 
     /// <summary>The flags of every command that talks to a cluster.</summary>
     public static IReadOnlyList<Flag> Client { get; } = [Endpoint, Timeout, Output, .. AuthFlags.Flags];
@@ -100,7 +102,7 @@ internal static class CommonFlags
                 $"unavailable: {said}. Nothing was written.",
             CallOutcome.Unavailable => $"unavailable: {said}. Nothing was written; try again.",
             CallOutcome.Unknown => $"outcome unknown: {said}. The write may or may not have happened: {ifUnknown}.",
-            _ when error is { Status: 401 } => $"failed: {said}. --token-file or --cert says who you are.",
+            _ when error is { Status: 401 } => $"failed: {said}. Authenticate with --token-file or --cert.",
             _ => $"failed: {said}",
         });
         return ExitCode.Of(outcome);

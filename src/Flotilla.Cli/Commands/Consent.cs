@@ -11,7 +11,7 @@ internal static class Consent
     /// <param name="otherwise">What to say after any other answer.</param>
     public static async Task<bool> AskAsync(Shell shell, string question, string otherwise)
     {
-        await shell.Err.WriteAsync($"{question}Type yes to go on: ");
+        await shell.Err.WriteAsync($"{question}Type yes to continue: ");
         await shell.Err.FlushAsync(shell.Stop);
         using var input = new StreamReader(shell.StdIn());
         if (string.Equals((await input.ReadLineAsync(shell.Stop))?.Trim(), "yes", StringComparison.OrdinalIgnoreCase))

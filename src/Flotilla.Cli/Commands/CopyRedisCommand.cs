@@ -27,34 +27,42 @@ internal sealed class CopyRedisCommand : CliCommand
 {
     private const string LostKeys = "Make sure that Redis has lost no keys before you use --delete-extra again.";
 
-    private static readonly Flag<string> Match = new("--match", "PATTERN", "Only keys that match, as in SCAN", Readers.SomeText, "*");
+    private static readonly Flag<string> Match = new(
+        "--match", "PATTERN", "Copy only the keys that match this pattern, as in SCAN", Readers.SomeText, "*");
     private static readonly Flag<RedisDatabase?> Into = new(
-        "--into-database", "NAME", "Flotilla's Redis database for that of the URL; 0 is the sharded one", Readers.Database, "0");
-    private static readonly Toggle Force = new("--force", "Copy into a cluster with records: replaces those with the same keys");
-    private static readonly Toggle DeleteExtra = new("--delete-extra", "Delete the records that match, and that Redis does not have");
-    private static readonly Toggle CompareOnly = new("--compare-only", "Compare, and write nothing");
+        "--into-database", "NAME",
+        "The Redis database in Flotilla that receives the database in the URL. Database 0 is the sharded database", Readers.Database, "0");
+    private static readonly Toggle Force = new(
+        "--force", "Copy even if the cluster already has records. Records with the same keys are overwritten");
+    private static readonly Toggle DeleteExtra = new(
+        "--delete-extra", "Delete the records in Flotilla that match the pattern but do not exist in Redis");
+    private static readonly Toggle CompareOnly = new("--compare-only", "Only compare the two sides, without writing anything");
     private static readonly Flag<TimeSpan> Tolerance = new(
-        "--ttl-tolerance", "TIME", "By how much times of expiry may differ", Readers.Time(TimeSpan.Zero, TimeSpan.FromDays(365)), "15s");
+        "--ttl-tolerance", "TIME", "Maximum difference between two expiry times that still count as equal",
+        Readers.Time(TimeSpan.Zero, TimeSpan.FromDays(365)), "15s");
     private static readonly Flag<string> PasswordFile =
-        new("--redis-password-file", "FILE", "File with Redis's password", Readers.SomeText);
+        new("--redis-password-file", "FILE", "File that contains the Redis password", Readers.SomeText);
     private static readonly Flag<string> Password = new(
-        "--redis-password", "TEXT", "Redis's password. Set it as FLOTILLA_REDIS_PASSWORD: other users can read command lines",
+        "--redis-password", "TEXT",
+        "The Redis password. Prefer the variable FLOTILLA_REDIS_PASSWORD, because other users can read command lines",
         Readers.Text);
     private static readonly Flag<string> Authorities = new(
-        "--redis-ca", "FILE", "Redis's CA, for rediss:// [default: the CAs that this machine trusts]", Readers.SomeText);
+        "--redis-ca", "FILE", "CA certificate of the Redis server, for rediss:// [default: the CAs that this machine trusts]",
+        Readers.SomeText);
     private static readonly Flag<string> Certificate = new(
-        "--redis-cert", "FILE", "Certificate to show to Redis, with its key as for --cert", Readers.SomeText);
+        "--redis-cert", "FILE", "Client certificate for Redis. The private key is found in the same way as for --cert", Readers.SomeText);
     private static readonly Flag<string> TlsName = new(
-        "--redis-tls-name", "NAME", "The name in Redis's certificate, if it is not the host of the URL", Readers.SomeText);
+        "--redis-tls-name", "NAME", "The name in the Redis server's certificate, if it differs from the host in the URL", Readers.SomeText);
     private static readonly Flag<TimeSpan> Silence = new(
-        "--redis-timeout", "TIME", "Connect again if Redis is silent for this long",
+        "--redis-timeout", "TIME", "Reconnect if Redis does not respond for this long",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "10s");
     private static readonly Flag<long> MaxKey = new(
-        "--max-key", "SIZE", "Longest key that the nodes take", Readers.Size(1, ReplicaOptions.LongestKeyBytes), "4KiB");
+        "--max-key", "SIZE", "Maximum key size that the nodes accept", Readers.Size(1, ReplicaOptions.LongestKeyBytes), "4KiB");
     private static readonly Flag<long> MaxValue = new(
-        "--max-value", "SIZE", "Longest value that the nodes take", Readers.Size(1, ReplicaOptions.LongestValueBytes), "1MiB");
+        "--max-value", "SIZE", "Maximum value size that the nodes accept", Readers.Size(1, ReplicaOptions.LongestValueBytes), "1MiB");
     private static readonly Flag<string> ProgressFile = new(
-        "--progress-file", "FILE", "Where to keep the progress [default: redis-HOST-PORT-DATABASE.flotilla-progress]", Readers.SomeText);
+        "--progress-file", "FILE", "File in which to save the progress [default: redis-HOST-PORT-DATABASE.flotilla-progress]",
+        Readers.SomeText);
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
         "--give-up-after", "TIME", "Stop if nothing could be read or stored for this long",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(365)), "1m");
@@ -64,11 +72,11 @@ internal sealed class CopyRedisCommand : CliCommand
     public CopyRedisCommand()
         : base(
             "copy-redis",
-            "Copies the keys of a running Redis or Redis Cluster with their expiry, then compares both sides. "
-                + "After an interruption, run the same command again: it continues where it stopped. "
-                + "Exit code 7: the sides differ; 8: they are equal, but Redis has keys that can't be copied.",
-            "flotilla copy-redis redis://127.0.0.1:6379", "all databases, into an empty cluster",
-            "flotilla copy-redis redis://127.0.0.1:6379 --force --delete-extra", "again, after the writers have stopped",
+            "Copies the keys of a running Redis or Redis Cluster with their expiry times, and then compares both sides. "
+                + "To resume after an interruption, run the same command again. "
+                + "The exit code is 7 if the sides differ, and 8 if they are equal except for Redis keys that can't be copied.",
+            "flotilla copy-redis redis://127.0.0.1:6379", "copies all databases into an empty cluster",
+            "flotilla copy-redis redis://127.0.0.1:6379 --force --delete-extra", "copies again, after the writers have stopped",
             "flotilla copy-redis rediss://ann@cache:6380/2 --redis-password-file pw --compare-only", "writes nothing")
     {
         Add(_url);
@@ -82,7 +90,7 @@ internal sealed class CopyRedisCommand : CliCommand
     {
         if (invocation.Get(CompareOnly) && invocation.Get(DeleteExtra))
         {
-            throw new UsageException($"{CompareOnly.Name} writes nothing, so it does not go with {DeleteExtra.Name}");
+            throw new UsageException($"{CompareOnly.Name} writes nothing, so it can't be combined with {DeleteExtra.Name}");
         }
 
         var url = RedisUrl.Parse(invocation.Argument(_url)!, ReadPassword(invocation));

@@ -10,7 +10,8 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla del</c>.</summary>
 internal sealed class DelCommand : CliCommand
 {
-    private static readonly Flag<string> IfVersion = new("--if-version", "VERSION", "Remove only exactly this version", Readers.SomeText);
+    private static readonly Flag<string> IfVersion = new(
+        "--if-version", "VERSION", "Delete the record only if it has this version", Readers.SomeText);
     private static readonly Toggle Prefix = new("--prefix", "Delete all records whose keys begin with KEY") { IsOnlyTyped = true };
 
     private readonly Argument<string> _key = new("KEY") { Description = "The key" };
@@ -18,10 +19,10 @@ internal sealed class DelCommand : CliCommand
     public DelCommand()
         : base(
             "del",
-            "Deletes a record, or all with a prefix. Exit code 3 if the one record is missing.",
-            "flotilla del hello", "removes it",
-            "flotilla del hello --if-version 1.0.42.0", "deletes it only if it has not changed",
-            "flotilla del --prefix cache/", "deletes them page by page, and prints how many")
+            "Deletes a record, or all records with a key prefix. The exit code is 3 if a single record does not exist.",
+            "flotilla del hello", "deletes the record",
+            "flotilla del hello --if-version 1.0.42.0", "deletes the record only if it has not changed",
+            "flotilla del --prefix cache/", "deletes the records page by page, and prints their number")
     {
         Add(_key);
         Use(IfVersion, Prefix);
@@ -39,7 +40,7 @@ internal sealed class DelCommand : CliCommand
         {
             return version is null
                 ? await DeleteAllAsync(invocation, client, key)
-                : throw new UsageException("--if-version is for one record, and does not go with --prefix");
+                : throw new UsageException("--if-version is for one record, and can't be combined with --prefix");
         }
 
         var result = await client.DeleteAsync(Encoding.UTF8.GetBytes(key), version, invocation.Shell.Stop);

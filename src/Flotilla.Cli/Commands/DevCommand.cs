@@ -25,16 +25,17 @@ internal sealed class DevCommand : CliCommand
     private static readonly Flag<int> Nodes = new("--nodes", "N", "Number of nodes", Readers.Number(1, MaxNodes), "3");
     private static readonly Flag<int?> Zones = new(
         "--zones", "N|off",
-        $"Spread the nodes over zones. By default each then has two nodes, and --replace-after is {SoonGone}",
+        $"Spread the nodes over N zones. By default, each zone then has two nodes, and --replace-after is {SoonGone}",
         Readers.OrOff(Readers.Number(1, MaxNodes)), "off");
-    private static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Folder of data and logs", Readers.SomeText, "./data/dev");
+    private static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Folder for data and logs", Readers.SomeText, "./data/dev");
     private static readonly Flag<int> HttpBase = new(
         "--http-base", "PORT", "Node i serves HTTP on this port + i", Readers.Number(1, 65500), "8000");
     private static readonly Flag<int> RpcBase = new(
-        "--rpc-base", "PORT", "Node i serves other nodes on this port + i", Readers.Number(1, 65500), "50050");
+        "--rpc-base", "PORT", "Node i listens for RPC from other nodes on this port + i", Readers.Number(1, 65500), "50050");
     private static readonly Flag<int?> RespBase = new(
         "--resp-base", "PORT|off",
-        "Node i serves Redis clients on this port + i, as a cluster 100 above, and as a Sentinel 200 above, if they are free",
+        "Node i serves Redis clients on this port + i. Its Redis Cluster port is 100 higher, and its Sentinel port is 200 higher. "
+            + "Ports that are in use are skipped",
         Readers.OrOff(Readers.Number(1, 65400)), "7000");
     private static readonly Flag<int> RouterPort = new(
         "--router-port", "PORT", "HTTP port of the router", Readers.Number(1, 65535), "3000");
@@ -44,18 +45,20 @@ internal sealed class DevCommand : CliCommand
         "1m");
 
     private static readonly Toggle Secure = new(
-        "--secure", "With TLS, users and rights, as in production; makes the certificates in the folder of data");
+        "--secure", "Enable TLS, users and permissions, as in production. The certificates are created in the data folder");
 
     public DevCommand()
         : base(
             "dev",
-            "Starts a cluster and a router on this machine, with a process for each node. Ctrl-C stops everything. The data stays.",
+            "Starts a development cluster and a router on this machine. Each node is a separate process. "
+                + "Ctrl-C stops everything and keeps the data.",
             "flotilla dev", "three nodes n1, n2, n3 and a router on http://127.0.0.1:3000",
             "flotilla dev --nodes 5 --shards 5 --data-dir /tmp/five", "a larger cluster in another folder",
-            "flotilla dev --zones 3", "six nodes in three zones, which heal by themselves",
-            "flotilla dev --secure", "the same with TLS, users and rights",
-            "flotilla dev --autoscale --max-nodes 5", "adds and removes nodes with the load",
-            "flotilla dev --data-dir /tmp/other --http-base 18000 --rpc-base 18050 --router-port 18000", "beside another cluster")
+            "flotilla dev --zones 3", "six nodes in three zones, with automatic healing",
+            "flotilla dev --secure", "three nodes with TLS, users and permissions",
+            "flotilla dev --autoscale --max-nodes 5", "adds and removes nodes as the load changes",
+            "flotilla dev --data-dir /tmp/other --http-base 18000 --rpc-base 18050 --router-port 18000",
+            "uses other ports, to run next to another cluster")
     {
         Use(Nodes, NodeFlags.Shards, NodeFlags.Replicas, NodeFlags.Mode, NodeCommand.HealAfter, Zones, NodeCommand.ReplaceAfter);
         Use(DataDir, HttpBase, RpcBase, RespBase, NodeCommand.RespDatabase, NodeCommand.RespSentinelName, RouterPort, ReadyWithin, Secure);
@@ -216,7 +219,7 @@ internal sealed class DevCommand : CliCommand
         finally
         {
             await cluster.StopAsync();
-            await shell.Err.WriteLineAsync($"All processes have ended. The data is kept in {dataDir}.");
+            await shell.Err.WriteLineAsync($"All processes have exited. The data is kept in {dataDir}.");
         }
 
         bool IsWanted(int number) => number <= nodes || EarlierStart.Has(dataDir, number);
@@ -269,7 +272,7 @@ internal sealed class DevCommand : CliCommand
         var router = plan[^1].Http;
         var endpoint = router.Port == 3000 ? "" : $" --endpoint {scheme}://{router}";
         to.WriteLine();
-        to.WriteLine($"The console shows it all, in a browser: {scheme}://{plan[0].Http}");
+        to.WriteLine($"Open the web console in a browser: {scheme}://{plan[0].Http}");
         to.WriteLine();
         to.WriteLine("Try, in another terminal:");
         var authenticated = "";

@@ -16,11 +16,12 @@ internal sealed class DoctorCommand : CliCommand
         "--env-file", "FILE", "Read the node's variables from this file, instead of the environment", Readers.SomeText);
 
     private static readonly Flag<TimeSpan> MaxBackupAge = new(
-        "--max-backup-age", "TIME", "Warn if the last backup is older", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(3650)),
+        "--max-backup-age", "TIME", "Warn if the last backup is older than this",
+        Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(3650)),
         "26h");
 
     private static readonly Flag<TimeSpan> TimeoutFlag = new(
-        "--timeout", "TIME", "How long it waits for the cluster, and for each node",
+        "--timeout", "TIME", "How long to wait for the cluster, and for each node",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)), "4s");
 
     private static readonly Toggle AsJson = new("--json", "Short for --output json") { IsOnlyTyped = true };
@@ -29,18 +30,19 @@ internal sealed class DoctorCommand : CliCommand
 
     private readonly Argument<string?> _part = new("PART")
     {
-        Description = "machine or cluster [default: both]",
+        Description = "What to check: machine or cluster [default: both]",
         Arity = ArgumentArity.ZeroOrOne,
     };
 
     public DoctorCommand()
         : base(
             "doctor",
-            "Checks this machine and a cluster, and says what to do about each finding. It takes all flags of flotilla node, and changes "
-                + "nothing. The exit code is 1 if something is bad, and 9 if there are only warnings.",
-            "flotilla doctor --env-file /etc/flotilla.env", "this machine's node, and its cluster if the node runs",
-            "flotilla doctor machine --data-dir /var/lib/flotilla", "a machine that has no settings yet",
-            "flotilla doctor cluster --json", "for scripts")
+            "Checks this machine and a cluster, and explains how to fix each problem. "
+                + "It accepts all flags of flotilla node, and changes nothing. "
+                + "The exit code is 1 if a check fails, and 9 if there are only warnings.",
+            "flotilla doctor --env-file /etc/flotilla.env", "checks this machine's node, and its cluster if the node is running",
+            "flotilla doctor machine --data-dir /var/lib/flotilla", "checks a machine that is not configured yet",
+            "flotilla doctor cluster --json", "prints JSON for scripts")
     {
         Add(_part);
         Use(_ofNode);

@@ -19,9 +19,9 @@ internal sealed class ElementsCommand : CliCommand
     public ElementsCommand()
         : base(
             "elements",
-            "Prints the elements of a Redis list, set, sorted set, hash or stream. Each has a line, with tabs between its parts.",
-            "flotilla elements jobs --limit 10", "the first ten",
-            "flotilla elements '{redis:1}jobs' --output json", "all of a key in Redis database 1")
+            "Prints the elements of a Redis list, set, sorted set, hash or stream. Each element is one line of tab-separated fields.",
+            "flotilla elements jobs --limit 10", "the first ten elements",
+            "flotilla elements '{redis:1}jobs' --output json", "all elements of a key in Redis database 1")
     {
         Add(_key);
         Use(Limit);

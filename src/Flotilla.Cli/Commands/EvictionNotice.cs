@@ -50,10 +50,10 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
 
     private static string Notice(string prefix, QuotaDocument records, string cache, double excess)
     {
-        var atOnce = excess > 0 ? $"About {ByteSize.Text((long)excess)} go at once" : "None goes now";
+        var atOnce = excess > 0 ? $"About {ByteSize.Text((long)excess)} will be evicted immediately" : "Nothing will be evicted now";
         return $"{QuotaGrid.NameOf(prefix)} has {(records.Counted ? "" : "at least ")}{records.Keys:N0} records of "
             + $"{ByteSize.Text(records.Bytes)}. From now on the quota for {QuotaGrid.NameOf(cache)} may evict any of them. "
-            + (records.Counted ? $"{atOnce}." : "They could not all be counted, so any number may go at once.");
+            + (records.Counted ? $"{atOnce}." : "They could not all be counted, so any number may be evicted immediately.");
     }
 
     // The records under a prefix, without those of inner quotas.

@@ -12,14 +12,17 @@ internal sealed class ExpireCommand : CliCommand
     public static readonly Reader<TimeSpan> ReadLife = Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(36500));
 
     private readonly Argument<string> _key = new("KEY") { Description = "The key" };
-    private readonly Argument<string> _time = new("TIME") { Description = "The time to live from now, or never" };
+    private readonly Argument<string> _time = new("TIME")
+    {
+        Description = "The time to live (TTL) from now, or never to remove the expiry",
+    };
 
     public ExpireCommand()
         : base(
             "expire",
-            "Sets or removes a record's expiry. Exit code 3 if there is no record.",
-            "flotilla expire session 30m", "it expires in half an hour",
-            "flotilla expire session never", "it stays")
+            "Sets or removes a record's expiry. The exit code is 3 if the record does not exist.",
+            "flotilla expire session 30m", "the record expires in half an hour",
+            "flotilla expire session never", "the record no longer expires")
     {
         Add(_key);
         Add(_time);

@@ -12,23 +12,23 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla get</c>.</summary>
 internal sealed class GetCommand : CliCommand
 {
-    private static readonly Toggle Stale = new("--stale", "Read from the asked node, which may be behind");
+    private static readonly Toggle Stale = new("--stale", "Read from the node that receives the request, even if its data is outdated");
     private static readonly Toggle Raw = new("--raw", "Print only the bytes of the value, without a newline");
 
     private readonly Argument<string[]> _keys = new("KEY")
     {
-        Description = "The key; several are read at one moment",
+        Description = "The key. If you give several keys, they are read at the same point in time",
         Arity = ArgumentArity.OneOrMore,
     };
 
     public GetCommand()
         : base(
             "get",
-            "Prints a key's value, or those of several keys. Linearizable unless --stale is given.",
-            "flotilla get hello", "prints the value and a newline; exit code 3 if there is none",
-            "flotilla get hello --output json", "with its version and expiry",
-            "flotilla get users/ann users/bob", "both at one moment: key, tab, value",
-            "flotilla get photo --raw > cat.jpg", "the bytes as they are")
+            "Prints the value of one or more keys. Reads are linearizable unless you pass --stale.",
+            "flotilla get hello", "prints the value and a newline; exit code 3 if the key is missing",
+            "flotilla get hello --output json", "also prints the version and expiry",
+            "flotilla get users/ann users/bob", "reads both atomically, and prints key, tab, value",
+            "flotilla get photo --raw > cat.jpg", "writes the unchanged bytes")
     {
         Add(_keys);
         Use(Stale, Raw);
@@ -75,7 +75,7 @@ internal sealed class GetCommand : CliCommand
             // Escape control characters, so that a value can't control the terminal.
             invocation.Shell.Out.WriteLine(Utf8.IsValid(result.Value.Span)
                 ? Printable.Lines(Encoding.UTF8.GetString(result.Value.Span))
-                : $"({result.Value.Length} bytes that are no text: use --raw or --output json)");
+                : $"({result.Value.Length} bytes of binary data: use --raw or --output json)");
             return ExitCode.Done;
         }
 

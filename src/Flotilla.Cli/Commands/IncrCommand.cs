@@ -11,9 +11,12 @@ namespace Flotilla.Cli.Commands;
 internal sealed class IncrCommand : CliCommand
 {
     private static readonly Flag<TimeSpan> Ttl =
-        new("--ttl", "TIME", "A counter that has no expiry yet expires after this time", ExpireCommand.ReadLife) { IsOnlyTyped = true };
+        new("--ttl", "TIME", "Set this time to live if the counter has no expiry yet", ExpireCommand.ReadLife) { IsOnlyTyped = true };
 
-    private readonly Argument<string> _key = new("KEY") { Description = "The key of a decimal integer; a missing record counts as 0" };
+    private readonly Argument<string> _key = new("KEY")
+    {
+        Description = "The key of the counter, whose value is a decimal integer. A missing record counts as 0",
+    };
     private readonly Argument<string?> _delta = new("N")
     {
         Description = "The number to add; may be negative [default: 1]",
@@ -23,10 +26,10 @@ internal sealed class IncrCommand : CliCommand
     public IncrCommand()
         : base(
             "incr",
-            "Adds to a counter and prints the sum. Concurrent increments all count.",
+            "Atomically adds to a counter and prints the new value.",
             "flotilla incr visits", "adds one",
-            "flotilla incr stock -3", "takes three",
-            "flotilla incr rate/ann --ttl 1m", "counts for a minute from the first call")
+            "flotilla incr stock -3", "subtracts three",
+            "flotilla incr rate/ann --ttl 1m", "the counter expires one minute after the first call")
     {
         Add(_key);
         Add(_delta);

@@ -18,7 +18,7 @@ internal abstract class InsightCommand : CliCommand
     protected static Flag<int> Limit { get; } =
         new("--limit", "N", "Print at most this many rows", Readers.Number(1, Traffic.MaxRows), "20");
 
-    private static Flag<string> Prefix { get; } = new("--prefix", "TEXT", "Only keys with this prefix", Readers.Text, "");
+    private static Flag<string> Prefix { get; } = new("--prefix", "TEXT", "Include only keys with this prefix", Readers.Text, "");
 
     protected static byte[] PrefixOf(Invocation invocation) => Encoding.UTF8.GetBytes(invocation.Get(Prefix));
 
@@ -33,12 +33,12 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
 {
     public static TrafficCommand[] Make() =>
     [
-        new("slowlog", SlowTables, "Prints the last slow requests of all nodes and routers, the newest first.",
-            "flotilla slowlog --limit 100 --prefix jobs:", "more of them, for some keys"),
-        new("hot-keys", KeyTable, "Prints the keys with most requests in the last minute.",
-            "flotilla hot-keys --prefix '{redis:1}'", "those of Redis database 1"),
-        new("clients", ClientTable, "Prints the clients with most requests in the last minute.",
-            "flotilla clients --prefix stock:42", "who uses this key"),
+        new("slowlog", SlowTables, "Prints the recent slow requests of all nodes and routers, newest first.",
+            "flotilla slowlog --limit 100 --prefix jobs:", "up to 100 slow requests for keys that begin with jobs:"),
+        new("hot-keys", KeyTable, "Prints the keys with the most requests in the last minute.",
+            "flotilla hot-keys --prefix '{redis:1}'", "the hot keys of Redis database 1"),
+        new("clients", ClientTable, "Prints the clients with the most requests in the last minute.",
+            "flotilla clients --prefix stock:42", "shows which clients use this key"),
     ];
 
     /// <inheritdoc/>
@@ -142,9 +142,10 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
 /// <summary><c>flotilla sizes</c>.</summary>
 internal sealed class SizesCommand() : InsightCommand(
     "sizes",
-    "Prints the largest prefixes and records. The nodes read all records under the prefix; without --timeout for up to an hour.",
-    "flotilla sizes", "by the first part of the keys, and by Redis database",
-    "flotilla sizes --prefix user/", "by the next part")
+    "Prints the largest key prefixes and records. "
+        + "The nodes read every record under the prefix, so the default timeout of this command is one hour.",
+    "flotilla sizes", "groups by the first segment of the key, and by Redis database",
+    "flotilla sizes --prefix user/", "groups by the segment after user/")
 {
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)

@@ -35,6 +35,6 @@ internal static class VersionText
         var plain = version.Trim('"');
         return plain.Length > 0 && plain.All(c => c is > ' ' and < (char)127 and not '"')
             ? plain
-            : throw new UsageException($"'{version}' is not a version; `flotilla get KEY --output json` shows a record's");
+            : throw new UsageException($"'{version}' is not a version; `flotilla get KEY --output json` shows a record's version");
     }
 }

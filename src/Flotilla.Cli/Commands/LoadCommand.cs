@@ -11,36 +11,36 @@ namespace Flotilla.Cli.Commands;
 internal sealed class LoadCommand : CliCommand
 {
     private static readonly Flag<string> Format = new(
-        "--format", "tsv|json|csv", "The file's format [default: by the file's name and first line]",
+        "--format", "tsv|json|csv", "The format of the file [default: detected from the file's name and first line]",
         Readers.OneOf("tsv", "json", "csv"));
     private static readonly Flag<string> Encoding = new(
         "--encoding", "NAME",
-        "The encoding of text that is not UTF-8 and has no byte-order mark, such as windows-1252; bytes: store the bytes as they are",
+        "The file's encoding, such as windows-1252, if it is not UTF-8 and has no byte-order mark. Use bytes to store the bytes unchanged",
         InputText.TryName);
     private static readonly Flag<int> Clients =
-        new("--clients", "N", "Batches that are sent at the same time", Readers.Number(1, 4096), "16");
+        new("--clients", "N", "Number of batches to send concurrently", Readers.Number(1, 4096), "16");
     private static readonly Flag<string> ProgressFile = new(
         "--progress-file", "FILE",
-        "Where to keep the progress [default: FILE.flotilla-progress; none for standard input]",
+        "File in which to save the progress [default: FILE.flotilla-progress; none for standard input]",
         Readers.SomeText);
     private static readonly Toggle SkipBad = new("--skip-bad", "Report bad lines and continue");
     private static readonly Toggle ExactlyOnce = new(
         "--exactly-once",
-        "Use idempotency keys: for files with the same key on several lines, or keys that others write meanwhile");
+        "Use idempotency keys, so that no write is applied twice. "
+            + "Use this if a key appears on several lines, or if other clients write the same keys during the load");
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
         "--give-up-after", "TIME", "Stop if nothing could be stored for this long",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(365)), "1m");
 
-    private readonly Argument<string> _file = new("FILE") { Description = "The input, - for standard input" };
+    private readonly Argument<string> _file = new("FILE") { Description = "The input file, or - for standard input" };
 
     public LoadCommand()
         : base(
             "load",
-            "Puts the records of a file: lines key<TAB>value, JSON {\"key\":…,\"value\":…}, exports of Consul and etcd, "
-                + "or CSV with the columns key and value. "
-                + "After an interruption, run the same command again: it continues where it stopped.",
-            "flotilla load words.tsv", "with a progress bar",
-            "flotilla load words.tsv", "run again after Ctrl-C: continues",
+            "Imports records from a file. The file can contain key<TAB>value lines, JSON {\"key\":…,\"value\":…}, a Consul or etcd export, "
+                + "or CSV with the columns key and value. To resume after an interruption, run the same command again.",
+            "flotilla load words.tsv", "imports the file and shows a progress bar",
+            "flotilla load words.tsv", "resumes after Ctrl-C",
             "flotilla scan --output json | flotilla load - --endpoint http://other:3000", "copies one cluster into another",
             "flotilla load dump.jsonl --skip-bad --clients 256", "reports bad lines and continues")
     {
@@ -113,7 +113,7 @@ internal sealed class LoadCommand : CliCommand
         {
             await shell.Err.WriteLineAsync(string.Create(
                 CultureInfo.InvariantCulture,
-                $"goes on behind {reader.Unit} {begin.Line} ({begin.Records:N0} records are done; remove {path} to begin anew)"));
+                $"resuming after {reader.Unit} {begin.Line} ({begin.Records:N0} records are done; remove {path} to start over)"));
         }
 
         var acks = new AckTracker(new LoadPosition(begin.Line, begin.Records, reader.Digest));
@@ -151,7 +151,7 @@ internal sealed class LoadCommand : CliCommand
 
         await shell.Err.WriteLineAsync((path, acks.Done.Line) switch
         {
-            (not null, 0) => "Run the same command again to begin anew.",
+            (not null, 0) => "Run the same command again to start over.",
             (null, _) => "The progress was not saved. With --progress-file FILE, a load from standard input "
                 + "can continue after an interruption. Putting the same records again does no harm.",
             (_, var line) => string.Create(
@@ -165,7 +165,7 @@ internal sealed class LoadCommand : CliCommand
 
     private static string Text(LoadReport report, string unit)
     {
-        var extras = (report.Bad > 0 ? $", {report.Bad} bad {unit}s passed over" : "")
+        var extras = (report.Bad > 0 ? $", {report.Bad} bad {unit}s skipped" : "")
             + (report.Expired > 0 ? $", {report.Expired} left out that have expired" : "")
             + (report.Repeated > 0 ? $", {report.Repeated} puts repeated after an unknown outcome" : "");
         var how = report.Complete ? "loaded" : "stopped after";

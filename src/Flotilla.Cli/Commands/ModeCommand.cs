@@ -14,9 +14,10 @@ namespace Flotilla.Cli.Commands;
 internal sealed class ModeCommand : CliCommand
 {
     private static readonly Toggle Force = new(
-        "--force", "Leave async without replicas that do not answer; writes that only they hold are lost");
+        "--force", "Switch away from async mode even if some replicas do not respond. Writes that only those replicas hold are lost");
 
-    private static readonly Toggle DryRun = new("--dry-run", "Say what the mode refuses and may lose now, and change nothing");
+    private static readonly Toggle DryRun = new(
+        "--dry-run", "Show what the mode would reject and what it could lose, without changing anything");
 
     private readonly Argument<string?> _mode = new("MODE")
     {
@@ -27,14 +28,15 @@ internal sealed class ModeCommand : CliCommand
     public ModeCommand()
         : base(
             "mode",
-            "Shows the replication mode of each shard, or switches it while clients read and write. A write is acknowledged when it is on "
-                + "the disk of a majority (raft), of every in-sync replica "
-                + "(sync; chain, where replicas pass entries on), of a majority without a leader (quorum), or of one replica (async).",
-            "flotilla mode", "the mode of every shard, and its in-sync replicas",
-            "flotilla mode sync", "every shard; first says what is refused or may be lost",
-            "flotilla mode sync --dry-run", "only says it",
-            "flotilla mode raft --shard 2", "only shard 2",
-            "flotilla mode raft --force", "out of async without lost replicas")
+            "Shows or switches the replication mode of each shard. Clients can keep reading and writing during a switch. "
+                + "The mode decides which replicas must have a write on disk before it is acknowledged: a majority (raft), every in-sync "
+                + "replica (sync), every in-sync replica, with each forwarding to the next (chain), a majority without a leader "
+                + "(quorum), or one replica (async).",
+            "flotilla mode", "shows the mode and the in-sync replicas of every shard",
+            "flotilla mode sync", "shows what would be rejected or could be lost, then switches all shards",
+            "flotilla mode sync --dry-run", "shows the consequences without switching",
+            "flotilla mode raft --shard 2", "switches only shard 2",
+            "flotilla mode raft --force", "leaves async mode even though replicas are lost")
     {
         Add(_mode);
         Use(ChangeRun.Shard, ChangeRun.Wait, Force, DryRun);
@@ -52,7 +54,7 @@ internal sealed class ModeCommand : CliCommand
 
         if (!ShardModes.TryParse(mode, out _))
         {
-            throw new UsageException($"'{mode}' is no mode: raft, sync, chain, quorum or async");
+            throw new UsageException($"'{mode}' is not a mode: raft, sync, chain, quorum or async");
         }
 
         if (await ForetellAsync(invocation, mode, shard) is { } exit)

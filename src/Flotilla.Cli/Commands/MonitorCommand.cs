@@ -14,7 +14,7 @@ internal sealed class MonitorCommand : CliCommand
 {
     private static readonly Flag<TimeSpan> Interval = new(
         "--interval", "TIME", "Time between two samples", Readers.Time(TimeSpan.FromMilliseconds(50), TimeSpan.FromHours(1)), "1s");
-    private static readonly Flag<int> Count = new("--count", "N", "End after this many samples", Readers.Number(1, int.MaxValue));
+    private static readonly Flag<int> Count = new("--count", "N", "Exit after this many samples", Readers.Number(1, int.MaxValue));
 
     public MonitorCommand()
         : base(

@@ -14,7 +14,7 @@ internal sealed class NodeCommand : CliCommand
 {
     /// <summary>For a parent process that starts nodes and keeps their standard input open.</summary>
     internal static readonly Toggle ExitWithInput = new(
-        "--exit-with-input", "End when standard input ends, as it does when the parent process is gone", hidden: true);
+        "--exit-with-input", "Exit when standard input is closed, for example because the parent process has exited", hidden: true);
 
     internal static readonly Flag<string> NodeName = new("--node-id", "NAME", "The node's name, unique in the cluster", Readers.NodeName);
     private static readonly Flag<HostPort> Http = new("--http", "HOST:PORT", "HTTP address for clients", Readers.Address);
@@ -22,73 +22,81 @@ internal sealed class NodeCommand : CliCommand
     private static readonly Flag<HostPort?> Resp = new(
         "--resp", "HOST:PORT|off", "Address for Redis clients", Readers.OrOff<HostPort>(Readers.Address), "off");
     private static readonly Flag<HostPort?> RespCluster = new(
-        "--resp-cluster", "HOST:PORT|off", "Address for clients of a Redis Cluster", Readers.OrOff<HostPort>(Readers.Address), "off");
+        "--resp-cluster", "HOST:PORT|off", "Address for Redis Cluster clients", Readers.OrOff<HostPort>(Readers.Address), "off");
     private static readonly Flag<HostPort?> RespSentinel = new(
-        "--resp-sentinel", "HOST:PORT|off", "With --resp: address at which clients of Redis Sentinel find the master",
+        "--resp-sentinel", "HOST:PORT|off", "Address at which Redis Sentinel clients discover the master. Requires --resp",
         Readers.OrOff<HostPort>(Readers.Address), "off");
     internal static readonly Flag<string> RespSentinelName = new(
-        "--resp-sentinel-name", "NAME", "The master's name for clients of Redis Sentinel; the same on each node", Readers.MasterName,
+        "--resp-sentinel-name", "NAME", "The master name for Redis Sentinel clients. Use the same value on every node", Readers.MasterName,
         NodeOptions.DefaultSentinelName);
     private static readonly Flag<HostPort?> RespReplica = new(
-        "--resp-replica", "HOST:PORT|off", "With --resp-sentinel: address that Sentinels list for clients that read from replicas",
+        "--resp-replica", "HOST:PORT|off",
+        "Address that Sentinel reports as a replica, for clients that read from replicas. Requires --resp-sentinel",
         Readers.OrOff<HostPort>(Readers.Address), "off");
     internal static readonly Flag<RedisDatabase?> RespDatabase = new(
         "--resp-database", "NAME",
-        "The Redis database that clients get as number 0, except on the cluster port; the same on each node. 0 is the sharded one",
+        "The Redis database that clients see as database 0, except on the Redis Cluster port. Use the same value on every node. "
+            + "The value 0 selects the sharded database",
         Readers.Database, "0");
     internal static readonly Toggle RespIfFree = new(
-        "--resp-if-free", "Runs without a port for Redis clients that is in use", hidden: true);
+        "--resp-if-free", "Skip any Redis port that is already in use", hidden: true);
     internal static readonly Flag<string> DataDir = new("--data-dir", "DIR", "Data directory; created if missing", Readers.SomeText);
     private static readonly Flag<IReadOnlyList<(string Node, HostPort Address)>> InitialCluster = new(
         "--initial-cluster", "A=HOST:RPC,…",
-        "All first nodes with their RPC addresses, the same on each node [default: only this node]. Later starts: their present addresses",
+        "The names and RPC addresses of all initial nodes. Use the same list on every node. "
+            + "On later starts, give their current addresses [default: only this node]",
         Readers.Members);
     private static readonly Flag<string> Token = new(
         "--initial-cluster-token", "TEXT",
-        "Any text that distinguishes a new cluster from others with the same flags; the same on each first node",
+        "Any text that distinguishes a new cluster from other clusters with the same flags. Use the same value on every initial node",
         Readers.SomeText);
     internal static readonly Flag<TimeSpan?> BootstrapAfter = new(
         "--bootstrap-after", "TIME|off",
-        "How long a first node with an empty data directory waits for its cluster before it bootstraps a new one. "
-            + "Set it to off once the cluster runs: that forbids bootstrapping",
+        "How long an initial node with an empty data directory waits for an existing cluster before it bootstraps a new one. "
+            + "Once the cluster is running, set this to off to prevent another bootstrap",
         Readers.OrOff(Readers.Time(TimeSpan.Zero, TimeSpan.FromDays(1))),
         "3s");
     private static readonly Flag<int?> ShardsPerNode = new(
-        "--shards-per-node", "N|off", "Shards that each node brings, instead of --shards", Readers.OrOff(Readers.Number(1, 1000)), "off");
+        "--shards-per-node", "N|off", "Number of shards per node, as an alternative to --shards",
+        Readers.OrOff(Readers.Number(1, 1000)), "off");
     private static readonly Flag<Entering> Join = new(
         "--join", "HOST:RPC|wait|off",
-        "Join the cluster of the node with this RPC address, or wait until add-node names this node. "
-            + "Later starts: the present address of any other node",
+        "Join the cluster of the node at this RPC address. With wait, the node waits until flotilla add-node adds it. "
+            + "On later starts, give the current address of any other node",
         Entering.Read, "off");
     private static readonly Flag<bool> Forward = new(
-        "--forward", "on|off", "Forward requests to the leader, or answer 409 not_leader with its address", Readers.OnOff, "on");
+        "--forward", "on|off", "Forward requests to the leader (on), or respond with 409 not_leader and the leader's address (off)",
+        Readers.OnOff, "on");
     /// <summary>When a replica that does not answer leaves the in-sync set.</summary>
     internal static Flag<TimeSpan?> HealAfter { get; } = new(
         "--heal-after", "TIME|off",
-        "In the modes sync and chain: when a replica that does not answer is taken out of the in-sync set",
+        "In the sync and chain modes, how long a replica can be unresponsive before it is removed from the in-sync set",
         Readers.OrOff(Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1))),
         "10s");
 
     /// <summary>The node's zone.</summary>
     internal static Flag<string> Zone { get; } = new(
         "--zone", "NAME",
-        "Nodes of one zone may fail together. The cluster heals and balances the replicas of nodes that have one [default: none]",
+        "The node's failure domain, such as a rack or an availability zone. "
+            + "The cluster automatically heals and rebalances the replicas of nodes that have a zone [default: none]",
         Readers.ZoneName);
 
     /// <summary>When a silent node is gone.</summary>
     internal static Flag<TimeSpan?> ReplaceAfter { get; } = new(
         "--replace-after", "TIME|off",
-        "When other nodes get the replicas of a node with a zone that does not answer; the same on each node",
+        "How long a node with a zone can be unresponsive before its replicas are rebuilt on other nodes. Use the same value on every node",
         Readers.OrOff(Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(7))),
         "10m");
 
     private static readonly Flag<string> JoinToken = new(
         "--join-token-file", "FILE",
-        "With --join and TLS: a token of a user with the right operate, so that this node gets replicas at once",
+        "File with the token of a user who has the operate permission. "
+            + "With --join and TLS, the token lets this node receive replicas immediately",
         Readers.SomeText);
 
     private static readonly Toggle AcceptRollback = new(
-        "--accept-rollback", "Use a data directory that was put back to an older state, for this start. What no running node has is lost");
+        "--accept-rollback",
+        "For this start only, accept a data directory that was rolled back to an older state. Writes that no running node has are lost");
     private static readonly Flag<int> GrpcPort = new(
         "--grpc-port", "PORT", "RPC port on --host, instead of --rpc", Readers.Number(0, 65535));
     private static readonly Flag<int> HttpPort = new(
@@ -98,7 +106,8 @@ internal sealed class NodeCommand : CliCommand
     private static readonly Flag<IReadOnlyList<(string Node, HostPort Address)>> GrpcPeers = new(
         "--grpc-peers", "B=HOST:PORT,…", "RPC addresses of the other nodes, instead of --initial-cluster", Readers.Members);
     private static readonly Flag<IReadOnlyList<(string Node, HostPort Address)>> HttpPeers = new(
-        "--http-peers", "A=URL,…", "HTTP addresses of the nodes, to name the leader before the nodes have met", Readers.Members);
+        "--http-peers", "A=URL,…",
+        "HTTP addresses of the nodes, used to report the leader's address before the nodes have contacted each other", Readers.Members);
 
     public NodeCommand()
         : base(
@@ -109,9 +118,9 @@ internal sealed class NodeCommand : CliCommand
             "one of three nodes; start B and C in the same way",
             "flotilla node --node-id A --grpc-port 50051 --http-port 8001 --host 127.0.0.1 "
                 + "--grpc-peers \"B=127.0.0.1:50052,C=127.0.0.1:50053\" --data-dir data/A",
-            "the flags of an earlier program: one shard, and no forwarding",
+            "compatibility flags: one shard, and no forwarding",
             "flotilla node --node-id D --http 127.0.0.1:8004 --rpc 127.0.0.1:8054 --data-dir data/D --join 127.0.0.1:8051 --zone b",
-            "joins the cluster of the node with this RPC address, and takes its share from other nodes with a zone",
+            "joins an existing cluster, and takes over replicas from other nodes that have a zone",
             "flotilla node --node-id E --http 127.0.0.1:8005 --rpc 127.0.0.1:50055 --data-dir data/E --join wait",
             "waits until it is added: flotilla add-node E 127.0.0.1:50055")
     {
@@ -200,7 +209,7 @@ internal sealed class NodeCommand : CliCommand
             invocation.WarnOfUnused([RespDatabase], "--resp HOST:PORT");
             if (invocation.Get(RespSentinel) is not null)
             {
-                throw new UsageException($"{RespSentinel.Name} names the address of {Resp.Name} to clients, so it needs that flag too");
+                throw new UsageException($"{RespSentinel.Name} gives clients the address of {Resp.Name}, so it needs that flag too");
             }
         }
 

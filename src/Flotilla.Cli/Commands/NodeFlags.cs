@@ -16,49 +16,50 @@ internal static class NodeFlags
     private static readonly TimeSpan OneHour = TimeSpan.FromHours(1);
 
     /// <summary>Number of shards.</summary>
-    public static Flag<int> Shards { get; } = new("--shards", "N", "Shards of a new cluster", Readers.Number(1, 1000), "3");
+    public static Flag<int> Shards { get; } = new("--shards", "N", "Number of shards in a new cluster", Readers.Number(1, 1000), "3");
 
     /// <summary>Number of replicas of a shard.</summary>
     public static Flag<int> Replicas { get; } = new(
-        "--replicas", "N", "Replicas of each shard of a new cluster", Readers.Number(1, 7), "3");
+        "--replicas", "N", "Number of replicas per shard in a new cluster", Readers.Number(1, 7), "3");
 
     /// <summary>The replication mode.</summary>
     public static Flag<string> Mode { get; } = new(
         "--mode", "MODE",
-        "Replication mode of a new cluster: raft, sync, chain, quorum or async; flotilla mode switches a running one",
+        "Replication mode of a new cluster: raft, sync, chain, quorum or async. To switch a running cluster, use flotilla mode",
         Readers.OneOf("raft", "sync", "chain", "quorum", "async"),
         "raft");
 
     /// <summary>Allows addresses that other machines can reach.</summary>
     public static Toggle Insecure { get; } = new(
         "--insecure",
-        "Allow addresses that other machines reach although everybody who reaches them can read and write");
+        "Allow listening on addresses that other machines can reach, even though anyone who connects can read and write");
 
     /// <summary>Host names that browsers may use.</summary>
     public static Flag<IReadOnlyList<HostPort>> AllowedHosts { get; } = new(
         "--allowed-hosts",
         "NAME,…",
-        "Names under which browsers reach the process, for example through a proxy; NAME:PORT if the port is not 80 or 443",
+        "Host names that browsers use to reach this process, for example through a proxy. Use NAME:PORT if the port is not 80 or 443",
         Readers.Hosts)
     { Repeatable = true };
 
     private static Flag<string> Leaders { get; } = new(
         "--leaders", "by-load|spread",
-        "Keep the leaders of all shards on one node until it is busy, or always spread them; spread on one node holds for the cluster",
+        "Keep the leaders of all shards on one node until that node is busy (by-load), or always distribute them (spread). "
+            + "If one node has spread, it applies to the whole cluster",
         Readers.OneOf("by-load", "spread"),
         "by-load");
 
     private static Flag<string> Reads { get; } = new(
         "--reads", "majority|lease",
-        "A leader asks a majority before each read, or relies on a lease, which is faster but needs clocks that never stop; "
-            + "give all nodes the same value",
+        "How a leader confirms its leadership for reads: by contacting a majority each time (majority), or with a lease (lease). "
+            + "A lease is faster, but requires clocks that never pause. Use the same value on every node",
         Readers.OneOf("majority", "lease"),
         "majority");
 
     private static Flag<TimeSpan> ElectionTimeout { get; } = new(
         "--election-timeout", "TIME",
-        "A follower starts an election after this time without a message from the leader, or up to twice as long. "
-            + "If it is not given, it grows up to 3s while most nodes are overloaded",
+        "A follower starts an election if it hears nothing from the leader for a random time between this value and twice this value. "
+            + "Unless you set the flag, the timeout grows up to 3s while most nodes are overloaded",
         Readers.Time(TimeSpan.FromMilliseconds(10), OneHour),
         "300ms");
 
@@ -69,50 +70,53 @@ internal static class NodeFlags
 
     private static Flag<TimeSpan> DiskStall { get; } = new(
         "--disk-stall", "TIME",
-        "A leader whose disk does not answer for this long hands leadership over",
+        "A leader transfers its leadership if its disk does not respond for this long",
         Readers.Time(OneMillisecond, OneHour), "1s");
 
     private static Flag<TimeSpan> RequestTimeout { get; } = new(
-        "--request-timeout", "TIME", "How long a node tries to carry out a request", Readers.Time(OneMillisecond, OneHour), "5s");
+        "--request-timeout", "TIME", "How long a node keeps trying to complete a request", Readers.Time(OneMillisecond, OneHour), "5s");
 
     /// <summary>The threshold of the slow log.</summary>
     public static Flag<TimeSpan> SlowRequest { get; } = new(
-        "--slow-request", "TIME", "A request that takes this long goes into the slow log", Readers.Time(OneMillisecond, OneHour), "50ms");
+        "--slow-request", "TIME", "Requests that take at least this long are recorded in the slow log",
+        Readers.Time(OneMillisecond, OneHour), "50ms");
 
     private static Flag<TimeSpan> ScriptTimeout { get; } = new(
-        "--script-timeout", "TIME", "How long a Lua script may run, without waits for the disk; by default at most --request-timeout",
+        "--script-timeout", "TIME", "How long a Lua script may run, not counting disk waits. The default is capped at --request-timeout",
         Readers.Time(OneMillisecond, TimeSpan.FromSeconds(30)), "5s");
 
     /// <summary>The memory of a node.</summary>
     public static Flag<long> Memory { get; } = new(
         "--memory", "SIZE",
-        "Memory of the process; most of it caches the records on disk [default: all of a container; on a machine, half for the cache]",
+        "Total memory for the process. Most of it is used to cache records [default: in a container, all of its memory; otherwise, the "
+            + "cache gets half of the machine's memory]",
         Readers.Size(MemoryPlan.LeastTotal, 1L << 50));
 
     private static Flag<long> SegmentSize { get; } = new(
-        "--segment-size", "SIZE", "Size of one file of the write-ahead log", Readers.Size(1 << 20, WalOptions.MaxSegmentBytes), "64MiB");
+        "--segment-size", "SIZE", "Size of each write-ahead log segment file", Readers.Size(1 << 20, WalOptions.MaxSegmentBytes), "64MiB");
 
     private static Flag<long> MaxKey { get; } = new(
-        "--max-key", "SIZE", "Longest key", Readers.Size(1, ReplicaOptions.LongestKeyBytes), "4KiB");
+        "--max-key", "SIZE", "Maximum key size", Readers.Size(1, ReplicaOptions.LongestKeyBytes), "4KiB");
 
     private static Flag<long> MaxValue { get; } = new(
-        "--max-value", "SIZE", "Longest value", Readers.Size(1, ReplicaOptions.LongestValueBytes), "1MiB");
+        "--max-value", "SIZE", "Maximum value size", Readers.Size(1, ReplicaOptions.LongestValueBytes), "1MiB");
 
     private static Flag<long> MaxEntry { get; } = new(
-        "--max-entry", "SIZE", "Size up to which commands share a log entry",
+        "--max-entry", "SIZE", "Maximum size up to which commands are batched into one log entry",
         Readers.Size(1 << 10, ReplicaOptions.LongestValueBytes),
         "256KiB");
 
     private static Flag<int> MaxWaiting { get; } = new(
-        "--max-waiting", "N", "Requests that may wait at a replica; more are answered 429", Readers.Number(1, 10_000_000), "16384");
+        "--max-waiting", "N", "Maximum number of requests queued at a replica. Further requests are rejected with status 429",
+        Readers.Number(1, 10_000_000), "16384");
 
     private static Flag<long> MaxUncommitted { get; } = new(
         "--max-uncommitted", "SIZE",
-        "Uncommitted log of a shard; above it new writes are answered 429",
+        "Maximum size of a shard's uncommitted log. Above it, new writes are rejected with status 429",
         Readers.Size(1 << 10, 4L << 30), "32MiB");
 
     private static Flag<long> LogCache { get; } = new(
-        "--log-cache", "SIZE", "Log that a leader keeps in memory for a follower that lags", Readers.Size(0, 4L << 30), "4MiB");
+        "--log-cache", "SIZE", "How much of the log a leader keeps in memory for lagging followers", Readers.Size(0, 4L << 30), "4MiB");
 
     /// <summary>Timeouts and limits.</summary>
     public static IReadOnlyList<Flag> Tuning { get; } =

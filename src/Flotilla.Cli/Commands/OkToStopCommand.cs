@@ -16,23 +16,23 @@ internal sealed class OkToStopCommand : CliCommand
     private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(1);
 
     private static readonly Flag<TimeSpan> Wait = new(
-        "--wait", "TIME", "Check again until the answer is yes, for so long at most [default: check once]",
+        "--wait", "TIME", "Keep checking until it is safe to stop, for at most this long [default: check once]",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(1)));
 
     private readonly Argument<string[]> _nodes = new("NODE")
     {
-        Description = "The node, or several that would be down at the same time",
+        Description = "The node to stop, or several nodes that would be down at the same time",
         Arity = ArgumentArity.OneOrMore,
     };
 
     public OkToStopCommand()
         : base(
             "ok-to-stop",
-            "Checks that every shard keeps a majority of up-to-date voters without a node. "
-                + "Exit code 0 if so, 10 if not now, 11 if a shard has too few voters.",
-            "flotilla ok-to-stop n1", "may n1 be stopped now?",
+            "Checks whether a node can be stopped safely. Every shard must keep a majority of up-to-date voters without the node. "
+                + "The exit code is 0 if it is safe, 10 if it is not safe now, and 11 if a shard has too few voters.",
+            "flotilla ok-to-stop n1", "checks whether n1 can be stopped now",
             "flotilla ok-to-stop n1 --wait 10m", "waits until the other nodes have caught up",
-            "flotilla ok-to-stop n1 n4", "may both be down at the same time?")
+            "flotilla ok-to-stop n1 n4", "checks whether both can be down at the same time")
     {
         Add(_nodes);
         Use(Wait);

@@ -8,21 +8,22 @@ namespace Flotilla.Cli.Commands;
 internal sealed class PlacementCommand : CliCommand
 {
     private static readonly Flag<string> Node = new(
-        "--node", "ID", "Only keep this node from being replaced; all others still are [default: the whole cluster]", Readers.NodeName);
+        "--node", "ID", "Prevent only this node from being replaced. Other nodes can still be replaced [default: the whole cluster]",
+        Readers.NodeName);
 
     private static readonly Flag<TimeSpan> For = new(
-        "--for", "TIME", "How long the pause for one node lasts", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(7)), "1h");
+        "--for", "TIME", "How long a pause with --node lasts", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(7)), "1h");
 
-    private readonly Argument<string> _step = new("pause|resume") { Description = "Stop healing and balancing, or let them go on" };
+    private readonly Argument<string> _step = new("pause|resume") { Description = "Whether to pause or resume healing and rebalancing" };
 
     public PlacementCommand()
         : base(
             "placement",
-            "Pauses healing and balancing for maintenance, or lets them go on. flotilla status shows what they do.",
+            "Pauses or resumes automatic healing and rebalancing, for maintenance. flotilla status shows their progress.",
             "flotilla placement pause --node n3 --for 2h", "n3 is not replaced for two hours",
-            "flotilla placement resume --node n3", "ends that earlier",
+            "flotilla placement resume --node n3", "ends the pause for n3 early",
             "flotilla placement pause", "no node is replaced, however long it is down",
-            "flotilla placement resume", "after the maintenance")
+            "flotilla placement resume", "resumes healing and rebalancing after the maintenance")
     {
         Add(_step);
         Use(Node, For, ChangeRun.Wait);
@@ -34,8 +35,8 @@ internal sealed class PlacementCommand : CliCommand
     {
         var (isPaused, done) = invocation.Argument(_step) switch
         {
-            "pause" => (true, "healing and balancing are paused; to go on: flotilla placement resume"),
-            "resume" => (false, "healing and balancing go on"),
+            "pause" => (true, "healing and rebalancing are paused; to resume: flotilla placement resume"),
+            "resume" => (false, "healing and rebalancing have resumed"),
             var other => throw new UsageException($"there is no placement command '{other}': use 'pause' or 'resume'"),
         };
         if (invocation.Has(For) && !(isPaused && invocation.Has(Node)))

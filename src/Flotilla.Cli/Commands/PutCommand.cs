@@ -13,17 +13,18 @@ namespace Flotilla.Cli.Commands;
 internal sealed class PutCommand : CliCommand
 {
     private static readonly Flag<TimeSpan> Ttl = new("--ttl", "TIME", "The record expires after this time", ExpireCommand.ReadLife);
-    private static readonly Toggle KeepExpiry = new("--keep-expiry", "A record that has an expiry keeps it; --ttl counts only for others");
+    private static readonly Toggle KeepExpiry = new(
+        "--keep-expiry", "Keep the record's existing expiry. --ttl then applies only if the record has none");
     private static readonly Flag<string> IfVersion = new(
-        "--if-version", "VERSION", "Write only over exactly this version (compare-and-swap)", Readers.SomeText);
-    private static readonly Toggle IfAbsent = new("--if-absent", "Write only if there is no record");
+        "--if-version", "VERSION", "Write only if the record has this version (compare-and-swap)", Readers.SomeText);
+    private static readonly Toggle IfAbsent = new("--if-absent", "Write only if the record does not exist");
     private static readonly Flag<string> FromFile = new(
         "--file", "FILE", "Read the value from a file (- for standard input)", Readers.SomeText);
 
     private readonly Argument<string> _key = new("KEY") { Description = "The key" };
     private readonly Argument<string?> _value = new("VALUE")
     {
-        Description = "The value; may begin with - (use `--` before it if it is spelled like a flag)",
+        Description = "The value. It may begin with a dash. If it looks like a flag, put `--` before it",
         Arity = ArgumentArity.ZeroOrOne,
     };
 
@@ -33,9 +34,9 @@ internal sealed class PutCommand : CliCommand
             "Stores a value under a key. Prints OK and the record's version.",
             "flotilla put hello world", "stores a value",
             "flotilla put counter -5", "a value may begin with a dash",
-            "flotilla put k -- --ttl", "after -- nothing is a flag",
+            "flotilla put k -- --ttl", "arguments after -- are never treated as flags",
             "flotilla put photo --file cat.jpg", "stores a file",
-            "flotilla put hello you --if-version 1.0.42.0", "writes only over that version; exit code 4 otherwise",
+            "flotilla put hello you --if-version 1.0.42.0", "writes only if the version matches; exit code 4 otherwise",
             "flotilla put session xyz --ttl 30m", "expires after half an hour")
     {
         Add(_key);
@@ -75,7 +76,7 @@ internal sealed class PutCommand : CliCommand
         };
         if (options is { IfAbsent: true, IfVersion: not null })
         {
-            throw new UsageException("--if-absent and --if-version can't both hold");
+            throw new UsageException("--if-absent and --if-version can't be used together");
         }
 
         var value = fromFile ? await ReadAsync(file, invocation.Shell) : Encoding.UTF8.GetBytes(text!);

@@ -15,28 +15,32 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla quota</c>.</summary>
 internal sealed class QuotaCommand : CliCommand
 {
-    private static readonly Flag<RedisDatabase?> Database =
-        new("--database", "NAME", "A Redis database; a prefix then means its keys", Readers.Database) { IsOnlyTyped = true };
+    private static readonly Flag<RedisDatabase?> Database = new(
+        "--database", "NAME", "Apply the quota to this Redis database. A prefix then refers to keys within the database",
+        Readers.Database)
+            { IsOnlyTyped = true };
 
-    private static readonly Toggle Evict = new("--evict", "set: the records are a cache, and the least recently used ones go to make room");
-    private static readonly Toggle Yes = new("--yes", "Do not ask before existing records can be evicted");
+    private static readonly Toggle Evict = new(
+        "--evict", "With set: treat the records as a cache, and evict the least recently used ones when the quota is full");
+    private static readonly Toggle Yes = new("--yes", "Do not ask for confirmation before existing records become evictable");
 
     private readonly Argument<string> _step = new("STEP") { Description = "list, set or remove" };
     private readonly Argument<string[]> _words = new("PREFIX SIZE")
     {
-        Description = "What the keys begin with; and for set, the most bytes of their keys and values",
+        Description = "The key prefix and, for set, the maximum total size of the keys and values",
         Arity = ArgumentArity.ZeroOrMore,
     };
 
     public QuotaCommand()
         : base(
             "quota",
-            "Limits the size of a prefix or a Redis database. A full quota refuses growth, or evicts. The longest prefix of a key counts.",
-            "flotilla quota set orders/ 50GiB", "refuses growth",
-            "flotilla quota set --database 3 2GiB --evict", "a cache; asks first if it has records",
-            "flotilla quota set --database 3 session: 1GiB", "protects a part of that cache",
-            "flotilla quota list", "use, refusals and evictions",
-            "flotilla quota remove orders/", "no limit any more")
+            "Limits the size of a key prefix or a Redis database. A full quota either rejects writes that add data, or evicts records. "
+                + "A key counts only against the quota with the longest matching prefix.",
+            "flotilla quota set orders/ 50GiB", "rejects writes that would exceed 50 GiB",
+            "flotilla quota set --database 3 2GiB --evict", "makes database 3 a cache; asks first if it has records",
+            "flotilla quota set --database 3 session: 1GiB", "protects a part of that cache from eviction",
+            "flotilla quota list", "shows usage, rejected writes and evictions",
+            "flotilla quota remove orders/", "removes the limit")
     {
         Add(_step);
         Add(_words);
@@ -61,7 +65,7 @@ internal sealed class QuotaCommand : CliCommand
 
         if (step is not "set" && invocation.IsTyped(Evict))
         {
-            throw new UsageException($"{Evict.Name} belongs to: flotilla quota set PREFIX SIZE");
+            throw new UsageException($"{Evict.Name} applies only to: flotilla quota set PREFIX SIZE");
         }
 
         var quota = step is "set" ? QuotaOf(invocation, words) : null;
@@ -82,7 +86,7 @@ internal sealed class QuotaCommand : CliCommand
         var prefix = PrefixOf(invocation, words is [.. var first, _] ? first : throw new UsageException($"a size is needed: {Form}"), Form);
         if (!Readers.Size(1, Quota.MostBytes)(words[^1], out var bytes, out var expected))
         {
-            throw new UsageException($"'{words[^1]}' is no size: {expected}");
+            throw new UsageException($"'{words[^1]}' is not a size: {expected}");
         }
 
         // Only what is typed may remove records, and no variable or config file.
@@ -142,7 +146,7 @@ internal sealed class QuotaCommand : CliCommand
         }
 
         var setting = new QuotaSetting(prefix, quota.MaxBytes, quota.Evicts);
-        var whenFull = quota.Evicts ? "evicts to make room" : "refuses growth beyond that";
+        var whenFull = quota.Evicts ? "evicts records when it is full" : "refuses growth beyond that";
         var exit = await ChangeRun.FollowAsync(
             invocation, (client, wait, cancel) => client.SetQuotaAsync(setting, wait, cancel),
             $"{name} may have {ByteSize.Text(quota.MaxBytes)}, and {whenFull}");

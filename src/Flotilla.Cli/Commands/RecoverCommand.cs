@@ -9,17 +9,18 @@ internal sealed class RecoverCommand : CliCommand
 {
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(5);
 
-    private static readonly Flag<int> Shard = new("--shard", "N", "The shard whose majority is lost", Readers.Number(1, 1_000_000));
-    private static readonly Toggle AllShards = new("--all-shards", "Every shard that has no leader");
-    private static readonly Toggle Yes = new("--yes", "Do not ask");
+    private static readonly Flag<int> Shard = new("--shard", "N", "The shard that has lost its majority", Readers.Number(1, 1_000_000));
+    private static readonly Toggle AllShards = new("--all-shards", "Recover every shard that has no leader");
+    private static readonly Toggle Yes = new("--yes", "Do not ask for confirmation");
 
     public RecoverCommand()
         : base(
             "recover",
-            "Continues a shard whose majority is lost for good. "
-                + "The surviving replica with the newest log becomes the only member. Shows what may be lost, and asks first.",
-            "flotilla recover --shard 2", "shows what would be lost, and asks",
-            "flotilla recover --all-shards --yes", "every shard without a leader; does not ask")
+            "Recovers a shard that has permanently lost its majority (quorum). "
+                + "The surviving replica with the newest log becomes the only member. "
+                + "The command shows what may be lost, and asks for confirmation first.",
+            "flotilla recover --shard 2", "shows what would be lost, and asks for confirmation",
+            "flotilla recover --all-shards --yes", "recovers every shard that has no leader, without asking")
     {
         Use(Shard, AllShards, Yes);
         Use(CommonFlags.Client);

@@ -10,20 +10,21 @@ namespace Flotilla.Cli.Commands;
 internal sealed class RemoveNodeCommand : CliCommand
 {
     private static readonly Toggle Revoke = new(
-        "--revoke", "Also refuse every certificate of this name that was made until now; the node needs a new one to come back");
+        "--revoke", "Also revoke all certificates issued for this name so far. The node needs a new certificate to rejoin");
 
-    private static readonly Toggle DryRun = new("--dry-run", "Say what would happen to each shard, and change nothing");
+    private static readonly Toggle DryRun = new("--dry-run", "Show what would happen to each shard, without changing anything");
 
     private readonly Argument<string> _node = new("ID") { Description = "The node's name" };
 
     public RemoveNodeCommand()
         : base(
             "remove-node",
-            "Removes a node from its shards, and waits until that is done. Other nodes get its replicas first, unless it is dead.",
-            "flotilla remove-node n1", "from every shard",
-            "flotilla remove-node n1 --dry-run", "only says whether each shard would keep its copies",
-            "flotilla remove-node n1 --shard 2", "only from shard 2",
-            "flotilla remove-node n1 --revoke", "for a machine that was sold or stolen: also ends the rights of its certificate")
+            "Removes a node from its shards, and waits until the removal is complete. "
+                + "Unless the node is down, its replicas are first moved to other nodes.",
+            "flotilla remove-node n1", "removes n1 from every shard",
+            "flotilla remove-node n1 --dry-run", "only shows whether each shard would keep its number of replicas",
+            "flotilla remove-node n1 --shard 2", "removes n1 only from shard 2",
+            "flotilla remove-node n1 --revoke", "also revokes its certificates, for a machine that was sold or stolen")
     {
         Add(_node);
         Use(ChangeRun.Shard, ChangeRun.Wait, Revoke, DryRun);
@@ -73,8 +74,8 @@ internal sealed class RemoveNodeCommand : CliCommand
 
                 return result;
             },
-            shard is not null ? $"{node} is no member of shard {shard}"
-                : $"{node} is a member of no shard{(revokes ? ", and its certificates are refused" : "")}");
+            shard is not null ? $"{node} is not a member of shard {shard}"
+                : $"{node} is not a member of any shard{(revokes ? ", and its certificates are refused" : "")}");
         if (exit == ExitCode.Done && !revokes && shard is null && Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
         {
             await invocation.Shell.Err.WriteLineAsync(

@@ -6,13 +6,14 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla remove-shard</c>.</summary>
 internal sealed class RemoveShardCommand : CliCommand
 {
-    private readonly Argument<string> _shard = new("SHARD") { Description = "Its number" };
+    private readonly Argument<string> _shard = new("SHARD") { Description = "The number of the shard" };
 
     public RemoveShardCommand()
         : base(
             "remove-shard",
-            "Removes a shard. It hands its slots to the others first, while clients read and write. Its number cannot be used again.",
-            "flotilla remove-shard 4", "flotilla status shows how many slots it still has")
+            "Removes a shard after moving its slots to the other shards. Clients can keep reading and writing. "
+                + "The shard's number cannot be used again.",
+            "flotilla remove-shard 4", "flotilla status shows how many slots are left to move")
     {
         Add(_shard);
         Use(CommonFlags.Client);

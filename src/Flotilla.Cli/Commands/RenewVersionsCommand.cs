@@ -7,16 +7,19 @@ namespace Flotilla.Cli.Commands;
 internal sealed class RenewVersionsCommand : CliCommand
 {
     private static readonly Flag<uint> Above = new(
-        "--above", "N", "The highest second number of the versions in the lost data, if its clocks were ahead",
+        "--above", "N",
+        "The highest B of any version A.B.C.D in the lost data. "
+            + "Needed if the clocks of the lost cluster were ahead",
         Readers.Unsigned(Renewal.MaxAbove), "0")
     { IsOnlyTyped = true };
 
     public RenewVersionsCommand()
         : base(
             "renew-versions",
-            "Begins new versions, so that no write gets a version that a program still holds from lost data. All watches end. "
-                + "Records stay as they are. It needs the right to write all keys.",
-            "flotilla renew-versions", "after a rollback of disks, or before you load the data of a lost cluster")
+            "Starts a new range of record versions after data loss. "
+                + "This ensures that no write gets a version that a client still holds from the lost data. "
+                + "All watches are closed, and records are not changed. Requires permission to write all keys.",
+            "flotilla renew-versions", "after a disk rollback, or before you load the data of a lost cluster")
     {
         Use(Above, ChangeRun.Wait);
         Use(CommonFlags.Client);
@@ -31,7 +34,7 @@ internal sealed class RenewVersionsCommand : CliCommand
         return ChangeRun.FollowAsync(
             invocation,
             (client, _, cancel) => client.RenewVersionsAsync(above, TimeSpan.FromSeconds(4), cancel),
-            "all shards give new versions, and all watches have ended",
-            undone: "not all shards may give new versions yet; run the same command again before programs write");
+            "all shards now issue new versions, and all watches have ended",
+            undone: "some shards may not issue new versions yet; run the same command again before clients write");
     }
 }

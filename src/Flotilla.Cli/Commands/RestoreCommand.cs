@@ -21,15 +21,17 @@ namespace Flotilla.Cli.Commands;
 internal sealed class RestoreCommand : CliCommand
 {
     private static readonly Toggle Force = new(
-        "--force", "Restore into a cluster with records: replaces those with the same keys and keeps all others");
+        "--force", "Restore even if the cluster already has records. Records with the same keys are overwritten, and all others are kept");
     private static readonly Toggle SkipRefused = new(
-        "--skip-refused", "If the cluster can't take some records, restore all others; the exit code is then 8");
+        "--skip-refused", "Skip the records that the cluster can't accept, and restore the rest. The exit code is then 8");
     private static readonly Toggle Users = new(
-        "--users", "Also bring back users, their rights and tokens, and quotas, after a list; those of the same names are replaced");
-    private static readonly Toggle OnlyUsers = new("--only-users", "Bring back users as --users does, and no records");
-    private static readonly Toggle Yes = new("--yes", "Do not ask before users and quotas come back");
+        "--users",
+        "Also restore users, with their permissions and tokens, and quotas. "
+            + "They are listed first, and replace existing ones with the same names");
+    private static readonly Toggle OnlyUsers = new("--only-users", "Restore what --users restores, but no records");
+    private static readonly Toggle Yes = new("--yes", "Do not ask for confirmation before restoring users and quotas");
     private static readonly Flag<int> Clients =
-        new("--clients", "N", "Batches that are sent at the same time", Readers.Number(1, 4096), "16");
+        new("--clients", "N", "Number of batches to send concurrently", Readers.Number(1, 4096), "16");
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
         "--give-up-after", "TIME", "Stop if nothing could be stored for this long",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromDays(365)),
@@ -37,20 +39,21 @@ internal sealed class RestoreCommand : CliCommand
 
     private readonly Argument<string> _place = new("PLACE")
     {
-        Description = "A backup, or a folder with / at its end for its newest one; both also as s3://BUCKET/…. Or - for a pipe",
+        Description = "The backup to restore: a file, a folder (with a trailing /) for its newest backup, or - for a pipe. "
+            + "A file or folder can also be in S3: s3://BUCKET/…",
     };
 
     public RestoreCommand()
         : base(
             "restore",
-            "Writes the records of a backup into a new cluster with any number of nodes and shards. "
-                + "First checks the whole file, and that the cluster can take it. "
-                + "Expiry times and idempotency keys are restored; versions are new.",
-            "flotilla restore monday.flotilla", "into an empty cluster, with progress on a terminal",
-            "flotilla restore nightly/ --prefix orders/", "a part of the newest backup",
-            "flotilla restore nightly/ --prefix orders/ --as-prefix old/", "beside the live records",
-            "flotilla restore monday.flotilla --users", "with the users of that day; shows them, and asks",
-            "flotilla restore monday.flotilla --force", "into a cluster with records; also after Ctrl-C")
+            "Restores a backup into a new cluster, which can have any number of nodes and shards. "
+                + "The command first verifies the whole backup, and checks that the cluster can accept it. "
+                + "Expiry times and idempotency keys are restored, but records get new versions.",
+            "flotilla restore monday.flotilla", "restores into an empty cluster",
+            "flotilla restore nightly/ --prefix orders/", "restores one prefix from the newest backup",
+            "flotilla restore nightly/ --prefix orders/ --as-prefix old/", "restores under another prefix, next to the live records",
+            "flotilla restore monday.flotilla --users", "also restores the users, after confirmation",
+            "flotilla restore monday.flotilla --force", "overwrites existing records; also use it to retry after Ctrl-C")
     {
         Add(_place);
         Use(Force, SkipRefused);
@@ -69,7 +72,7 @@ internal sealed class RestoreCommand : CliCommand
         var hasUsers = invocation.Get(Users) || invocation.Get(OnlyUsers);
         if (hasUsers && place.Store is null && !invocation.Get(Yes))
         {
-            throw new UsageException("standard input has the backup, so nobody can confirm its users: add --yes");
+            throw new UsageException("the backup is read from standard input, so you can't confirm its users there: add --yes");
         }
 
         using var backup = await place.OpenAsync(shell);
@@ -147,12 +150,12 @@ internal sealed class RestoreCommand : CliCommand
 
         if (UserChanges.QuotasIn(check.Users).All.Count > 0)
         {
-            await shell.Err.WriteLineAsync("The quotas of the backup are not restored: --only-users brings them back.");
+            await shell.Err.WriteLineAsync("The quotas of the backup are not restored: use --only-users to restore them.");
         }
 
         if (Readers.IsHttps(invocation.WrittenAnywhere(CommonFlags.Endpoint)))
         {
-            await shell.Err.WriteLineAsync("Users, their rights and tokens are not restored: --only-users brings them back.");
+            await shell.Err.WriteLineAsync("Users, their permissions and tokens are not restored: use --only-users to restore them.");
         }
 
         return exit;
@@ -165,9 +168,9 @@ internal sealed class RestoreCommand : CliCommand
         if (selection.NewPrefix is not null)
         {
             await invocation.Shell.Err.WriteLineAsync(
-                "flotilla restore: this backup is of another cluster. If programs of that one will use this one, "
+                "flotilla restore: this backup is of another cluster. If clients of that cluster will use this one, "
                     + $"first run flotilla renew-versions --above {Math.Min(above, Renewal.MaxAbove)}. "
-                    + "Otherwise versions that they hold may be given again.");
+                    + "Otherwise versions that they hold may be issued again.");
             return null;
         }
 
@@ -220,7 +223,7 @@ internal sealed class RestoreCommand : CliCommand
         var refusesKeys = check.HasIdempotencyKeys && !target.MayWrite([]);
         if (refusesKeys)
         {
-            await shell.Err.WriteLineAsync("flotilla restore: the backup's idempotency keys need the right to write all keys");
+            await shell.Err.WriteLineAsync("flotilla restore: the backup's idempotency keys need permission to write all keys");
         }
 
         foreach (var shortage in target.Capacity.Shortages)
@@ -253,8 +256,8 @@ internal sealed class RestoreCommand : CliCommand
         {
             var effect = quota.Evict ? "evicts restored records, and a collection that does not fit fails" : "holds up the restore";
             invocation.Warn(
-                $"the backup is larger than the room in the quota for {QuotaGrid.NameOf(quota.Prefix)}. If that fills, it {effect}. "
-                    + "Raise it with flotilla quota set");
+                $"the backup is larger than the free space in the quota for {QuotaGrid.NameOf(quota.Prefix)}. "
+                    + $"If the quota fills up, it {effect}. Raise it with flotilla quota set");
         }
     }
 
@@ -304,7 +307,7 @@ internal sealed class RestoreCommand : CliCommand
             if (page.Items.Select(RecordBytes.KeyOf).FirstOrDefault(key => selection.Has(key)) is { } key)
             {
                 await invocation.Shell.Err.WriteLineAsync(
-                    $"flotilla restore: this cluster holds records, {Printable.Field(key)} for one. Nothing was written. "
+                    $"flotilla restore: this cluster holds records, such as {Printable.Field(key)}. Nothing was written. "
                         + "Restore into a new cluster (--endpoint) or beside these records (--as-prefix), "
                         + "or write over records with the same keys with --force.");
                 return ExitCode.Failed;
@@ -381,7 +384,7 @@ internal sealed class RestoreCommand : CliCommand
         }
 
         await shell.Err.WriteLineAsync(
-            $"{users.Count} users come back as they were at {found.BegunAt}, also what was revoked since:");
+            $"{users.Count} users will be restored as they were at {found.BegunAt}, including anything revoked since:");
         foreach (var line in users.Lines(shell.Time.GetUtcNow()))
         {
             await shell.Err.WriteLineAsync(line);
@@ -390,7 +393,7 @@ internal sealed class RestoreCommand : CliCommand
         foreach (var (prefix, maxBytes, evicts) in users.Quotas)
         {
             var effect = evicts ? "EVICTS records" : "refuses growth";
-            await shell.Err.WriteLineAsync($"A quota comes back: {QuotaGrid.NameOf(prefix)} {effect} at {ByteSize.Text(maxBytes)}.");
+            await shell.Err.WriteLineAsync($"A quota will be restored: {QuotaGrid.NameOf(prefix)} {effect} at {ByteSize.Text(maxBytes)}.");
         }
 
         return invocation.Get(Yes) || await Consent.AskAsync(shell, "", "Nothing was written.") ? null : ExitCode.Failed;
@@ -401,7 +404,7 @@ internal sealed class RestoreCommand : CliCommand
         if (await users.RestoreAsync(client, invocation.Shell.Stop) is { } failure)
         {
             var exit = CommonFlags.Explain(invocation, failure.Outcome, failure.Error);
-            await invocation.Shell.Err.WriteLineAsync("Not all users and quotas are back. Run the command again with --only-users.");
+            await invocation.Shell.Err.WriteLineAsync("Not all users and quotas were restored. Run the command again with --only-users.");
             return exit;
         }
 

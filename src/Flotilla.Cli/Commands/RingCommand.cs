@@ -13,23 +13,23 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla ring</c>.</summary>
 internal sealed class RingCommand : CliCommand
 {
-    private static readonly Toggle Yes = new("--yes", "Do not ask");
+    private static readonly Toggle Yes = new("--yes", "Do not ask for confirmation");
     private static readonly Toggle Pause = new(
-        "--pause", "Begin no more moves");
+        "--pause", "Pause the upgrade, so that no more slot moves start");
 
     private readonly Argument<string?> _step = new("upgrade")
     {
-        Description = "Use the newest version of the ring, or continue after a pause",
+        Description = "Upgrade to the newest version of the ring, or resume a paused upgrade",
         Arity = ArgumentArity.ZeroOrOne,
     };
 
     public RingCommand()
         : base(
             "ring",
-            "Shows the share of slots of each shard, or upgrades the ring of an older cluster. "
-            + "Shows first how much will move and whether it fits on the nodes, and asks.",
-            "flotilla ring", "slots of each shard, and running moves",
-            "flotilla ring upgrade", "shows what will move, and asks",
+            "Shows how the slots are distributed over the shards, or upgrades the hash ring of an older cluster. "
+                + "An upgrade first shows how much data will move and whether it fits on the nodes, and asks for confirmation.",
+            "flotilla ring", "shows the slots of each shard, and any moves in progress",
+            "flotilla ring upgrade", "shows what will move, and asks for confirmation",
             "flotilla ring upgrade --pause", "pauses the moves until the next `flotilla ring upgrade`")
     {
         Add(_step);
@@ -48,7 +48,7 @@ internal sealed class RingCommand : CliCommand
 
         if (step is null && (invocation.Get(Pause) || invocation.Get(Yes)))
         {
-            throw new UsageException("--pause and --yes belong to: flotilla ring upgrade");
+            throw new UsageException("--pause and --yes apply only to: flotilla ring upgrade");
         }
 
         if (invocation.Get(Pause))
@@ -56,7 +56,7 @@ internal sealed class RingCommand : CliCommand
             return await ChangeRun.FollowAsync(
                 invocation,
                 static (client, wait, cancel) => client.SetRingAsync(null, true, wait, cancel),
-                "moves are paused; to go on: flotilla ring upgrade");
+                "moves are paused; to resume: flotilla ring upgrade");
         }
 
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
@@ -75,7 +75,7 @@ internal sealed class RingCommand : CliCommand
         if (status.Shards.Any(static shard => (shard.FormatLevel ?? FormatLevel.First) < FormatLevel.Ring))
         {
             await invocation.Shell.Err.WriteLineAsync(
-                "refused: earlier releases can still take part in this cluster, and know one ring only. "
+                "refused: earlier releases can still take part in this cluster, and they support only the old ring. "
                 + "Finish the upgrade first: flotilla upgrade finish");
             return ExitCode.Failed;
         }
@@ -95,7 +95,7 @@ internal sealed class RingCommand : CliCommand
                 isPaused = answer.Document is null ? isPaused : null;
                 return answer;
             },
-            $"every slot is where version {Text(Ring.Newest)} of the ring wants it");
+            $"every slot is where version {Text(Ring.Newest)} of the ring places it");
     }
 
     private static void Show(Invocation invocation, StatusDocument status)
@@ -121,7 +121,7 @@ internal sealed class RingCommand : CliCommand
         grid.Write(shell);
         if (status.Shards.Any(static shard => shard.Paused == true))
         {
-            shell.Err.WriteLine("moves are paused; to go on: flotilla ring upgrade");
+            shell.Err.WriteLine("moves are paused; to resume: flotilla ring upgrade");
         }
         else if (status.Shards.Any(static shard => (shard.Ring ?? Ring.First) < Ring.Newest))
         {
@@ -161,7 +161,7 @@ internal sealed class RingCommand : CliCommand
         }
 
         await shell.Err.WriteAsync(
-            $"{Text(outlook.Moving)} of {Text(Slot.Count)} slots move while clients read and write. Type yes to go on: ");
+            $"{Text(outlook.Moving)} of {Text(Slot.Count)} slots move while clients read and write. Type yes to continue: ");
         await shell.Err.FlushAsync(shell.Stop);
         using var input = new StreamReader(shell.StdIn());
         if (string.Equals((await input.ReadLineAsync(shell.Stop))?.Trim(), "yes", StringComparison.OrdinalIgnoreCase))

@@ -11,13 +11,13 @@ internal sealed class RouterCommand : CliCommand
     private static readonly Flag<HostPort> Listen = new(
         "--listen", "HOST:PORT", "HTTP address for clients", Readers.Address, "127.0.0.1:3000");
     private static readonly Flag<IReadOnlyList<HostPort>> Nodes = new(
-        "--nodes", "HOST:PORT,…", "HTTP addresses of nodes; one that answers is enough", Readers.Addresses)
+        "--nodes", "HOST:PORT,…", "HTTP addresses of nodes. One reachable node is enough", Readers.Addresses)
     { Repeatable = true };
     private static readonly Flag<string> ShardPorts = new(
-        "--shard-ports", "PORT,…", "Instead of --nodes: the nodes' HTTP ports on this machine", Readers.SomeText);
+        "--shard-ports", "PORT,…", "HTTP ports of nodes on this machine, as an alternative to --nodes", Readers.SomeText);
     private static readonly Flag<TimeSpan> RequestTimeout = new(
         "--request-timeout", "TIME",
-        "How long the router tries to carry out a request",
+        "How long the router keeps trying to complete a request",
         Readers.Time(TimeSpan.FromMilliseconds(1), TimeSpan.FromHours(1)),
         "5s");
 
@@ -25,8 +25,8 @@ internal sealed class RouterCommand : CliCommand
         : base(
             "router",
             "Runs a router, which forwards requests and holds no data.",
-            "flotilla router --nodes 127.0.0.1:8001,127.0.0.1:8002,127.0.0.1:8003", "on 127.0.0.1:3000",
-            "flotilla router --listen 127.0.0.1:3001 --shard-ports 8011,8021,8031", "the nodes' ports on this machine")
+            "flotilla router --nodes 127.0.0.1:8001,127.0.0.1:8002,127.0.0.1:8003", "listens on 127.0.0.1:3000",
+            "flotilla router --listen 127.0.0.1:3001 --shard-ports 8011,8021,8031", "forwards to nodes on this machine")
     {
         Use(Listen, Nodes);
         UseUnderscored(ShardPorts);

@@ -14,34 +14,34 @@ internal static class ScaleFlags
         "Add nodes when the load rises, and remove them when it falls");
 
     private static Flag<int> MaxNodes { get; } = new(
-        "--max-nodes", "N", "The largest number of nodes [default: 2 more than the smallest]", Readers.Number(1, 1000));
+        "--max-nodes", "N", "Maximum number of nodes [default: 2 more than the minimum]", Readers.Number(1, 1000));
 
     private static Flag<int?> Requests { get; } = new(
-        "--requests-per-node", "N|off", "Requests a second that a node should serve at most",
+        "--requests-per-node", "N|off", "Scale out above this many requests per second per node",
         Readers.OrOff(Readers.Number(1, 100_000_000)), "2000");
 
     private static Flag<TimeSpan?> P99 { get; } = new(
-        "--max-p99", "TIME|off", "The longest time that 99 of 100 requests should take",
+        "--max-p99", "TIME|off", "Scale out if the p99 latency exceeds this time",
         Readers.OrOff(Readers.Time(TimeSpan.FromMicroseconds(100), TimeSpan.FromMinutes(1))), "off");
 
     private static Flag<double?> Memory { get; } = new(
-        "--memory-share", "SHARE|off", "The largest share of its memory for data that a node should use beside its cache",
+        "--memory-share", "SHARE|off", "Scale out if a node uses more than this fraction of its working memory, excluding the cache",
         Readers.OrOff(Readers.Fraction(0.01, 1)), "0.75");
 
     private static Flag<double?> Disk { get; } = new(
-        "--disk-share", "SHARE|off", "The largest share of their room on the disks that the records should take",
+        "--disk-share", "SHARE|off", "Scale out if the records use more than this fraction of the disk capacity for records",
         Readers.OrOff(Readers.Fraction(0.01, 1)), "0.5");
 
     private static Flag<int?> Keys { get; } = new(
-        "--keys-per-shard", "N|off", "Records that a shard should hold at most",
+        "--keys-per-shard", "N|off", "Scale out above this many records per shard",
         Readers.OrOff(Readers.Number(1, int.MaxValue)), "off");
 
     private static Flag<TimeSpan> After { get; } = new(
-        "--scale-after", "TIME", "How long a limit must be exceeded, or the load be low",
+        "--scale-after", "TIME", "How long a threshold must be exceeded, or the load must stay low, before the cluster scales",
         Readers.Time(TimeSpan.FromSeconds(ClusterInfo.StretchSeconds), Longest), "1m");
 
     private static Flag<TimeSpan> CoolDown { get; } = new(
-        "--cool-down", "TIME", "Pause after each change of nodes, shards or slots",
+        "--cool-down", "TIME", "How long to wait after any change to nodes, shards or slots before scaling again",
         Readers.Time(TimeSpan.Zero, Longest), "5m");
 
     /// <summary>All flags except <see cref="AutoScale"/>.</summary>

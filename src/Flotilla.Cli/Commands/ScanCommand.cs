@@ -10,17 +10,17 @@ namespace Flotilla.Cli.Commands;
 internal sealed class ScanCommand : CliCommand
 {
     private const int PageSize = 1000;
-    private static readonly Flag<string> Prefix = new("--prefix", "TEXT", "Only keys with this prefix", Readers.Text, "");
+    private static readonly Flag<string> Prefix = new("--prefix", "TEXT", "Include only keys with this prefix", Readers.Text, "");
     private static readonly Flag<int> Limit = new("--limit", "N", "Print at most this many records", Readers.Number(1, int.MaxValue));
     private static readonly Toggle KeysOnly = new("--keys", "Print only the keys");
 
     public ScanCommand()
         : base(
             "scan",
-            "Prints records in key order: key, tab, value. With --output json one record per line, as `load` reads them.",
+            "Prints records in key order, as key, tab, value. With --output json, each record is one JSON line, which `load` can import.",
             "flotilla scan --prefix user/ --limit 10", "the first ten keys with the prefix",
-            "flotilla scan --output json > all.jsonl", "for `flotilla load`; collections need a backup",
-            "flotilla scan --keys | wc -l", "counts")
+            "flotilla scan --output json > all.jsonl", "exports for `flotilla load`; use a backup for Redis collections",
+            "flotilla scan --keys | wc -l", "counts the keys")
     {
         Use(Prefix, Limit, KeysOnly);
         Use(CommonFlags.Client);

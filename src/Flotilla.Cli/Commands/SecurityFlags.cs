@@ -13,28 +13,29 @@ namespace Flotilla.Cli.Commands;
 internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthOptions, string? AuditLog)
 {
     private static readonly Flag<string> Certificates = new(
-        "--certs", "DIR", "Folder with ca.crt, node.crt and node.key, as flotilla cert makes them. Turns on TLS and --auth",
+        "--certs", "DIR", "Folder with ca.crt, node.crt and node.key, as created by flotilla cert. Enables TLS and --auth",
         Readers.SomeText);
 
     private static readonly Flag<string> Tls = new(
         "--tls", "off|both|only",
-        "Connections: only with TLS, or both with and without while TLS is turned on in a running cluster [default: only with --certs]",
+        "Whether connections must use TLS (only), or may also be unencrypted (both). "
+            + "Use both while you enable TLS in a running cluster [default: only, if --certs is set]",
         Readers.OneOf("off", "both", "only"));
 
     private static readonly Flag<string> Auth = new(
         "--auth", "off|log|on",
-        "Rights of users: check them, or only write down what would be refused [default: on with --certs]",
+        "Enforce the permissions of users (on), or only log what would be denied (log) [default: on, if --certs is set]",
         Readers.OneOf("off", "log", "on"));
 
     private static readonly Flag<TimeSpan?> MaxAge = new(
         "--rights-max-age", "TIME|off",
-        "Refuse users if no majority has confirmed their rights to this process for this time",
+        "Reject all users if this process has been unable to confirm their permissions with a majority for this long",
         Readers.OrOff(Readers.Time(TimeSpan.FromSeconds(2), TimeSpan.FromDays(1))),
         "off");
 
     private static readonly Flag<string> AuditFile = new(
         "--audit-log", "FILE",
-        "File for changes of the cluster and refusals [default: audit.log in the data directory; a router's own log]",
+        "File that records cluster changes and denied requests [default: audit.log in the data directory; a router writes to its own log]",
         Readers.SomeText);
 
     /// <summary>The flags of every process of a cluster.</summary>
@@ -80,13 +81,14 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
         if (Credentials is null && AuthOptions.Mode == AuthMode.On && beginsCluster)
         {
             throw new UsageException(
-                $"--auth on needs certificates: the only user of a new cluster signs in with one, so nobody could. {Remedy}");
+                $"--auth on needs certificates: the only user of a new cluster authenticates with one, "
+                    + $"so nobody would have access. {Remedy}");
         }
 
         if (Credentials is null && AuthOptions.Mode != AuthMode.Off)
         {
             invocation.Warn(
-                $"without certificates, users can sign in only from this machine, with tokens that the cluster has already. {Remedy}");
+                $"without certificates, users can authenticate only from this machine, with tokens that the cluster has already. {Remedy}");
         }
 
         if (AuthOptions.Mode == AuthMode.Off)

@@ -12,7 +12,7 @@ namespace Flotilla.Cli.Commands;
 internal sealed class SendBatchCommand : CliCommand
 {
     private const int MaxCommands = 10_000;
-    private static readonly Toggle Atomic = new("--atomic", "Carry out all commands or none");
+    private static readonly Toggle Atomic = new("--atomic", "Apply all commands or none of them");
 
     // The gravest exit code first: the command ends with the first of these that occurred.
     private static readonly CallOutcome[] Gravest =
@@ -21,16 +21,16 @@ internal sealed class SendBatchCommand : CliCommand
     ];
 
     private readonly Argument<string> _file =
-        new("FILE") { Description = "The commands, - for standard input", DefaultValueFactory = static _ => "-" };
+        new("FILE") { Description = "The file with the commands, or - for standard input", DefaultValueFactory = static _ => "-" };
 
     public SendBatchCommand()
         : base(
             "batch",
-            "Carries out up to 10,000 commands. The input has JSON lines {\"op\":\"put\",\"key\":…,\"value\":…}, or "
-            + "the document of POST /batch. Prints a line for each command: ok or the error, the version, the value.",
-            "flotilla batch orders.jsonl", "the commands of a file",
-            "echo '{\"op\":\"increment\",\"key\":\"visits\",\"increment\":1}' | flotilla batch -", "from standard input",
-            "flotilla batch orders.jsonl --output json", "results as JSON lines")
+            "Runs a batch of up to 10,000 commands. The input is either JSON lines such as {\"op\":\"put\",\"key\":…,\"value\":…}, or the "
+                + "request body of POST /batch. The output has one line per command, with ok or the error, the version and the value.",
+            "flotilla batch orders.jsonl", "runs the commands in a file",
+            "echo '{\"op\":\"increment\",\"key\":\"visits\",\"increment\":1}' | flotilla batch -", "reads the commands from standard input",
+            "flotilla batch orders.jsonl --output json", "prints the results as JSON lines")
     {
         Add(_file);
         Use(Atomic);

@@ -14,7 +14,7 @@ internal sealed class SnapshotCommand : CliCommand
     public SnapshotCommand()
         : base(
             "snapshot",
-            "Makes leaders save their state, so that old log can be deleted. Leaders also do so by themselves.",
+            "Makes shard leaders save their state, so that old log entries can be deleted. Leaders also do this automatically.",
             "flotilla snapshot", "every shard",
             "flotilla snapshot 2", "only shard 2")
     {

@@ -15,8 +15,8 @@ internal sealed class StatusCommand : CliCommand
         : base(
             "status",
             "Shows nodes and shards: leaders, modes, records, replicas that are down or behind, and warnings.",
-            "flotilla status", "two tables",
-            "flotilla status --output json", "everything as one JSON document") =>
+            "flotilla status", "prints tables of nodes and shards",
+            "flotilla status --output json", "prints everything as one JSON document") =>
         Use(CommonFlags.Client);
 
     /// <inheritdoc/>
@@ -120,7 +120,7 @@ internal sealed class StatusCommand : CliCommand
             hasZones ? [.. columns, "zone"] : columns)
         {
             Spare = ["release", "rpc", "hits", "on disk"],
-            Caption = "memory: data beside the cache, of its limit; hits: reads that needed no disk",
+            Caption = "memory: working memory in use, as a share of its limit; hits: reads that needed no disk",
         };
         foreach (var node in overview.Nodes)
         {
@@ -176,7 +176,7 @@ internal sealed class StatusCommand : CliCommand
     /// </summary>
     internal static Grid Moves(ClusterOverview overview, DateTimeOffset now)
     {
-        var grid = new Grid("slots on their way", "from", "to", "stage", "slots", "records", "sent", "for");
+        var grid = new Grid("slot moves", "from", "to", "stage", "slots", "records", "sent", "for");
         var rows = overview.Shards.SelectMany(
             static s => s.Moves.Select(move => (From: IsOut(move) ? s.Id : move.Shard, To: IsOut(move) ? move.Shard : s.Id, Move: move)))
             .ToList();
@@ -198,7 +198,7 @@ internal sealed class StatusCommand : CliCommand
     // The obstacles and a pause are among the problems.
     private static Grid Placement(PlacementDocument placement)
     {
-        var grid = new Grid("where replicas are going", "placement");
+        var grid = new Grid("replica placement", "placement");
         grid.Add($"All shards survive {placement.Survives}.");
         foreach (var step in placement.Next.DefaultIfEmpty("Nothing is being copied."))
         {
@@ -210,7 +210,7 @@ internal sealed class StatusCommand : CliCommand
 
     private static Grid Transfers(ClusterOverview overview)
     {
-        var grid = new Grid("data on its way", "shard", "to", "done", "rate", "time left");
+        var grid = new Grid("data transfers", "shard", "to", "done", "rate", "time left");
         foreach (var shard in overview.Shards)
         {
             foreach (var transfer in shard.Transfers ?? [])

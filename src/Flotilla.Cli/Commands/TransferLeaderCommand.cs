@@ -17,10 +17,10 @@ internal sealed class TransferLeaderCommand : CliCommand
     public TransferLeaderCommand()
         : base(
             "transfer-leader",
-            "Makes another node the leader of a shard. "
-                + "After 10 s the nodes may move it again, usually to the node that leads most shards.",
-            "flotilla transfer-leader 1 n2", "n2 leads shard 1",
-            "flotilla transfer-leader 1", "another node leads shard 1")
+            "Transfers the leadership of a shard to another node. "
+                + "After 10 s, the cluster may move the leadership again, usually to the node that leads the most shards.",
+            "flotilla transfer-leader 1 n2", "makes n2 the leader of shard 1",
+            "flotilla transfer-leader 1", "makes any other replica the leader of shard 1")
     {
         Add(_shard);
         Add(_node);
@@ -71,7 +71,7 @@ internal sealed class TransferLeaderCommand : CliCommand
             }
 
             await Task.Delay(wait, client.Options.TimeProvider, cancel);
-            return Progress(isDone: false, "it elects a leader");
+            return Progress(isDone: false, "it is electing a leader");
         }
 
         private DocumentResult<ChangeDocument> Progress(bool isDone, string detail) =>

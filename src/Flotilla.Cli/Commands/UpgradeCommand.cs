@@ -17,16 +17,16 @@ internal sealed class UpgradeCommand : CliCommand
 
     private readonly Argument<string?> _step = new("finish")
     {
-        Description = "Finish the upgrade; older releases can then no longer take part",
+        Description = "Finish the upgrade. Nodes with older releases can then no longer take part in the cluster",
         Arity = ArgumentArity.ZeroOrOne,
     };
 
     public UpgradeCommand()
         : base(
             "upgrade",
-            "Shows the release of each node and what an upgrade waits for, or finishes the upgrade.",
-            "flotilla upgrade", "releases, format levels, and what prevents the end",
-            "flotilla upgrade finish", "once every node runs the new release")
+            "Shows the progress of a rolling upgrade and the release of each node, or finishes the upgrade.",
+            "flotilla upgrade", "shows releases, format levels, and what blocks the upgrade",
+            "flotilla upgrade finish", "run this once every node has the new release")
     {
         Add(_step);
         Use(ChangeRun.Wait);
@@ -142,7 +142,7 @@ internal sealed class UpgradeCommand : CliCommand
         { InTheWay: { Count: > 0 } inTheWay } => [$"format level {Text(upgrade.Newest)} can't be reached yet:", .. inTheWay],
         _ => [
             $"every node reads format level {Text(upgrade.Newest)}. "
-                + $"Once you need not go back to an earlier release: flotilla upgrade finish"],
+                + $"When you no longer need to roll back, run: flotilla upgrade finish"],
     };
 
     private static string Text(int number) => number.ToString(CultureInfo.InvariantCulture);

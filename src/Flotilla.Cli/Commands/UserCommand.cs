@@ -13,47 +13,49 @@ namespace Flotilla.Cli.Commands;
 internal sealed class UserCommand : CliCommand
 {
     private static readonly Flag<string> Out = new(
-        "--out", "FILE", "token: write the token into this file, which only you can read", Readers.SomeText);
+        "--out", "FILE", "With token: write the token to this file, which only you can read", Readers.SomeText);
 
     private static readonly Flag<TimeSpan> Ttl = new(
-        "--ttl", "TIME", "token: it ends by itself after this time", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(36500)));
+        "--ttl", "TIME", "With token: the token expires after this time", Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(36500)));
 
     private static readonly Flag<RedisDatabase?> Database = new(
-        "--redis-database", "NAME", "set: the user's Redis connections get this database as number 0; 0 ends that [default: as before]",
+        "--redis-database", "NAME",
+        "With set: the Redis database that the user's connections see as database 0. The value 0 removes this setting [default: unchanged]",
         Readers.Database);
 
-    private static readonly Toggle KeepNewest = new("--keep-newest", "revoke: the newest token stays valid");
+    private static readonly Toggle KeepNewest = new("--keep-newest", "With revoke: keep the newest token valid");
 
     private static readonly Toggle Certificates = new(
-        "--certificates", "revoke: also refuse every certificate of the user that was made until now");
+        "--certificates", "With revoke: also revoke all certificates issued to the user so far");
 
     private const string None = "none";
 
     private readonly Argument<string> _step = new("STEP") { Description = "list, set, token, revoke or remove" };
-    private readonly Argument<string?> _name = new("NAME") { Description = "The user", Arity = ArgumentArity.ZeroOrOne };
-    private readonly Argument<string[]> _permissions = new("RIGHT")
+    private readonly Argument<string?> _name = new("NAME") { Description = "The name of the user", Arity = ArgumentArity.ZeroOrOne };
+    private readonly Argument<string[]> _permissions = new("PERMISSION")
     {
-        Description = "set: all rights that the user has from now on. read=PREFIX, write=PREFIX (also reads), backup, operate or admin; "
-            + "without a prefix, read= and write= are for all keys. channels=PREFIX or no-channels limits the Redis channels. "
-            + "none: only the state of the cluster, which every user sees",
+        Description = "With set: the user's permissions, which replace all previous ones. "
+            + "Use read=PREFIX, write=PREFIX (which includes read), backup, operate or admin. "
+            + "With an empty prefix, read= and write= apply to all keys. Use channels=PREFIX or no-channels to restrict pub/sub channels. "
+            + "Use none to allow only viewing the cluster's status, which every user can do",
         Arity = ArgumentArity.ZeroOrMore,
     };
 
     public UserCommand()
         : base(
             "user",
-            "Manages the users of a cluster, their rights, and the tokens with which programs sign in.",
-            "flotilla user list", "users, rights, and how many tokens each has",
-            "flotilla user set ann read= write=orders/", "may read everything, and write below orders/",
-            "flotilla user set prometheus none", "sees only the state of the cluster and its metrics",
+            "Manages users, their permissions, and the tokens with which applications authenticate.",
+            "flotilla user list", "lists users, their permissions and their number of tokens",
+            "flotilla user set ann read= write=orders/", "may read all keys, and write keys that begin with orders/",
+            "flotilla user set prometheus none", "may only view the cluster's status and metrics",
             "flotilla user set nightly backup", "may only take backups",
-            "flotilla user set chat write=chat: channels=chat:", "has only the keys and Redis channels that begin with chat:",
+            "flotilla user set chat write=chat: channels=chat:", "may use only the keys and pub/sub channels that begin with chat:",
             "flotilla user set shop 'write={redis:shop}' --redis-database shop", "has a Redis database of its own",
-            "flotilla user token ann > ann.token", "a new token; earlier ones stay valid",
-            "flotilla user token ann --ttl 90d", "ends by itself after 90 days",
-            "flotilla user revoke ann", "ends all tokens of ann",
-            "flotilla user revoke ann --keep-newest", "ends the earlier ones, once programs use the newest",
-            "flotilla user remove ann", "ends all rights of ann")
+            "flotilla user token ann > ann.token", "creates a token; earlier tokens stay valid",
+            "flotilla user token ann --ttl 90d", "creates a token that expires after 90 days",
+            "flotilla user revoke ann", "revokes all of ann's tokens",
+            "flotilla user revoke ann --keep-newest", "revokes all tokens but the newest, to complete a rotation",
+            "flotilla user remove ann", "removes ann and all of ann's permissions")
     {
         Add(_step);
         Add(_name);
@@ -77,25 +79,25 @@ internal sealed class UserCommand : CliCommand
             throw new UsageException(step switch
             {
                 "list" => "list takes no name: flotilla user list",
-                "set" => "a name and at least one right are needed: flotilla user set NAME RIGHT…, or none",
+                "set" => "a name and at least one permission are needed: flotilla user set NAME PERMISSION…, or none",
                 _ => $"one name is needed: flotilla user {step} NAME",
             });
         }
 
         if ((invocation.Has(Out) || invocation.Has(Ttl)) && step is not "token")
         {
-            throw new UsageException($"{(invocation.Has(Out) ? Out.Name : Ttl.Name)} belongs to: flotilla user token NAME");
+            throw new UsageException($"{(invocation.Has(Out) ? Out.Name : Ttl.Name)} applies only to: flotilla user token NAME");
         }
 
         if (invocation.Has(Database) && step is not "set")
         {
-            throw new UsageException($"{Database.Name} belongs to: flotilla user set NAME RIGHT…");
+            throw new UsageException($"{Database.Name} applies only to: flotilla user set NAME PERMISSION…");
         }
 
         var (keepsNewest, certificates) = (invocation.Get(KeepNewest), invocation.Get(Certificates));
         if ((keepsNewest || certificates) && step is not "revoke")
         {
-            throw new UsageException($"{(keepsNewest ? KeepNewest : Certificates).Name} belongs to: flotilla user revoke NAME");
+            throw new UsageException($"{(keepsNewest ? KeepNewest : Certificates).Name} applies only to: flotilla user revoke NAME");
         }
 
         // A word of its own: a right that somebody forgot to type must not end all others.
@@ -108,7 +110,7 @@ internal sealed class UserCommand : CliCommand
             "token" => await TokenAsync(invocation, client, name!),
             "revoke" => End(
                 invocation, await client.RevokeTokensAsync(name!, keepsNewest, certificates, invocation.Shell.Stop),
-                $"{(keepsNewest ? "the earlier" : "all")} tokens of {name} have ended"
+                $"{(keepsNewest ? "the earlier" : "all")} tokens of {name} are revoked"
                     + (certificates ? ", and its certificates are refused: make a new one with flotilla cert user" : "")),
             _ => End(invocation, await client.RemoveUserAsync(name!, invocation.Shell.Stop), $"{name} is removed"),
         };
@@ -122,7 +124,7 @@ internal sealed class UserCommand : CliCommand
         ["channels"] => throw new UsageException("'channels' needs a prefix: channels=chat:, or channels= for all channels"),
         ["read" or "write"] => throw new UsageException($"'{text}' needs a prefix: {text}=orders/, or {text}= for all keys"),
         _ => throw new UsageException(
-            $"'{text}' is no right: read=PREFIX, write=PREFIX, channels=PREFIX, no-channels, backup, operate, admin, "
+            $"'{text}' is not a permission: read=PREFIX, write=PREFIX, channels=PREFIX, no-channels, backup, operate, admin, "
                 + "or none alone is needed"),
     };
 
@@ -179,7 +181,7 @@ internal sealed class UserCommand : CliCommand
 
         if (given is not null && user.RedisDatabase is null)
         {
-            await invocation.Shell.Err.WriteLineAsync("The database is not set, since that node is of an earlier release: upgrade first.");
+            await invocation.Shell.Err.WriteLineAsync("The database is not set, because that node runs an earlier release: upgrade first.");
             return ExitCode.Failed;
         }
 
@@ -213,11 +215,12 @@ internal sealed class UserCommand : CliCommand
 
         await invocation.Shell.Err.WriteLineAsync(
             $"{path ?? "This"} is a new token of {name}, and is never shown again. Programs send it as Authorization: Bearer TOKEN, "
-            + $"and flotilla with --token-file. {(made.Ends is { } end ? $"It ends at {end}. " : "")}Earlier tokens stay valid.");
+            + $"and flotilla with --token-file. {(made.Ends is { } end ? $"It expires at {end}. " : "")}Earlier tokens stay valid.");
         if (invocation.Has(Ttl) && made.Ends is null)
         {
             await invocation.Shell.Err.WriteLineAsync(
-                $"It never ends, since that node is of an earlier release: flotilla user revoke {name}, and try again after the upgrade.");
+                $"It never expires, because that node runs an earlier release: "
+                    + $"run flotilla user revoke {name}, and try again after the upgrade.");
             return ExitCode.Failed;
         }
 
@@ -259,7 +262,7 @@ internal sealed class UserCommand : CliCommand
     {
         if (outcome != CallOutcome.NotFound)
         {
-            return CommonFlags.Explain(invocation, outcome, error, "flotilla user list shows the rights, and counts the tokens");
+            return CommonFlags.Explain(invocation, outcome, error, "flotilla user list shows the permissions, and counts the tokens");
         }
 
         invocation.Shell.Err.WriteLine($"not found: {error?.Message}");

@@ -10,20 +10,21 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla watch</c>.</summary>
 internal sealed class WatchCommand : CliCommand
 {
-    private static readonly Flag<string> Prefix = new("--prefix", "TEXT", "Only keys with this prefix", Readers.Text);
-    private static readonly Flag<string> From = new("--from", "CURSOR", "Start after this cursor instead of now", Readers.SomeText);
-    private static readonly Flag<int> Count = new("--count", "N", "End after this many changes", Readers.Number(1, int.MaxValue));
+    private static readonly Flag<string> Prefix = new("--prefix", "TEXT", "Watch only keys with this prefix", Readers.Text);
+    private static readonly Flag<string> From = new(
+        "--from", "CURSOR", "Resume after this cursor, instead of starting from now", Readers.SomeText);
+    private static readonly Flag<int> Count = new("--count", "N", "Exit after this many changes", Readers.Number(1, int.MaxValue));
 
     private readonly Argument<string?> _key = new("KEY") { Description = "The key [default: all keys]", Arity = ArgumentArity.ZeroOrOne };
 
     public WatchCommand()
         : base(
             "watch",
-            "Prints changes of records as they happen: event (put, delete, expire), key, value, version. "
-                + "If a node fails, the command continues at another one and loses no event.",
-            "flotilla watch --prefix user/", "everything below user/, until Ctrl-C",
-            "flotilla watch hello --output json", "one key; JSON lines with a cursor each",
-            "flotilla watch --from AV2lW8cJ…", "continues where an earlier watch ended")
+            "Prints changes to records as they happen. Each line has the event (put, delete or expire), key, value and version. "
+                + "If a node fails, the command reconnects to another node without losing events.",
+            "flotilla watch --prefix user/", "watches all keys that begin with user/, until Ctrl-C",
+            "flotilla watch hello --output json", "watches one key; each JSON line includes a cursor",
+            "flotilla watch --from AV2lW8cJ…", "resumes where an earlier watch stopped")
     {
         Add(_key);
         Use(Prefix, From, Count);
@@ -112,7 +113,7 @@ internal sealed class WatchCommand : CliCommand
     {
         if (watch.Cursor is { } cursor)
         {
-            shell.Err.WriteLine($"to go on from here: --from {cursor}");
+            shell.Err.WriteLine($"to resume from here: --from {cursor}");
         }
     }
 }

@@ -36,17 +36,17 @@ internal sealed class KvClientCommand : CliCommand
     private static readonly Flag<string> Key = new("--key", "KEY", "get and set: the key", Readers.SomeText, "somekey1") { OneDash = true };
     private static readonly Flag<string> Val = new("--val", "VALUE", "set: the value", Readers.Text, "someval1") { OneDash = true };
     private static readonly Flag<HostPort> Server = new(
-        "--server", "HOST:RPC", "The RPC address of the node to ask", Readers.Address, "localhost:10001")
+        "--server", "HOST:RPC", "The RPC address of the node to connect to", Readers.Address, "localhost:10001")
     { OneDash = true };
     private static readonly Flag<int> Count = new(
-        "--count", "N", "monitor: end after this many reports", Readers.Number(1, int.MaxValue))
+        "--count", "N", "monitor: exit after this many reports", Readers.Number(1, int.MaxValue))
     { OneDash = true };
 
     public KvClientCommand()
         : base(
             "kvclient",
-            "Adds a node, writes and reads a record, or watches the cluster, by gRPC.",
-            "flotilla kvclient --command addnode --address localhost:10002 --id node2", "adds the node that waits there",
+            "Uses gRPC to add a node, write or read a record, or monitor the cluster.",
+            "flotilla kvclient --command addnode --address localhost:10002 --id node2", "adds the node that is waiting at this address",
             "flotilla kvclient --command set --key key1 --val value1", "stores a value",
             "flotilla kvclient --command get --key key1", "reads it; exit code 3 if there is no record",
             "flotilla kvclient --command monitor", "reports leaders, terms and roles until Ctrl-C") =>

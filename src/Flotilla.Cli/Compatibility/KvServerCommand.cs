@@ -21,11 +21,11 @@ internal sealed class KvServerCommand : CliCommand
     { OneDash = true };
     private static readonly Flag<bool> Bootstrap = new(
         "--bs", "true|false",
-        "Begin a cluster; all other nodes wait until they are added",
+        "Bootstrap a new cluster. Nodes without this flag wait until they are added",
         Readers.OnOff, "false")
     { Alone = "true", OneDash = true };
     private static readonly Flag<HostPort> Http = new(
-        "--http", "HOST:PORT", "HTTP address [default: port 9000 with --bs, else the RPC port - 1000]", Readers.Address)
+        "--http", "HOST:PORT", "HTTP address [default: port 9000 with --bs, otherwise the RPC port minus 1000]", Readers.Address)
     { OneDash = true };
     private static readonly Flag<string> DataDir = new(
         "--data-dir", "DIR", "Data directory [default: data/ID]", Readers.SomeText)
@@ -34,8 +34,8 @@ internal sealed class KvServerCommand : CliCommand
     public KvServerCommand()
         : base(
             "kvserver",
-            "Runs a node of a cluster with one shard. The first one begins the cluster, the others wait until they are added.",
-            "flotilla kvserver --address localhost:10001 --id node1 --bs true", "begins a cluster; HTTP on localhost:9000",
+            "Runs a node of a single-shard cluster. The first node bootstraps the cluster, and the others wait until they are added.",
+            "flotilla kvserver --address localhost:10001 --id node1 --bs true", "bootstraps a cluster; HTTP on localhost:9000",
             "flotilla kvserver --address localhost:10002 --id node2",
             "waits to be added: curl localhost:9000/AddVoter/localhost:10002/node2")
     {
@@ -69,5 +69,6 @@ internal sealed class KvServerCommand : CliCommand
 
     private static int BelowRpc(HostPort rpc) => rpc.Port > HttpBelowRpc
         ? rpc.Port - HttpBelowRpc
-        : throw new UsageException($"--address {rpc}: HTTP takes the RPC port - {HttpBelowRpc}, and there is none: give --http HOST:PORT");
+        : throw new UsageException(
+            $"--address {rpc}: the default HTTP port (the RPC port minus {HttpBelowRpc}) is not valid: give --http HOST:PORT");
 }

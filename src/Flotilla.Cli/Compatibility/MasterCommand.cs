@@ -18,7 +18,7 @@ internal sealed class MasterCommand : CliCommand
 {
     private static readonly Flag<string> Mode = new(
         "--mode", "MODE",
-        "Replication mode: raft, sync, chain, quorum or async; switches a running cluster",
+        "Replication mode: raft, sync, chain, quorum or async. A running cluster is switched to this mode",
         Readers.OneOf("raft", "sync", "chain", "quorum", "async"),
         "sync")
     { OneDash = true };
@@ -26,7 +26,7 @@ internal sealed class MasterCommand : CliCommand
 
     private readonly Argument<string> _port = new("RPCPORT")
     {
-        Description = "Ignored; accepted for compatibility with an earlier program",
+        Description = "Ignored, and accepted only for compatibility",
     };
     private readonly Argument<string[]> _workers = new("WORKER:PORT")
     {
@@ -37,7 +37,8 @@ internal sealed class MasterCommand : CliCommand
     public MasterCommand()
         : base(
             "master",
-            "Makes a cluster of workers, with a shard for each, and forwards requests to it. The workers continue without the master.",
+            "Forms a cluster from workers, with one shard per worker, and forwards requests to it. "
+                + "The workers keep running if the master stops.",
             "flotilla master -mode=chain 8000 localhost:8001 localhost:8002 localhost:8003", "HTTP on localhost:8080")
     {
         Add(_port);
@@ -121,5 +122,5 @@ internal sealed class MasterCommand : CliCommand
     private static HostPort AddressOf(string text) =>
         HostPort.TryParse(text, out var address, out var problem) && address.Port is > 0 and <= 65535 - WorkerCommand.HttpAboveRpc
             ? address
-            : throw new UsageException($"'{text}' is no worker's HOST:PORT{(problem is { Length: > 0 } ? $": {problem}" : "")}");
+            : throw new UsageException($"'{text}' is not a worker's HOST:PORT{(problem is { Length: > 0 } ? $": {problem}" : "")}");
 }

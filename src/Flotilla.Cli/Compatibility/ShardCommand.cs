@@ -17,14 +17,15 @@ internal sealed class ShardCommand : CliCommand
     private static readonly Flag<int> Shard = new("--shard-id", "S", "The shard's number", Readers.Number(1, MaxShard));
     private static readonly Flag<int> Node = new(
         "--node-id", "N",
-        "Number of the node in its shard; its name is S-N. Number 1 begins the shard, the others wait until they are added",
+        "Number of the node within its shard. The node's name is S-N. Node 1 creates the shard, and the others wait until they are added",
         Readers.Number(1, MaxNode));
     private static readonly Flag<int> Port = new("--port", "PORT", "HTTP port, on the host of --raft-addr", Readers.Number(0, 65535));
     private static readonly Flag<HostPort> RaftAddress = new(
         "--raft-addr", "HOST:PORT", "RPC address for other nodes and gRPC clients", Readers.Address);
     private static readonly Flag<IReadOnlyList<HostPort>> PeerShards = new(
         "--peer-shards", "HOST:PORT,…",
-        "HTTP addresses of nodes of other shards, whose cluster this node joins. Without one, the first node of shard 1 begins a cluster",
+        "HTTP addresses of nodes in other shards, whose cluster this node joins. "
+            + "If there is none, the first node of shard 1 bootstraps a cluster",
         Readers.Addresses);
     private static readonly Flag<HostPort?> Join = new(
         "--join", "HOST:RPC|off",
@@ -37,11 +38,11 @@ internal sealed class ShardCommand : CliCommand
             "shard",
             "Runs a node that belongs to one shard. Several shards, each with its own nodes, form a cluster.",
             "flotilla shard --shard-id 1 --node-id 1 --port 8011 --raft-addr localhost:18011 --peer-shards localhost:8021,localhost:8031",
-            "begins a cluster; HTTP on localhost:8011",
+            "bootstraps a cluster; HTTP on localhost:8011",
             "flotilla shard --shard-id 1 --node-id 2 --port 8012 --raft-addr localhost:18012",
             "waits to be added: curl -d 'nodeid=2&addr=localhost:18012' localhost:8011/raft/join",
             "flotilla shard --shard-id 2 --node-id 1 --port 8021 --raft-addr localhost:18021 --peer-shards localhost:8011,localhost:8031",
-            "another shard")
+            "starts another shard")
     {
         UseUnderscored(Shard, Node, Port, RaftAddress, PeerShards, Join, DataDir);
         Use(NodeFlags.Insecure, NodeCommand.ExitWithInput);

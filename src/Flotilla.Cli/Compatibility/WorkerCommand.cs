@@ -55,7 +55,7 @@ internal sealed class WorkerCommand : CliCommand
     internal static HostPort AddressOf(string text) =>
         int.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var port) && port is > 0 and <= 65535 - HttpAboveRpc
             ? new HostPort("localhost", port)
-            : throw new UsageException($"'{text}' is no port from 1 to {65535 - HttpAboveRpc}");
+            : throw new UsageException($"'{text}' is not a port from 1 to {65535 - HttpAboveRpc}");
 
     /// <summary>The HTTP address of a worker.</summary>
     internal static HostPort HttpOf(HostPort rpc) => rpc with { Port = rpc.Port + HttpAboveRpc };

@@ -43,7 +43,8 @@ internal sealed class WorkerFleet(HostPort first, int httpAbove, TimeProvider ti
     {
         if (node.Rpc is not { } rpc || PidOf(rpc.Port) is not { } pid)
         {
-            return Task.FromResult<string?>($"{node.Name} does not run in {Directory.GetCurrentDirectory()}: end it where it was started.");
+            return Task.FromResult<string?>(
+                $"{node.Name} does not run in {Directory.GetCurrentDirectory()}: stop it where it was started.");
         }
 
         Processes.Terminate(pid);

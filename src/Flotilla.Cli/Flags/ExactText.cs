@@ -20,7 +20,7 @@ internal static class ExactText
         if (text.Contains('\uFFFD', StringComparison.Ordinal) && File.Exists(given) && !Utf8.IsValid(File.ReadAllBytes(given)))
         {
             throw new UsageException(
-                $"'{text}' is no UTF-8. Write it in UTF-8; other bytes may come from a file: a value with --file, "
+                $"'{text}' is not valid UTF-8. Write it in UTF-8; other bytes may come from a file: a value with --file, "
                 + "a key as keyBase64 with `flotilla batch`");
         }
     }

@@ -115,7 +115,7 @@ internal sealed record BatchInput
                 return BatchCommand.Put(KeyBytes(), value, options);
             default:
                 throw new FormatException(
-                    "expected \"op\" and \"key\", and no more than goes with them: get; delete with \"ifVersion\"; "
+                    "expected \"op\" and \"key\", and only the fields of that operation: get; delete with \"ifVersion\"; "
                     + "increment with \"increment\" and \"ttlSeconds\"; expire with \"ttlSeconds\"; "
                     + "put with \"value\", \"ttlSeconds\", \"keepExpiry\", and \"ifVersion\" or \"ifAbsent\"; check with one of these two");
         }

@@ -18,14 +18,14 @@ public sealed class Changes
         "POST /raft/join?nodeid=n4&addr=127.0.0.1%3A50054&shard=2&waitSeconds=1",
         "n4 votes in shard 2",
         "add-node", "n4", "127.0.0.1:50054", "--shard", "2")]
-    [InlineData("POST /raft/leave?nodeid=n4&shard=all&waitSeconds=1", "n4 is a member of no shard", "remove-node", "n4")]
-    [InlineData("POST /raft/leave?nodeid=n4&shard=2&waitSeconds=1", "n4 is no member of shard 2", "remove-node", "n4", "--shard", "2")]
+    [InlineData("POST /raft/leave?nodeid=n4&shard=all&waitSeconds=1", "n4 is not a member of any shard", "remove-node", "n4")]
+    [InlineData("POST /raft/leave?nodeid=n4&shard=2&waitSeconds=1", "n4 is not a member of shard 2", "remove-node", "n4", "--shard", "2")]
     [InlineData("POST /raft/transfer?nodeid=n2&shard=1&waitSeconds=1", "n2 leads shard 1", "transfer-leader", "1", "n2")]
     [InlineData("POST /raft/transfer?shard=1&waitSeconds=1", "shard 1 has another leader", "transfer-leader", "1")]
     [InlineData("POST /raft/snapshot?shard=all&waitSeconds=1", "all shards: snapshots taken", "snapshot")]
     [InlineData(
-        "POST /raft/renew-versions?above=7&waitSeconds=4", "all shards give new versions, and all watches have ended", "renew-versions",
-        "--above", "7")]
+        "POST /raft/renew-versions?above=7&waitSeconds=4", "all shards now issue new versions, and all watches have ended",
+        "renew-versions", "--above", "7")]
     [InlineData("POST /raft/snapshot?shard=2&waitSeconds=1", "shard 2: snapshots taken", "snapshot", "2")]
     [InlineData(
         "POST /raft/finish-upgrade?shard=all&waitSeconds=1",
@@ -33,16 +33,16 @@ public sealed class Changes
         "upgrade", "finish")]
     [InlineData(
         "POST /raft/pause-placement?shard=all&waitSeconds=1",
-        "healing and balancing are paused; to go on: flotilla placement resume",
+        "healing and rebalancing are paused; to resume: flotilla placement resume",
         "placement", "pause")]
-    [InlineData("POST /raft/resume-placement?shard=all&waitSeconds=1", "healing and balancing go on", "placement", "resume")]
+    [InlineData("POST /raft/resume-placement?shard=all&waitSeconds=1", "healing and rebalancing have resumed", "placement", "resume")]
     [InlineData(
         "POST /raft/maintenance?nodeid=n4&seconds=7200&waitSeconds=1",
         "n4 is not replaced for 2h; to end that earlier: flotilla placement resume --node n4",
         "placement", "pause", "--node", "n4", "--for", "2h")]
     [InlineData(
         "POST /raft/maintenance?nodeid=n4&seconds=0&waitSeconds=1", "the maintenance of n4 is over", "placement", "resume", "--node", "n4")]
-    [InlineData("PUT /config/ring?waitSeconds=1", "moves are paused; to go on: flotilla ring upgrade", "ring", "upgrade", "--pause")]
+    [InlineData("PUT /config/ring?waitSeconds=1", "moves are paused; to resume: flotilla ring upgrade", "ring", "upgrade", "--pause")]
     [InlineData("PUT /config/mode?waitSeconds=1", "all shards: mode sync", "mode", "sync")]
     [InlineData("PUT /config/mode?waitSeconds=1", "shard 2: mode raft", "mode", "raft", "--shard", "2")]
     [InlineData("PUT /config/mode?waitSeconds=1", "all shards: mode quorum", "mode", "quorum", "--force")]
@@ -123,7 +123,7 @@ public sealed class Changes
         await using var server = await NodeProxy.StartAsync();
         var result = await Terminal.RunAsync("mode", "best", "--endpoint", server.Url);
         Assert.Equal(2, result.Exit);
-        Assert.Contains("is no mode", result.Err, StringComparison.Ordinal);
+        Assert.Contains("is not a mode", result.Err, StringComparison.Ordinal);
         Assert.Empty(server.Requests);
     }
 

@@ -75,7 +75,7 @@ public sealed class Final_refusals
         await using var server = await ScriptedServer.StartAsync();
         server.Status = new StatusDocument("n1", false, "1", [], [], 0);
         server.Script = _ => server.Requests.Count > 2 ? Refusals[0] : null;
-        IsRefused(await Terminal.RunAsync(["monitor"], server.Env), "(unauthenticated). --token-file or --cert says who you are.");
+        IsRefused(await Terminal.RunAsync(["monitor"], server.Env), "(unauthenticated). Authenticate with --token-file or --cert.");
         Assert.Equal(3, server.Requests.Count);
     }
 

@@ -23,7 +23,7 @@ public sealed class FlagsPageTests
 
         Assert.True(
             await File.ReadAllTextAsync(path, TestContext.Current.CancellationToken) == rendered,
-            $"docs/reference/flags.md is not what --help shows. Write it anew and commit it: {Update}");
+            $"docs/reference/flags.md is not what --help shows. Regenerate it and commit it: {Update}");
     }
 
     private static string Render()
@@ -35,14 +35,14 @@ public sealed class FlagsPageTests
 
             {string.Join(" · ", commands.Select(static command => $"[{command.Name}](#{command.Name})"))}
 
-            [Command line](cli.md) says how the commands behave. This page is generated from the code:
-            `{Update}`
+            This page lists every command with its examples, flags and default values, as `--help` shows them.
+            [Command line](cli.md) explains how the commands behave.
 
             """);
         // A flag that several commands have in the same words is described once: with the common flags, or at `node`.
         var common = commands.Single(static command => command.Name == "status").Options.Where(IsShown).Select(Row).ToArray();
         var ofNode = commands.Single(static command => command.Name == "node").Options.Where(IsShown).Select(Row).ToHashSet();
-        page.Append("\n## Common flags\n\nEvery command that asks a cluster has these:\n\n").Append(Table(common));
+        page.Append("\n## Common flags\n\nCommands that connect to a cluster accept these flags:\n\n").Append(Table(common));
         foreach (var command in commands)
         {
             var arguments = command.Arguments.Select(static argument =>
@@ -65,13 +65,13 @@ public sealed class FlagsPageTests
                 .Concat(rows.Except(asCommon).Except(asNode))
                 .ToArray();
             page.Append(own.Length == 0 ? "" : "\n" + Table(own));
-            page.Append(asNode.Length == 0 ? "" : $"\nAs at [node](#node): {Names(asNode)}\n");
+            page.Append(asNode.Length == 0 ? "" : $"\nThis command also accepts these flags of [node](#node): {Names(asNode)}\n");
             page.Append(asCommon.Length == 0 ? ""
-                : asCommon.Length == common.Length ? "\nAnd the [common flags](#common-flags).\n"
-                : $"\nOf the [common flags](#common-flags): {Names(asCommon)}\n");
+                : asCommon.Length == common.Length ? "\nThis command accepts the [common flags](#common-flags).\n"
+                : $"\nThis command accepts these [common flags](#common-flags): {Names(asCommon)}\n");
         }
 
-        return page.ToString();
+        return page.Append($"\n<!-- This page is generated from the code. To update it, run: {Update} -->\n").ToString();
     }
 
     private static bool IsShown(Option option) => !option.Hidden;
@@ -82,7 +82,8 @@ public sealed class FlagsPageTests
     private static string Names(IEnumerable<Described> rows) => string.Join(' ', rows.Select(static row => $"`{row.Name.Split(' ')[0]}`"));
 
     private static string Table(IEnumerable<Described> rows) =>
-        "| | |\n|---|---|\n" + string.Concat(rows.Select(static row => $"| `{Cell(row.Name)}` | {Cell(row.Text)} |\n"));
+        "| Argument or flag | Description |\n|---|---|\n"
+            + string.Concat(rows.Select(static row => $"| `{Cell(row.Name)}` | {Cell(row.Text)} |\n"));
 
     private static string Cell(string? text) => (text ?? "").Replace("|", "\\|", StringComparison.Ordinal).ReplaceLineEndings(" ");
 

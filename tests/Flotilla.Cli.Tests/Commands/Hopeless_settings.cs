@@ -19,7 +19,7 @@ public sealed class Hopeless_settings : IDisposable
         Assert.Equal((ExitCode.Usage, null), (refused.Exit, refused.Node));
         Assert.Contains("--auth on needs certificates", refused.Err, StringComparison.Ordinal);
 
-        const string Warning = "without certificates, users can sign in only";
+        const string Warning = "without certificates, users can authenticate only";
         await WarnsAsync(Warning, [.. Node, "--auth", "log"]);
         await WarnsAsync(Warning, [.. Node, "--auth", "on", "--join", "wait"]);
         await WarnsAsync(Warning, "router", "--nodes", "127.0.0.1:8001", "--auth", "on");

@@ -16,7 +16,7 @@ public sealed class Quotas
 
         var declined = await RunAsync("quota set cache/ 1KiB --evict", "no");
         Assert.Equal(1, declined.Exit);
-        Assert.Matches("has 3 records of 3.0 KiB.* About 2.1 KiB go at once", declined.Err);
+        Assert.Matches("has 3 records of 3.0 KiB.* About 2.1 KiB will be evicted immediately", declined.Err);
         Assert.Equal("", (await RunAsync("quota list")).Out);
 
         Assert.Equal(0, (await RunAsync("quota set cache/kept/ 1GiB")).Exit);
@@ -31,12 +31,12 @@ public sealed class Quotas
         Assert.Equal(0, (await RunAsync("quota remove --database 3")).Exit);
         Assert.DoesNotContain("database 3", (await RunAsync("quota list")).Out, StringComparison.Ordinal);
         var restored = await RunAsync($"restore {backup} --only-users", "yes");
-        Assert.Contains("A quota comes back: database 3 EVICTS records at 2.0 GiB.", restored.Err, StringComparison.Ordinal);
+        Assert.Contains("A quota will be restored: database 3 EVICTS records at 2.0 GiB.", restored.Err, StringComparison.Ordinal);
         Assert.Contains("database 3\tevicts", (await RunAsync("quota list")).Out, StringComparison.Ordinal);
 
         Assert.Equal(0, (await RunAsync("quota set other/ 1KiB")).Exit);
         var again = await RunAsync($"restore {backup} --force");
-        Assert.Contains("larger than the room in the quota for \"other/\"", again.Err, StringComparison.Ordinal);
+        Assert.Contains("larger than the free space in the quota for \"other/\"", again.Err, StringComparison.Ordinal);
         var beside = await RunAsync($"restore {backup} --prefix cache/ --as-prefix old/");
         Assert.Equal((0, false), (beside.Exit, beside.Err.Contains("quota", StringComparison.Ordinal)));
     }
@@ -60,9 +60,9 @@ public sealed class Quotas
     [InlineData("quota set orders/", "PREFIX SIZE")]
     [InlineData("quota set 1GiB", "PREFIX SIZE")]
     [InlineData("quota set a b 1GiB", "PREFIX SIZE")]
-    [InlineData("quota set a 0", "is no size")]
+    [InlineData("quota set a 0", "is not a size")]
     [InlineData("quota set {redis:1 1GiB --evict", "would cover others too")]
-    [InlineData("quota remove a --evict", "belongs to")]
+    [InlineData("quota remove a --evict", "applies only to")]
     [InlineData("quota list a", "takes no prefix")]
     public async Task A_mistake_is_refused_before_anything_is_sent(string line, string words)
     {

@@ -89,7 +89,7 @@ public sealed class Real_processes
         {
             var said = await ShellAsync(server, $"k=$(printf 'caf\\351'); exec dotnet {Program} {command}");
             Assert.Equal((2, ""), (said.Exit, said.Out));
-            Assert.Contains("is no UTF-8", said.Err, StringComparison.Ordinal);
+            Assert.Contains("is not valid UTF-8", said.Err, StringComparison.Ordinal);
         }
 
         Assert.Equal(2, (await ShellAsync(server, $"FLOTILLA_PREFIX=$(printf 'caf\\351') exec dotnet {Program} scan")).Exit);

@@ -43,7 +43,7 @@ public sealed class Rings
             new ChangeDocument(null, false, [new(1, false, "3 slots are still to leave it, and 0 to come")]));
         server.Changes.Enqueue(new ChangeDocument(null, true, [new(1, true, "it has its slots")]));
         var result = await Terminal.RunAsync("ring", "upgrade", "--yes", "--endpoint", server.Url);
-        Assert.Equal((0, "every slot is where version 2 of the ring wants it\n"), (result.Exit, result.Out));
+        Assert.Equal((0, "every slot is where version 2 of the ring places it\n"), (result.Exit, result.Out));
         Assert.Equal(
             ["""{"version":2,"paused":false}""", """{"version":2}"""],
             server.Requests.Where(static request => request.Method == "PUT").Select(

@@ -30,11 +30,11 @@ public sealed class Users
     [InlineData(
         "POST /users/ann/token", """{"ttlSeconds":7776000}""", """{"token":"ann.secret","ends":"2030-01-01T00:00:00Z"}""",
         "ann.secret\n", "token ann --ttl 90d")]
-    [InlineData("DELETE /users/ann/token", "", "", "all tokens of ann have ended\n", "revoke ann")]
-    [InlineData("DELETE /users/ann/token?keepNewest=true", "", "", "the earlier tokens of ann have ended\n", "revoke ann --keep-newest")]
+    [InlineData("DELETE /users/ann/token", "", "", "all tokens of ann are revoked\n", "revoke ann")]
+    [InlineData("DELETE /users/ann/token?keepNewest=true", "", "", "the earlier tokens of ann are revoked\n", "revoke ann --keep-newest")]
     [InlineData(
         "DELETE /users/ann/token?certificates=true", "", "",
-        "all tokens of ann have ended, and its certificates are refused: make a new one with flotilla cert user\n",
+        "all tokens of ann are revoked, and its certificates are refused: make a new one with flotilla cert user\n",
         "revoke ann --certificates")]
     [InlineData("DELETE /users/a%3Fb", "", "", "a?b is removed\n", "remove a?b")]
     public async Task Each_step_is_one_request(string requested, string body, string answer, string said, string words)
@@ -89,12 +89,12 @@ public sealed class Users
     [Theory]
     [InlineData("there is no user command 'add'", "add ann")]
     [InlineData("list takes no name", "list ann")]
-    [InlineData("at least one right", "set ann")]
+    [InlineData("at least one permission", "set ann")]
     [InlineData("one name is needed", "token")]
     [InlineData("one name is needed", "revoke ann bob")]
     [InlineData("'read' needs a prefix", "set ann read a/")]
-    [InlineData("'operate=x' is no right", "set ann operate=x")]
-    [InlineData("'none' is no right", "set ann read= none")]
+    [InlineData("'operate=x' is not a permission", "set ann operate=x")]
+    [InlineData("'none' is not a permission", "set ann read= none")]
     [InlineData("--out belongs to", "revoke ann --out x")]
     [InlineData("--ttl belongs to", "set ann none --ttl 1h")]
     [InlineData("--keep-newest belongs to", "remove ann --keep-newest")]

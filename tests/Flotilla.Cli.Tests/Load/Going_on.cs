@@ -37,7 +37,7 @@ public sealed class Going_on
         var repaired = Text().Replace($"value {Done:d210}\n", "mended\n", StringComparison.Ordinal);
         await File.WriteAllTextAsync(_file, repaired, TestContext.Current.CancellationToken);
         var result = await LoadAsync(server);
-        Assert.Contains($"goes on behind line {Done} ", result.Err, StringComparison.Ordinal);
+        Assert.Contains($"resuming after line {Done} ", result.Err, StringComparison.Ordinal);
         Assert.Equal((0, Lines, "mended"), (result.Exit, server.Count, server.Get($"key{Done:d7}")));
     }
 

@@ -130,7 +130,7 @@ public sealed class Loading
         server.Script = _ => null;
         var second = await LoadAsync(server, file);
         Assert.Equal(0, second.Exit);
-        Assert.Contains("goes on behind line", second.Err, StringComparison.Ordinal);
+        Assert.Contains("resuming after line", second.Err, StringComparison.Ordinal);
         Assert.Equal(lines, server.Count);
         Assert.False(File.Exists(file + ".flotilla-progress"));
 

@@ -6,7 +6,7 @@ import { request } from "playwright-core";
 import { address, newPage, show as showOn, startBrowser, startCluster, violations } from "./cluster.js";
 
 const at = node => address(node).replace("http", "https");
-const revoked = "The token is not valid. It may have ended, or been revoked.";
+const revoked = "The token is not valid. It may have expired or been revoked.";
 let cluster, admin, browser, page;
 const tokens = {};
 const asked = [];
@@ -100,7 +100,7 @@ test("The overview shows when the first certificate expires, and only an adminis
     await show("overview");
     await page.getByText(/the certificate of n\d is valid until/).waitFor();
     await show("users");
-    await page.getByText(/right admin/).waitFor();
+    await page.getByText(/admin permission/).waitFor();
     await call("PUT", "/users/ann", { rights: ["write", "operate", "admin"] });
     await show("overview");
     await page.getByText("Certificates").waitFor();
@@ -135,7 +135,7 @@ test("Without the operate permission the page changes records only, and a refusa
     await save("user/1", "Bob", other);
     await other.getByText("Saved as version").waitFor();
     await save("price", "0", other);
-    await other.getByText(/user:bob needs the right write for "price"/).waitFor();
+    await other.getByText(/user:bob needs the write permission for "price"/).waitFor();
     await other.close();
 });
 

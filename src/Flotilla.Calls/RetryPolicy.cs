@@ -135,7 +135,7 @@ internal sealed class RetryPolicy
         if (IsOpen(_route) && _route is { } open)
         {
             var (mode, voters) = (ShardModes.NameOf(open.Mode), string.Join(", ", open.EpochVoters));
-            var silent = $"shard {open.Shard} is open in mode {mode}, and not enough of its voters ({voters}) answered";
+            var silent = $"shard {open.Shard} is in mode {mode}, and not enough of its voters ({voters}) answered";
             return OutOfTime(_why ?? silent, default);
         }
 
@@ -165,7 +165,7 @@ internal sealed class RetryPolicy
     /// <summary>What keeps a shard from ever having had a leader, as far as its replica here knows; null if it is not that.</summary>
     private static string? NotBegun(IRoute? route) => route is { Leader.Node.IsNone: true, Awaited: { Count: > 0 } awaited }
         ? $"shard {route.Shard} has not begun: its replica here is waiting for first contact with node {string.Join(", ", awaited)}. "
-            + "All first replicas of a new shard must have been up together once; start what is missing"
+            + "All initial replicas of a new shard must be up at the same time once; start the missing nodes"
         : null;
 
     private static bool IsOpen(IRoute? route) => route is { EpochVoters.Count: > 0 };

@@ -34,7 +34,7 @@ public sealed class WriteCall : ClientCall
     private const string TooMany =
         "too many writes of this process wait for answers of the shard; nothing was written, try again a little later";
     private const string Forgotten =
-        "an attempt ended without an answer, and the shard keeps its result no longer: it was written once or not at all";
+        "an attempt ended without an answer, and the shard no longer has its result: it was written once or not at all";
 
     private readonly SessionBook _book;
     private readonly Command _command; // As the client wants it.

@@ -39,7 +39,7 @@ internal static partial class NodeLog
     [LoggerMessage(
         EventId = 2005, Level = LogLevel.Error,
         Message = "The disk of the log has only {Free} free bytes, less than the reserve of {Reserve}. "
-            + "This node hands leadership over. Where no other node can lead, new writes are refused (clients get overloaded). "
+            + "This node transfers leadership. If no other node can lead, new writes are refused (clients get overloaded). "
             + "Free space, or use a larger disk; the node then continues by itself.")]
     public static partial void DiskLow(this ILogger log, long free, long reserve);
 
@@ -74,21 +74,21 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2010, Level = LogLevel.Warning,
-        Message = "Data takes {Percent} % of this node's memory for data ({Budget} MiB). "
+        Message = "This node uses {Percent} % of its working memory ({Budget} MiB). "
             + "From 95 % on, shards with a replica here refuse new records. "
             + "Delete records, or start the node with more memory (--memory).")]
     public static partial void MemoryHigh(this ILogger log, int percent, long budget);
 
     [LoggerMessage(
         EventId = 2011, Level = LogLevel.Error,
-        Message = "Data takes {Percent} % of this node's memory for data ({Budget} MiB). "
+        Message = "This node uses {Percent} % of its working memory ({Budget} MiB). "
             + "Shards with a replica here refuse new records (clients get overloaded); reads and deletes continue. "
             + "Delete records, or start the node with more memory (--memory).")]
     public static partial void MemoryFull(this ILogger log, int percent, long budget);
 
     [LoggerMessage(
         EventId = 2012, Level = LogLevel.Information,
-        Message = "This node has memory for new records again: data takes {Percent} % of {Budget} MiB.")]
+        Message = "This node has memory for new records again: it uses {Percent} % of {Budget} MiB of working memory.")]
     public static partial void MemoryTakesAgain(this ILogger log, int percent, long budget);
 
     [LoggerMessage(
@@ -99,21 +99,21 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2030, Level = LogLevel.Warning,
-        Message = "This node takes {Resident} MiB of RAM, although it may take only {Total} MiB. "
+        Message = "This node uses {Resident} MiB of RAM, although its limit is {Total} MiB. "
             + "Start it with more memory (--memory), and report this with its metrics.")]
     public static partial void MemoryExceeded(this ILogger log, long resident, long total);
 
     [LoggerMessage(
         EventId = 2022, Level = LogLevel.Error,
         Message = "The data directory was deleted or replaced while this node runs, so what it writes would be lost. It hands leadership "
-            + "over, and stores nothing more. If the other nodes have their data: remove this node, and start it anew. If not, it still "
-            + "serves reads: take a backup before you stop it.")]
+            + "over, and stores nothing more. If the other nodes have their data: remove this node, and start it as a new node. If not, "
+            + "it still serves reads: take a backup before you stop it.")]
     public static partial void DataIsGone(this ILogger log);
 
     [LoggerMessage(
         EventId = 2020, Level = LogLevel.Error,
         Message = "The next segment of the log can't be created: {Reason}; its disk has {Free} free bytes. "
-            + "This node hands leadership over. Where no other node can lead, new writes are refused (clients get overloaded). "
+            + "This node transfers leadership. If no other node can lead, new writes are refused (clients get overloaded). "
             + "When half of the current segment is written, it stores no entries of other leaders either. It tries again.")]
     public static partial void LogCannotGrow(this ILogger log, long free, string reason);
 
@@ -136,7 +136,7 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2027, Level = LogLevel.Error,
-        Message = "Internal error in the background: one piece of work was not finished. The process continues. "
+        Message = "Internal error in the background: a task was not finished. The process continues. "
             + "Please report it with this line.")]
     public static partial void WorkIsLost(this ILogger log, Exception exception);
 
@@ -160,13 +160,14 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2104, Level = LogLevel.Warning,
-        Message = "The process of {Peer} has ended (its connection closed and a new one was refused). "
+        Message = "The process of {Peer} has exited (its connection closed and a new one was refused). "
             + "Shards that it led elect new leaders now.")]
     public static partial void PeerGone(this ILogger log, NodeId peer);
 
     [LoggerMessage(
         EventId = 2105, Level = LogLevel.Warning,
-        Message = "{Peer} has been silent for {Ms} ms, so the node connects to it again. {Peer} may be stopped, overloaded or cut off.")]
+        Message = "{Peer} has been silent for {Ms} ms, so the node connects to it again. {Peer} may be stopped, "
+            + "overloaded or partitioned.")]
     public static partial void PeerSilent(this ILogger log, NodeId peer, long ms);
 
     [LoggerMessage(EventId = 2106, Level = LogLevel.Information, Message = "Found node {Peer} at {Address}, an "
@@ -235,21 +236,22 @@ internal static partial class NodeLog
     public static partial void SwapBegins(this ILogger log, ShardId shard, NodeId node, NodeId old, string why);
 
     [LoggerMessage(
-        EventId = 2211, Level = LogLevel.Warning, Message = "Shard {Shard}: its copy at {Node} makes no progress, and is given up.")]
+        EventId = 2211, Level = LogLevel.Warning, Message = "Shard {Shard}: its copy at {Node} makes no progress, and is abandoned.")]
     public static partial void CopyIsDropped(this ILogger log, ShardId shard, NodeId node);
 
     [LoggerMessage(
-        EventId = 2217, Level = LogLevel.Information, Message = "Shard {Shard}: its copy at {Node} is postponed, since a repair waits.")]
+        EventId = 2217, Level = LogLevel.Information, Message = "Shard {Shard}: its copy at {Node} is postponed, "
+            + "because a repair is waiting.")]
     public static partial void CopyYieldsToRepair(this ILogger log, ShardId shard, NodeId node);
 
     [LoggerMessage(
         EventId = 2212, Level = LogLevel.Information,
-        Message = "Shard {Shard}: this node is no member any more, so it deletes its replica ({Bytes} bytes).")]
+        Message = "Shard {Shard}: this node is no longer a member, so it deletes its replica ({Bytes} bytes).")]
     public static partial void RemovedReplicaIsDeleted(this ILogger log, ShardId shard, long bytes);
 
     [LoggerMessage(
         EventId = 2213, Level = LogLevel.Warning,
-        Message = "Shard {Shard}: this node is no member any more, but keeps its replica, which may have writes that the shard lacks. "
+        Message = "Shard {Shard}: this node is no longer a member, but keeps its replica, which may have writes that the shard lacks. "
             + "To free the space, start the node with an empty data directory.")]
     public static partial void RemovedReplicaStays(this ILogger log, ShardId shard);
 
@@ -258,7 +260,7 @@ internal static partial class NodeLog
         Message = "Writes of the log take {Ms} ms, ten times as long as at other nodes. This node gives up leadership. Check its disk.")]
     public static partial void DiskIsSlow(this ILogger log, int ms);
 
-    [LoggerMessage(EventId = 2215, Level = LogLevel.Information, Message = "The disk is quick again, so this node may lead again.")]
+    [LoggerMessage(EventId = 2215, Level = LogLevel.Information, Message = "The disk is fast again, so this node may lead again.")]
     public static partial void DiskIsQuickAgain(this ILogger log);
 
     [LoggerMessage(
@@ -370,7 +372,7 @@ internal static partial class NodeLog
 
     [LoggerMessage(
         EventId = 2405, Level = LogLevel.Warning,
-        Message = "The stored data of gossip was ignored: {Reason}. The node gets it from other nodes again.")]
+        Message = "The stored gossip state was ignored: {Reason}. The node gets it from other nodes again.")]
     public static partial void TopologyPassedOver(this ILogger log, string reason);
 
     [LoggerMessage(

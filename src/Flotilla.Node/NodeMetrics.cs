@@ -12,7 +12,7 @@ internal static class NodeMetrics
 
     /// <summary>Inputs that a shard loop took at once.</summary>
     public static readonly Histogram<int> LoopBatch = Meter.CreateHistogram<int>(
-        "flotilla_loop_batch_inputs", "{input}", "Inputs that a shard loop took at once.",
+        "flotilla_loop_batch_inputs", "{input}", "Number of inputs that a shard's event loop processed in one batch.",
         advice: new InstrumentAdvice<int> { HistogramBucketBoundaries = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 4096] });
 
     private static volatile int _loopLagMs;
@@ -22,7 +22,7 @@ internal static class NodeMetrics
         "flotilla_lateness_seconds",
         static () => _loopLagMs / 1000.0,
         "s",
-        "How late this node reacts because the machine is overloaded; 0 while it reacts in time. Election timeouts grow with it.");
+        "Event loop lag caused by an overloaded machine; 0 if there is none. Election timeouts grow with the lag.");
 
     /// <summary>Seconds that writing and syncing one batch of the write-ahead log took.</summary>
     public static readonly Histogram<double> SyncSeconds = Meter.CreateHistogram<double>(
@@ -39,28 +39,28 @@ internal static class NodeMetrics
         "flotilla_wal_longest_sync_seconds",
         static () => Volatile.Read(ref _longestSync),
         "s",
-        "Longest time to write and sync one batch of the write-ahead log since the start.");
+        "Longest time to write and sync one batch of the write-ahead log since the node started.");
 
     // Null for a process without a log.
     private static volatile DiskSpace? _disk;
 
     /// <summary>Free space on the log's disk.</summary>
     public static readonly ObservableGauge<long> DiskFreeBytes = Meter.CreateObservableGauge(
-        "flotilla_disk_free_bytes", static () => OfDisk(static disk => disk.FreeBytes), "By", "Free space where the write-ahead log lies.");
+        "flotilla_disk_free_bytes", static () => OfDisk(static disk => disk.FreeBytes), "By", "Free space on the write-ahead log's disk.");
 
     /// <summary>With less free space than this, the node accepts no new writes.</summary>
     public static readonly ObservableGauge<long> DiskReserveBytes = Meter.CreateObservableGauge(
         "flotilla_disk_reserve_bytes",
         static () => OfDisk(static disk => disk.ReserveBytes),
         "By",
-        "Below so much free space the node takes no new writes.");
+        "The disk reserve. With less free space than this, the node refuses new writes.");
 
     /// <summary>1 while the node accepts no new writes because its disk is nearly full.</summary>
     public static readonly ObservableGauge<long> DiskLow = Meter.CreateObservableGauge(
         "flotilla_disk_low",
         static () => OfDisk(static disk => disk.IsLow ? 1 : 0),
         null,
-        "1 while the node takes no new writes, since its disk is nearly full or a quota is used up.");
+        "1 while the node refuses new writes because its disk is nearly full or a file system quota is used up.");
 
     /// <summary>Seconds that writing one snapshot took.</summary>
     public static readonly Histogram<double> SnapshotSeconds = Meter.CreateHistogram<double>(
@@ -69,12 +69,12 @@ internal static class NodeMetrics
 
     /// <summary>Seconds that one commit of checkpoints took.</summary>
     public static readonly Histogram<double> CheckpointSeconds = Meter.CreateHistogram<double>(
-        "flotilla_checkpoint_seconds", "s", "Time to write the changed records to the disk, with the wait for merges of its files.",
+        "flotilla_checkpoint_seconds", "s", "Time to write a checkpoint to disk, including any wait for compaction.",
         advice: new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30] });
 
     /// <summary>Reads of records and ranges from the disk.</summary>
     public static readonly Counter<long> RecordReads = Counter(
-        "flotilla_record_reads_total", "{read}", "Reads of a record or a range from the disk, also for writes, expiry and moves.");
+        "flotilla_record_reads_total", "{read}", "Disk reads of a record or range, including those for writes, expiry and slot moves.");
 
     /// <summary>Bytes written to the write-ahead log.</summary>
     public static readonly Counter<long> WalBytes = Counter(
@@ -82,53 +82,53 @@ internal static class NodeMetrics
 
     /// <summary>Times that a replica of this node became leader.</summary>
     public static readonly Counter<long> LeaderElections = Counter(
-        "flotilla_elections_won_total", "{election}", "Times that a replica of this node became leader.");
+        "flotilla_elections_won_total", "{election}", "Leader elections won by replicas on this node.");
 
     /// <summary>Replicas of this node whose groups are quiet.</summary>
     public static readonly UpDownCounter<long> QuietReplicas = Meter.CreateUpDownCounter<long>(
         "flotilla_quiet_replicas",
         "{replica}",
-        "Replicas of this node whose groups have nothing to do: heartbeats of nodes stand in for theirs.");
+        "Replicas on this node whose shards are idle. They rely on heartbeats between nodes instead of sending their own.");
 
     /// <summary>Calls forwarded to another node.</summary>
     public static readonly Counter<long> Forwarded = Counter(
-        "flotilla_forwarded_calls_total", "{call}", "Calls forwarded to another node.");
+        "flotilla_forwarded_calls_total", "{call}", "Requests forwarded to another node.");
 
     /// <summary>Calls by kind and outcome.</summary>
     public static readonly Counter<long> Calls = Meter.CreateCounter<long>(
-        "flotilla_calls_total", "{call}", "Calls of the gateway by kind and outcome.");
+        "flotilla_calls_total", "{call}", "Reads, writes and scans that this process handled, by kind and outcome.");
 
     /// <summary>Retries of writes that got no answer, under the same name.</summary>
     public static readonly Counter<long> WriteRetries = Counter(
         "flotilla_write_retries_total",
         "{attempt}",
-        "Attempts of writes that ended without an answer and were made again, to take effect once.");
+        "Internal retries of writes that got no response. A retried write takes effect only once.");
 
     /// <summary>Sessions that this process's gateway opened.</summary>
     public static readonly Counter<long> SessionsOpened = Counter(
-        "flotilla_sessions_opened_total", "{session}", "Sessions that the gateway of this process opened.");
+        "flotilla_sessions_opened_total", "{session}", "Sessions that this process opened with shards to deduplicate retried writes.");
 
     /// <summary>Open watches.</summary>
     public static readonly UpDownCounter<long> Watches = Meter.CreateUpDownCounter<long>(
-        "flotilla_watches", "{watch}", "Watches that stand at this process.");
+        "flotilla_watches", "{watch}", "Watches that are open on this process.");
 
     /// <summary>Events delivered to watches.</summary>
     public static readonly Counter<long> WatchEvents = Counter(
-        "flotilla_watch_events_total", "{event}", "Events handed to those who watch at this process.");
+        "flotilla_watch_events_total", "{event}", "Events that this process delivered to watches.");
 
     /// <summary>Watches that ended because their readers were too slow.</summary>
     public static readonly Counter<long> WatchesCut = Counter(
-        "flotilla_watches_cut_total", "{watch}", "Watches cut off since their readers fell behind what the shards keep.");
+        "flotilla_watches_cut_total", "{watch}", "Watches closed because the client fell behind the retained event history.");
 
     /// <summary>Bytes that wait to be sent to peers.</summary>
     public static readonly UpDownCounter<long> PeerQueueBytes = Meter.CreateUpDownCounter<long>(
-        "flotilla_peer_queue_bytes", "By", "Bytes that wait to be sent to peers.");
+        "flotilla_peer_queue_bytes", "By", "Bytes queued for sending to other nodes.");
 
     /// <summary>
     /// Raft and register messages that were dropped because a peer's queue or a loop's inbox was full. They are sent again.
     /// </summary>
     public static readonly Counter<long> MessagesDropped = Counter(
-        "flotilla_raft_messages_dropped_total", "{message}", "Messages of Raft and of registers dropped because a queue was full.");
+        "flotilla_raft_messages_dropped_total", "{message}", "Replication messages (in any mode) dropped because a queue was full.");
 
     /// <summary>Bytes of gossip sent.</summary>
     public static readonly Counter<long> GossipBytes = Counter(
@@ -142,37 +142,37 @@ internal static class NodeMetrics
     public static readonly Counter<long> MovesPassedOn = Counter(
         "flotilla_handoff_passed_on_total",
         "{message}",
-        "Messages about moves of slots that this node passed on between two leaders which do not reach each other.");
+        "Slot move messages that this node relayed between two leaders that can't reach each other.");
 
     /// <summary>Records staged at shards that this node leads.</summary>
     public static readonly Counter<long> MovedRecords = Counter(
-        "flotilla_moved_records_total", "{record}", "Records that moves brought to shards which this node leads.");
+        "flotilla_moved_records_total", "{record}", "Records received in slot moves by shards that this node leads.");
 
     /// <summary>What the pace of bulk work was paid.</summary>
     public static readonly Counter<long> BulkBytes = Counter(
-        "flotilla_bulk_work_bytes_total", "By", "The work for snapshots, moves and backups, weighted by its cost. Its rate is the pace.");
+        "flotilla_bulk_work_bytes_total", "By", "Bytes of throttled work (snapshots, slot moves and backups), weighted by cost.");
 
     /// <summary>Read indexes that leaders here have given by a lease.</summary>
     public static readonly Counter<long> LeaseReads = Counter(
         "flotilla_lease_reads_total",
         "{read}",
-        "Reads that this node confirmed by a lease, without asking other nodes. Reads of a shard that arrive together count once.");
+        "Reads confirmed by a leader lease, without contacting other nodes. Reads of one shard that arrive together count as one.");
 
     /// <summary>Bytes of records and sessions that shards led here have sent to other shards.</summary>
     public static readonly Counter<long> MovedBytes = Counter(
         "flotilla_moved_bytes_total",
         "By",
-        "Bytes of records and sessions that shards which this node leads sent to other shards, repetitions among them.");
+        "Bytes of records and sessions sent in slot moves by shards that this node leads, including retransmissions.");
 
     /// <summary>Finished moves whose source is led here.</summary>
     public static readonly Counter<long> MovesEnded = Meter.CreateCounter<long>(
         "flotilla_moves_ended_total",
         "{move}",
-        "Moves from shards which this node leads, by how they ended: done, cancelled before the slots were frozen, or aborted afterwards.");
+        "Slot moves out of shards that this node leads, by outcome: done, cancelled (before the slots were frozen) or aborted (after).");
 
     /// <summary>How long the slots of a move were frozen, measured by the source's leader.</summary>
     public static readonly Histogram<double> MoveFrozenSeconds = Meter.CreateHistogram<double>(
-        "flotilla_move_frozen_seconds", "s", "For how long nobody served the slots of one move.",
+        "flotilla_move_frozen_seconds", "s", "Time for which the slots of one move were frozen, and so unavailable.",
         advice: new InstrumentAdvice<double>
         {
             HistogramBucketBoundaries = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5],
@@ -180,7 +180,7 @@ internal static class NodeMetrics
 
     /// <summary>Gossip messages that could not be read.</summary>
     public static readonly Counter<long> GossipRefused = Counter(
-        "flotilla_gossip_refused_total", "{message}", "Messages of gossip that could not be read and were dropped.");
+        "flotilla_gossip_refused_total", "{message}", "Gossip messages dropped because they could not be parsed.");
 
     /// <summary>How a move can end.</summary>
     public static readonly string[] MoveOutcomes = ["done", "cancelled", "aborted"];

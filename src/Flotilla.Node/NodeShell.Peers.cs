@@ -106,5 +106,5 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnPresence(NodeId node, Presence presence) => _replicas.NotePresence(node, presence);
 
-    void IPeerEvents.OnSecond(string reason) => Fail(new NodeFailedException($"This process stops, and votes no more: {reason}."));
+    void IPeerEvents.OnSecond(string reason) => Fail(new NodeFailedException($"This process stops, and no longer votes: {reason}."));
 }

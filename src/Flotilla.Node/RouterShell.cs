@@ -301,7 +301,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
         if (_clusterId != 0 && clusterId != _clusterId)
         {
-            return $"it belongs to cluster {clusterId:x16}, and this router to {_clusterId:x16}: start it anew to serve the other one";
+            return $"it belongs to cluster {clusterId:x16}, and this router to {_clusterId:x16}: restart it to serve the other one";
         }
 
         _clusterId = clusterId;

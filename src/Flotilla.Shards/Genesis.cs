@@ -214,7 +214,7 @@ public sealed record Genesis(ulong ClusterId, IReadOnlyList<ClusterMember> Membe
             if (!IsAddress(rpc))
             {
                 throw new GenesisException(
-                    $"Node {node}: '{rpc}' is no address. Give HOST:PORT with a port from 1 to 65535; an IPv6 host stands in brackets.");
+                    $"Node {node}: '{rpc}' is not an address. Give HOST:PORT with a port from 1 to 65535; put an IPv6 host in brackets.");
             }
 
             if (!ids.Add(node))

@@ -445,7 +445,8 @@ public sealed class DataDirectory : IDisposable
     }
 
     private static DataDirectoryException NotUsable(string path, IOException e) => new(
-        $"The data directory {path} can't be used: {e.Message} Give the node a directory that it may write to, on a disk with room.", e);
+        $"The data directory {path} can't be used: {e.Message} Give the node a directory that it may write to, "
+            + "on a disk with free space.", e);
 
     private void Change(NodeIdentity identity)
     {

@@ -47,7 +47,7 @@ public sealed class DivergenceTests
         await Claim.WithinAsync(
             1.5,
             () => cluster.Nodes().All(static node => node.Warns("Shard 1 takes no writes, since its replicas differ"))
-                && cluster[1].Warns("the data on n1 are not those on n2 and n3") && cluster.Log.Has(2610, "replicas differ"),
+                && cluster[1].Warns("the data on n1 differ from those on n2 and n3") && cluster.Log.Has(2610, "replicas differ"),
             "all nodes name the problem");
         var refused = await cluster[0].Gateway.PutAsync("k", "later");
         Assert.NotEqual(ResultCode.Ok, refused.Result.Code);

@@ -17,11 +17,11 @@ public sealed class ForeignDataTests
         var node = cluster[1];
         await Claim.WithinAsync(0.1, () => node.Gateway.Status.Local is [{ Admitted: false, MembershipIsTaken: true }], "it is no member");
         Assert.Equal(("one", "one"), (await node.Gateway.ReadAsync("who"), await node.Gateway.ReadAsync("who", Stale)));
-        await Claim.WithinAsync(2, () => cluster.Log.Has(2108, "Node n2 runs on another data directory"), "the others say so");
+        await Claim.WithinAsync(2, () => cluster.Log.Has(2108, "Node n2 is not running on the data directory"), "the others say so");
 
         // It looks ten times, once a second.
         Assert.IsType<NodeRebuildsException>(await node.Failed.Within(TimeSpan.FromSeconds(12)));
-        Assert.True(cluster.Log.Has(2600, "is of another cluster: it knows n1 and n3"));
+        Assert.True(cluster.Log.Has(2600, "belongs to another cluster: it knows n1 and n3"));
         await node.KillAsync();
         await node.StartAsync();
         await cluster.VotesAsync(Placement, node);

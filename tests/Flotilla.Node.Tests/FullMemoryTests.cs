@@ -52,7 +52,7 @@ public sealed class FullMemoryTests
         }
 
         Assert.Same(leader, cluster.Roles().Leader);
-        Assert.True(full.Warns("97 % of its memory"));
+        Assert.True(full.Warns("97 % of its working memory"));
         Assert.Equal(ResultCode.Ok, (await leader.Gateway.ExecuteAsync(Command.Delete("k"u8.ToArray()), CallOptions.Default)).Result.Code);
         await UseAsync(full, 50);
         await leader.Gateway.WriteAsync("new", "v");

@@ -45,7 +45,7 @@ public sealed class JoinTests
     {
         var cluster = await SimulatedCluster.StartAsync(2, shards: 1);
         var impostor = cluster[cluster.Add(contact: 0, static options => options with { NodeId = SimulatedCluster.Id(1) })];
-        await cluster.WaitsAsync(impostor.StartAsync(), 2007, "another process speaks as n2 already");
+        await cluster.WaitsAsync(impostor.StartAsync(), 2007, "another process is already running as n2");
 
         var alone = cluster[cluster.Add(contact: null, static o => o with { InitialCluster = [new(o.NodeId, $"{o.Rpc}")] })];
         await alone.StartAsync();
@@ -66,14 +66,14 @@ public sealed class JoinTests
         foreach (var node in nodes)
         {
             var words = $"Node {node.Options.NodeId} waits to join the cluster of {node.Options.Join}, and serves no requests yet: "
-                + $"{node.Options.Join} waits itself: name a member, or begin a cluster.";
+                + $"{node.Options.Join} is also waiting to join: name a member, or bootstrap a cluster.";
             Assert.Single(cluster.Log.Lines, line => line.Id.Id == 2007 && line.Text.Contains(words, StringComparison.Ordinal));
 
             // People see the reason. Refusals to other processes omit it, or a waiting node might repeat it in turn.
-            Assert.Contains("waits itself", (await node.HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
+            Assert.Contains("is also waiting to join", (await node.HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
             var refused = await Assert.ThrowsAsync<RpcException>(() => node.GrpcGetAsync("k"));
             Assert.Equal("not_joined", refused.Status.FlotillaCode);
-            Assert.DoesNotMatch("waits itself|again and again|keeps asking", refused.Status.Message);
+            Assert.DoesNotMatch("is also waiting to join|again and again|keeps asking", refused.Status.Message);
         }
     }
 }

@@ -54,7 +54,7 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
 
         Assert.True(
             await ReadAsync("docs/reference/metrics.md") == rendered,
-            $"docs/reference/metrics.md is not what the code measures. Write it anew and commit it: {Update}");
+            $"docs/reference/metrics.md does not match the metrics in the code. Regenerate it and commit it: {Update}");
     }
 
     [Fact]
@@ -165,19 +165,19 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
     {
         var page = new StringBuilder();
         page.Append(
-            $$"""
+            """
             # Metrics
 
-            [Monitor](../operate/monitor.md#prometheus) shows how to collect them, and which to watch first.
+            This page lists every metric that Flotilla exports. [Monitor](../operate/monitor.md#prometheus) explains how to collect
+            the metrics with Prometheus, and which ones to watch first.
 
-            Routers have no data, so they show no values for shards, disk and memory of data. This page is generated from the code:
-            `{{Update}}`
+            Routers store no data, so they report no values for shards, disk space or working memory.
 
             """);
         var meters = catalog.Metrics.Values.GroupBy(static metric => TitleOf(metric.Meter), StringComparer.Ordinal);
         foreach (var meter in meters.OrderBy(static meter => meter.Key, StringComparer.Ordinal))
         {
-            page.Append($"\n## {meter.Key}\n\n| metric | type | unit | labels | |\n|---|---|---|---|---|\n");
+            page.Append($"\n## {meter.Key}\n\n| metric | type | unit | labels | description |\n|---|---|---|---|---|\n");
             foreach (var metric in meter.OrderBy(static metric => metric.Name, StringComparer.Ordinal))
             {
                 var labels = string.Join(", ", metric.Labels.Select(static label => $"`{label}`"));
@@ -186,7 +186,7 @@ public sealed partial class MetricsPageTests(MetricCatalog catalog) : IClassFixt
             }
         }
 
-        return page.ToString();
+        return page.Append($"\n<!-- This page is generated from the code. To update it, run: {Update} -->\n").ToString();
     }
 
     private static string TitleOf(string meter) => meter switch

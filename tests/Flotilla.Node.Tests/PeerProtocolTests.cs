@@ -70,7 +70,7 @@ public sealed class PeerProtocolTests
     }
 
     [SimulatedTheory(Seeds = "1"), Trait("Hazard", "17")]
-    [InlineData(true, "calls itself n1"), InlineData(false, "another process speaks as n1 already")]
+    [InlineData(true, "calls itself n1"), InlineData(false, "another process is already running as n1")]
     public async Task Nobody_takes_the_place_of_a_node_whose_process_lives(bool isRouter, string why)
     {
         var cluster = await SimulatedCluster.StartAsync(3);

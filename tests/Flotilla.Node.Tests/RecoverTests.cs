@@ -26,7 +26,7 @@ public sealed class RecoverTests
         {
             var plan = await survivor.Changes.RecoverAsync(shard, confirmed: false, ChangeTimeout);
             Assert.Equal((ChangeCode.UnderWay, -1), (plan.Code, cluster.LeaderOf(shard)));
-            Assert.Matches("n3 has the newest log.*(n1, n2|n2, n1) are shut out for good", plan.Shards[0].Detail);
+            Assert.Matches("n3 has the newest log.*(n1, n2|n2, n1) are excluded permanently", plan.Shards[0].Detail);
             await survivor.Changes.RecoverAsync(shard, confirmed: true, ChangeTimeout).EndsAsync(ChangeCode.Done);
         }
 
@@ -120,7 +120,7 @@ public sealed class RecoverTests
         await survivor.StartAsync();
         var recovered = await survivor.Changes.RecoverAsync(Shard, confirmed: true, ChangeTimeout);
         Assert.Equal(ChangeCode.Done, recovered.Code);
-        Assert.DoesNotContain("given again", recovered.Shards[0].Detail, StringComparison.Ordinal);
+        Assert.DoesNotContain("may be reused", recovered.Shards[0].Detail, StringComparison.Ordinal);
         Assert.All(await PutAsync(survivor, "lock", 30), version => Assert.True(held.Max().CompareTo(version) < 0, $"{version}"));
         foreach (var swap in held.Select(static old => Command.CompareAndSwap(Bytes("lock"), old, Bytes("stolen"))))
         {

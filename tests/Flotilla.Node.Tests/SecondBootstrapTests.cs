@@ -120,7 +120,7 @@ public sealed class SecondBootstrapTests
         Array.ForEach(wiped, node => node.Options = node.Options with { InitialCluster = firstNodes });
         _ = StartAsync(wiped);
         await Claim.ThroughoutAsync(10, () => !wiped.Any(static node => node.Runs), "they have no cluster");
-        Assert.Contains("it began with other first nodes", (await wiped[0].HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
+        Assert.Contains("it began with other initial nodes", (await wiped[0].HttpGetAsync("/readyz")).Text, StringComparison.Ordinal);
     }
 
     [SimulatedFact(Seeds = "1")]

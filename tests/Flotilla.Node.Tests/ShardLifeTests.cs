@@ -40,7 +40,7 @@ public sealed class ShardLifeTests
         var removed = await cluster[0].Changes.RemoveShardAsync(Fourth, Timeout);
         Assert.Equal((ChangeCode.Done, "leaving"), (removed.Code, removed.State));
         await cluster.HaveSharesAsync(Shrinking, 1, 2, 3);
-        await IsRefusedAsync("not used twice");
+        await IsRefusedAsync("can't be reused");
         await writers.CheckAsync(cluster[2].Gateway);
         Assert.Empty(writers.Failures);
         await cluster[2].HasKeysAsync(300);

@@ -102,7 +102,7 @@ public sealed class StreamTests
         await StopHalfwayAsync();
         _away.Host.Disk.FreeBytes = _away.Options.DiskReserveBytes * 3 / 4;
         Continue();
-        await Claim.WithinAsync(1, () => _cluster.Log.Has(Refused, "no room"), "it has given up");
+        await Claim.WithinAsync(1, () => _cluster.Log.Has(Refused, "no space"), "it has given up");
         Assert.True(_away.Warns("can't store a snapshot"));
         var first = _leader.Replica().LastLogIndex;
         await WriteAsync(1);
@@ -120,7 +120,7 @@ public sealed class StreamTests
         _away.Host.Disk.FreeBytes = (_away.Options.DiskReserveBytes / 2) + (ShardBytes * 9 / 10);
         await _away.StartAsync();
         await HasArrivedAsync(8);
-        Assert.True(_cluster.Log.Has(Refused, "no room"));
+        Assert.True(_cluster.Log.Has(Refused, "no space"));
     }
 
     [SimulatedFact(Seeds = "1"), Slow]

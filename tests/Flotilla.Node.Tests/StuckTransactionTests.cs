@@ -69,6 +69,6 @@ public sealed class StuckTransactionTests
     private static async Task RecoverAsync(WholeNode survivor, int shard)
     {
         var answer = await survivor.Changes.RecoverAsync(new ShardId(shard), confirmed: true, ChangeTimeout).IsDoneAsync();
-        Assert.Contains("may be left half", answer.Shards[0].Detail, StringComparison.Ordinal);
+        Assert.Contains("may be partly applied", answer.Shards[0].Detail, StringComparison.Ordinal);
     }
 }

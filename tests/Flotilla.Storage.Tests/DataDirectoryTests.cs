@@ -194,8 +194,10 @@ public sealed class DataDirectoryTests : IDisposable
         });
         Assert.Equal(
             [
-                "--initial-cluster was \"a=h:1,b=h:2\" at the first start, and those nodes count; \"a=h:1\" only says where nodes are now.",
-                "--shards was 3 at the first start and counts; 9 has no effect. A running cluster gets more with: flotilla add-shard."],
+                "--initial-cluster was \"a=h:1,b=h:2\" at the first start, and that list still applies; "
+                    + "\"a=h:1\" only says where nodes are now.",
+                "--shards was 3 at the first start and still applies; 9 has no effect. "
+                    + "A running cluster gets more with: flotilla add-shard."],
             directory.IgnoredFlags);
         Assert.Equal((3, 77UL), (directory.Identity.Genesis.Shards, directory.ClusterId));
     }

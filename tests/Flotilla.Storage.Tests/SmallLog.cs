@@ -126,7 +126,7 @@ internal sealed class SmallLog
         }
         catch (WalCorruptException e)
         {
-            Assert.Contains("keep its data directory aside", e.Message, StringComparison.Ordinal);
+            Assert.Contains("move its data directory aside", e.Message, StringComparison.Ordinal);
             return null;
         }
 

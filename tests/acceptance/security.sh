@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Three nodes with certificates and rights, in a folder and a network namespace of their own: a stranger gets nothing, a token gets what its
-# rights say, certificates are replaced under load, a revoked token ends, and a node that is cut off refuses users when it is told to.
+# Three nodes with TLS and authentication, in their own folder and network namespace: a stranger gets nothing, a token gets what its
+# permissions allow, certificates rotate under load, a revoked token stops working, and a partitioned node can be set to refuse users.
 #
 #   tests/acceptance/security.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
@@ -85,15 +85,15 @@ step "./flotilla user set ann read=a/"
 step "./flotilla user token ann --out ann.token"
 says_one() { [ "$(as ann get a/1)" = one ]; }
 until_true "ann reads a/1 everywhere" says_one
-refused 'forbidden|right' as ann get b/1
-refused 'forbidden|right' as ann put a/1 x
-refused 'forbidden|right' as ann scan --prefix b/
-refused 'forbidden|right' as ann watch --prefix b/
-refused 'forbidden|right' as ann backup ann.backup
+refused 'forbidden|permission' as ann get b/1
+refused 'forbidden|permission' as ann put a/1 x
+refused 'forbidden|permission' as ann scan --prefix b/
+refused 'forbidden|permission' as ann watch --prefix b/
+refused 'forbidden|permission' as ann backup ann.backup
 says_one_by_grpc() { as ann kvclient --command get --key a/1 --server 127.0.0.1:50052 | grep -q 'a/1 one$'; }
 until_true "ann reads a/1 by gRPC" says_one_by_grpc
-refused 'forbidden|right' as ann kvclient --command get --key b/1 --server 127.0.0.1:50052
-refused 'forbidden|right' as ann kvclient --command addnode --id n4 --address 127.0.0.1:50054 --server 127.0.0.1:50052
+refused 'forbidden|permission' as ann kvclient --command get --key b/1 --server 127.0.0.1:50052
+refused 'forbidden|permission' as ann kvclient --command addnode --id n4 --address 127.0.0.1:50054 --server 127.0.0.1:50052
 step "./flotilla put b/2 two"
 ask() { curl -s --cacert certs/ca.crt "$@"; }
 ann() { ask -H "Authorization: Bearer $(cat ann.token)" "$@"; }
@@ -115,7 +115,7 @@ renewed() { [ "$(serial 8001)" != "$before" ]; }
 until_true "a new connection gets the new certificate" renewed
 load_goes_on
 for pid in "${pids[@]:0:3}"; do
-    kill -0 "$pid" || fail "a node has ended"
+    kill -0 "$pid" || fail "a node has exited"
 done
 
 echo "== the key of n3 leaks: the CA is replaced under load, and the thief keeps nothing"
@@ -168,7 +168,7 @@ until_true "so does the audit log, with the address" grep -q '"from":"127.0.0.1"
 cp ops.token join.token
 until_true "the node joins with the right token" grep -q '"what":"join of node n4","result":"done"' data/n1/audit.log
 
-echo "== a node that is cut off refuses users, and a revoked token ends everywhere"
+echo "== a partitioned node refuses users, and a revoked token is rejected everywhere"
 ann_reads() { ann --max-time 2 "https://127.0.0.1:$1/kv/a/1" | grep -q "$2"; }
 until_true "ann reads at n4" ann_reads 8004 '"value":"one"'
 kill -STOP "${pids[@]:0:3}"
@@ -180,7 +180,7 @@ kill -CONT "${pids[@]:0:3}"
 until_true "ann reads again" ann_reads 8004 '"value":"one"'
 step "./flotilla user revoke ann"
 for port in 8001 8002 8003 8004; do
-    until_true "the token ends at port $port" ann_reads "$port" '"code":"unauthenticated"'
+    until_true "the token is rejected at port $port" ann_reads "$port" '"code":"unauthenticated"'
 done
 kill -KILL "${pids[-1]}"
 
@@ -192,7 +192,7 @@ bob() { ask -H "Authorization: Bearer $(cat bob.token)" "$@"; }
 knows_bob() { bob https://127.0.0.1:8003/status | grep -q '"node":"n3"'; }
 until_true "n3 knows bob" knows_bob
 kill -TERM "${pids[2]}"
-wait "${pids[2]}" || fail "n3 did not end well"
+wait "${pids[2]}" || fail "n3 did not exit cleanly"
 kill -KILL "${pids[1]}"
 node 3 --certs certs/n3
 until_true "the last node, started again, knows bob" knows_bob

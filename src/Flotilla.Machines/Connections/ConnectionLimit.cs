@@ -52,7 +52,7 @@ public sealed partial class ConnectionLimit
         _most = keepsIdle ? (int)Math.Min(files - _extra, atMost) : all - _extra;
         _effect = keepsIdle ? "New ones are refused" : "Idle ones are closed for new ones; if all are busy, new ones are refused";
         _remedy = files < atMost
-            ? $"This is its part of the {Machine.Current.MaxOpenFiles} files that the process may open: raise that limit "
+            ? $"This is its share of the {Machine.Current.MaxOpenFiles} files that the process may open: raise that limit "
                 + "(ulimit -n, LimitNOFILE= in a systemd unit, --ulimit nofile= for a container)."
             : "Spread the clients over more nodes or routers, or let them share connections.";
     }

@@ -180,7 +180,7 @@ internal static unsafe partial class Rocks
     {
         if (OperatingSystem.IsWindows())
         {
-            return ("win", "rocksdb.dll", "and .NET for x64, also on an Arm processor");
+            return ("win", "rocksdb.dll", "and .NET for x64, also on an Arm CPU");
         }
 
         if (OperatingSystem.IsMacOS())

@@ -203,7 +203,7 @@ public sealed partial class RocksDisk : IRecordDisk
         // The ingestion may rewrite the MANIFEST, which takes less than 1 KiB for each file of 16 MiB unless keys are very long.
         if (_files.FreeBytes < ManifestReserveBytes + (Bytes >> 14))
         {
-            throw new IOException($"The disk of {_folder} has no room for more records.", NoSpace.DiskFull);
+            throw new IOException($"The disk of {_folder} has no space for more records.", NoSpace.DiskFull);
         }
 
         nint error = 0;

@@ -105,14 +105,14 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         {
             refusal = new ChangeAnswer(
                 ChangeCode.Refused, [],
-                "This is the last user with the right admin, and without one nobody could change users: give it to another one first.");
+                "This is the last user with the admin permission, which is needed to manage users. Grant it to another user first.");
         }
         else if (Array.Exists(pages, page => page.Content.Length > MostInPage) || (_needsSpace && !HasCapacity(pages)))
         {
             refusal = new ChangeAnswer(
                 ChangeCode.Refused, [],
-                $"All users and their rights together may take {Most >> 10} KiB, with room for a "
-                    + $"second token of each. Nothing was changed: remove users or rights first"
+                $"All users and their permissions together may take {Most >> 10} KiB, including space for a "
+                    + $"second token of each. Nothing was changed: remove users or permissions first"
                     + (hasPages ? "." : ", or finish the upgrade."));
         }
 

@@ -90,8 +90,8 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         var problem = !security.IsTls && (from is null || !IPAddress.IsLoopback(from))
                 ? "The token came over a connection without TLS, so others may have read it: revoke it, and send the new one over https."
             : text.Length == 0 ? "The token is missing: HTTP and gRPC send it as Authorization: Bearer TOKEN."
-            : known is null ? "The token is not valid. It may have ended, or been revoked."
-            : !known.IsValidAt(Now) ? $"The token ended on {known.Ends?.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC: get a new one."
+            : known is null ? "The token is not valid. It may have expired or been revoked."
+            : !known.IsValidAt(Now) ? $"The token expired on {known.Ends?.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC: get a new one."
             : null;
         return new Caller(rules, security, text, from)
         {
@@ -123,7 +123,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
             ? null
             : Refuse(
                 caller, what, null,
-                permission is null ? "has no rights here" : $"needs the right {permission.Value.ToString().ToLowerInvariant()}",
+                permission is null ? "has no permissions here" : $"needs the {permission.Value.ToString().ToLowerInvariant()} permission",
                 isAlways: permission == PermissionKind.Admin);
     }
 
@@ -148,7 +148,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         var named = prefix.IsEmpty ? "all keys" : $"\"{JavaScriptEncoder.UnsafeRelaxedJsonEscaping.Encode(key)}\"";
         return Refuse(
             caller, what, prefix.ToArray(),
-            $"needs the right {permission} for {named}; the rights are: "
+            $"needs the {permission} permission for {named}; the user's permissions are: "
             + $"{(permissions.Length == 0 ? "none" : string.Join(", ", permissions))}");
     }
 
@@ -161,7 +161,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         return HasPermission(caller, isWrite: false, [])
             || permissions.Any(permission => HasPermission(caller, isWrite: false, permission.PrefixBytes.Span))
             ? null
-            : Refuse(caller, what, null, "needs the right read or write for some keys");
+            : Refuse(caller, what, null, "needs the read or write permission for some keys");
     }
 
     /// <summary>
@@ -188,7 +188,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
 
     /// <summary>Writes down a request beyond a limit of its user. Returns whether it is refused: in mode log it is not.</summary>
     public bool RefusesBeyondLimit(Caller caller, string what, byte[]? channel) =>
-        Refuse(caller, what, channel, $"has only the rights {string.Join(", ", caller?.User?.Permissions ?? [])}") is not null;
+        Refuse(caller, what, channel, $"has only the permissions {string.Join(", ", caller?.User?.Permissions ?? [])}") is not null;
 
     /// <summary>Writes down a change of the cluster or its users.</summary>
     /// <param name="caller">Who made it.</param>
@@ -206,7 +206,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         audit.Refuse(who, from, what, null, "refused", reason);
 
     private string Silent => access.Silent is { Count: > 0 } silent
-        ? $" It has no answer from {string.Join(", ", silent)}: start what is missing."
+        ? $" It has no answer from {string.Join(", ", silent)}: start the nodes that are down."
         : "";
 
     /// <summary>
@@ -226,13 +226,13 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
                 ? new AuthRefusal(
                     AuthCode.Unknown,
                     (caller!.IsProcess ? $"This process has not learned yet which certificates are revoked.{Silent}"
-                        : isUnknown ? $"This process has not learned yet who may do what.{Silent}"
-                        : $"For more than {options.MaxAge?.TotalSeconds:0.###} s nobody has confirmed to this process who may do what.")
-                    + " Nothing was done. To look into it, or to recover a lost majority, sign in with a node's certificate "
+                        : isUnknown ? $"This process has not received the users and permissions yet.{Silent}"
+                        : $"For more than {options.MaxAge?.TotalSeconds:0.###} s no majority has confirmed this process's permissions.")
+                    + " Nothing was done. To investigate, or to recover a lost majority, authenticate with a node's certificate "
                     + "at that node: --cert DIR/node.crt, from its --certs.")
             : caller?.Identity is null
                 ? new AuthRefusal(
-                    AuthCode.Unauthenticated, caller?.Problem ?? "Say who you are: with a token, or with a client certificate.")
+                    AuthCode.Unauthenticated, caller?.Problem ?? "Authenticate with a token or a client certificate.")
             : new AuthRefusal(AuthCode.Forbidden, $"{caller} {reason}.");
         var isRefused = options.Mode == AuthMode.On || isAlways;
         audit.Refuse(caller?.ToString(), caller?.From, what, key, isRefused ? "refused" : "would be refused", refusal.Detail);

@@ -70,7 +70,8 @@ public sealed class Permission
             "no-channels" => PermissionKind.NoChannels,
             _ => null,
         };
-        problem = kind is null ? $"'{name}' is no right: read PREFIX, write PREFIX, channels PREFIX, no-channels, backup, operate or admin"
+        problem = kind is null ? $"'{name}' is not a permission. Use read PREFIX, write PREFIX, channels PREFIX, no-channels, backup, "
+            + "operate or admin"
             : kind is not (PermissionKind.Read or PermissionKind.Write or PermissionKind.Channels) && prefix.Length > 0
                 ? $"{name} is for the whole cluster and takes no prefix"
             : prefix.Length > MaxPrefix ? $"a prefix has at most {MaxPrefix} characters"

@@ -8,7 +8,7 @@ public static class Revocations
     /// <summary>Decides by the newest rights that a process knows: <see cref="Credentials.Revocations"/>.</summary>
     public static Func<Identity, DateTimeOffset, string?> By(IAccess access) => (identity, made) =>
         AccessRules.Of(access.State).RevokedUntil(identity) is { } until && made <= until
-            ? $"it was made on {made.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC, and those of {identity} up to "
+            ? $"it was issued on {made.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC, and certificates of {identity} issued up to "
                 + $"{until.UtcDateTime:yyyy-MM-dd HH:mm:ss} are revoked: make a new one, and check the clocks if it is newer"
             : null;
 

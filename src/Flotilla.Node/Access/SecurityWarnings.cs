@@ -23,7 +23,7 @@ internal static class SecurityWarnings
         {
             yield return Warning(
                 StatusKinds.StalePermissions,
-                "it refuses users, since no majority confirms who may do what (--rights-max-age): "
+                "it refuses users, because no majority confirms that its users and permissions are current (--rights-max-age): "
                     + "start the nodes that are missing, or flotilla recover with a node's certificate");
         }
 
@@ -65,7 +65,7 @@ internal static class SecurityWarnings
 
         if (auth.Mode == AuthMode.Log || (credentials is { AlsoPlain: false } && auth.Mode == AuthMode.Off))
         {
-            yield return Warning(StatusKinds.Insecure, "it refuses nobody: continue with --auth on");
+            yield return Warning(StatusKinds.Insecure, "it does not enforce authentication: continue with --auth on");
         }
 
         StatusProblem Warning(string kind, string what, string? command = null) =>

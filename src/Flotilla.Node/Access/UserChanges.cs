@@ -33,7 +33,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
     private static readonly ChangeAnswer Done = new(ChangeCode.Done, [], null);
     private static readonly ChangeAnswer Unknown = new(
-        ChangeCode.NotReady, [], "This process has not learned yet which users there are.");
+        ChangeCode.NotReady, [], "This process has not received the list of users yet.");
 
     // Of two changes that are made from one version, one has to be made again. So this process makes one after the other.
     private readonly Lock _gate = new();
@@ -83,7 +83,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         var change = await ChangeAsync(name, timeout, (edit, user) =>
         {
             var valid = Valid(user).ToArray();
-            refusal = !edit.HasPages && life is not null ? NeedsUpgrade("tokens that end by themselves")
+            refusal = !edit.HasPages && life is not null ? NeedsUpgrade("tokens that expire")
                 : valid.Length >= MostTokens
                     ? new(ChangeCode.Refused, [], $"{name} has {MostTokens} valid tokens already: revoke the earlier ones first.")
                 : null;
@@ -192,7 +192,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
         if (present is null && edit.Quotas.All.Count == QuotaTable.MaxQuotas)
         {
-            return new ChangeAnswer(ChangeCode.Refused, [], $"A cluster has up to {QuotaTable.MaxQuotas} quotas: remove one first.");
+            return new ChangeAnswer(ChangeCode.Refused, [], $"A cluster can have at most {QuotaTable.MaxQuotas} quotas: remove one first.");
         }
 
         // With the time in it, a version is higher than one that a recovery has lost here, and that other shards still have.
@@ -263,7 +263,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             string[] valid = [.. (user.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) == true)];
             if (!edit.HasPages && Array.Exists(valid, static text => text.Contains(' ', StringComparison.Ordinal)))
             {
-                return NeedsUpgrade("tokens that end by themselves");
+                return NeedsUpgrade("tokens that expire");
             }
 
             edit.Put(new StoredUser { Name = user.Name, Rights = user.Rights, Tokens = valid, RedisDatabase = user.RedisDatabase });
@@ -341,7 +341,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <summary>The refusal of something that earlier releases would ignore.</summary>
     public static ChangeAnswer NeedsUpgrade(string what) => new(
         ChangeCode.NeedsUpgrade, [],
-        $"Nodes of earlier releases don't know {what}: finish the upgrade first, with flotilla upgrade finish. Nothing was changed.");
+        $"Nodes of earlier releases don't support {what}: finish the upgrade first, with flotilla upgrade finish. Nothing was changed.");
 
     private async Task<UserChange> ChangeAsync(
         string name, TimeSpan timeout, Func<AccessEdit, StoredUser?, StoredUser?> change, bool mustExist = false)

@@ -68,7 +68,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         _gossiper = new Gossiper(options, GossipTable.Empty.Merge(table.Nodes, out _));
         _unconfirmed = new UnconfirmedShards(table);
         Comparisons = new Comparisons(cluster, network, Greet);
-        _work = new PeriodicCheck("the exchange of shards and nodes with other nodes", Work);
+        _work = new PeriodicCheck("gossip with other nodes", Work);
         cluster.RememberTraits(table);
     }
 
@@ -437,7 +437,7 @@ internal sealed partial class Gossip : IAsyncDisposable
                 _log.HeardOfItself(_cluster.Self, heard.Incarnation, heard.Addresses.Rpc ?? "?");
                 break;
             case GossipProblem.Foreign(var from, var clusterId):
-                Complain(new NodeId(from), $"it speaks for cluster {clusterId:x16}");
+                Complain(new NodeId(from), $"it belongs to cluster {clusterId:x16}");
                 break;
             case GossipProblem.Full:
                 _log.TopologyIsFull();

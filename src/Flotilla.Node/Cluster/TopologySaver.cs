@@ -9,7 +9,7 @@ namespace Flotilla.Node.Cluster;
 /// <param name="write">Replaces the file.</param>
 internal sealed class TopologySaver(Action<byte[]> write) : PeriodicTask(What)
 {
-    private const string What = "the storage of the routing table";
+    private const string What = "storing the routing table";
 
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 

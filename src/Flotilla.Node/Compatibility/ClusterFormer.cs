@@ -233,13 +233,13 @@ public static class ClusterFormer
                     return;
                 case ChangeCode.OtherCluster or ChangeCode.WrongNode:
                     throw new NodeFailedException(
-                        $"Worker {visit.Node}: {adoption.Detail}. The others are named in the same order and number each time; "
-                            + "one more is added with: flotilla add-node NAME HOST:PORT.");
+                        $"Worker {visit.Node}: {adoption.Detail}. List the same workers in the same order at every start; "
+                            + "to add one, run: flotilla add-node NAME HOST:PORT.");
                 default:
                     if (!isReported)
                     {
                         await log.WriteLineAsync(
-                            $"Telling worker {visit.Node} at {rpc} of the cluster, again and again: {adoption?.Detail ?? "no answer"}");
+                            $"Telling worker {visit.Node} at {rpc} about the cluster, and retrying: {adoption?.Detail ?? "no answer"}");
                     }
 
                     await Machine.Current.Delay(RetryMs, stop);

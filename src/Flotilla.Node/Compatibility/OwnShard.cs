@@ -78,7 +78,7 @@ internal sealed class OwnShard(
         var isKnown = cluster.Table.Of(single.Shard) is not null;
         if (!isKnown && cluster.IsRetired(single.Shard))
         {
-            Say("the shard was removed, and a number is not used twice: start the process as one of a shard with another number");
+            Say("the shard was removed, and shard numbers can't be reused: start the process with another shard number");
         }
         else if (isKnown && requested)
         {
@@ -91,10 +91,10 @@ internal sealed class OwnShard(
         else if (isKnown)
         {
             Say(single.IsFirst
-                ? "the shard exists already, and this data directory is new, so it can't begin it. "
-                    + $"Take the old seat away and give this node one: {ShellLine.Of("flotilla remove-node", single.Name.Value)}, "
+                ? "the shard exists already, and this data directory is new, so it can't bootstrap the shard. "
+                    + $"Remove the old member and add this node: {ShellLine.Of("flotilla remove-node", single.Name.Value)}, "
                     + $"then curl -d 'nodeid={single.Number}&addr={rpc}' http://HOST:PORT/raft/join at another node of the shard"
-                : $"it waits for a seat: curl -d 'nodeid={single.Number}&addr={rpc}' http://HOST:PORT/raft/join "
+                : $"it is waiting to be added as a member: curl -d 'nodeid={single.Number}&addr={rpc}' http://HOST:PORT/raft/join "
                     + "at another node of the shard");
         }
         else if (single.IsFirst && (requested || single.Peers.Count > 0))
@@ -107,7 +107,7 @@ internal sealed class OwnShard(
         }
         else
         {
-            Say("nobody knows the shard: start its first node, or add it with /addshard");
+            Say("no node knows the shard: start its first node, or add it with /addshard");
         }
     }
 

@@ -86,14 +86,14 @@ internal static class Attempts
             _ => Outcome.Of(
                 ResultCode.Indeterminate,
                 $"the call was sent to node {session.Remote.Node}, which did not answer: "
-                    + "its connection broke, it lost leadership or time ran out",
+                    + "its connection broke, it lost leadership, or the call timed out",
                 leader),
         };
     }
 
     /// <summary>The result of an attempt that never left this process.</summary>
     public static Outcome NotSentTo(NodeId node, NodeId leader) =>
-        Outcome.Of(ResultCode.NotLeader, $"the connection to node {node} was not there to send the call on", leader);
+        Outcome.Of(ResultCode.NotLeader, $"there was no connection to node {node} to forward the call", leader);
 
     private static Outcome NotTaken(Posted posted, NodeId leader) => posted == Posted.Full
         ? Outcome.OfFullQueue("too many calls wait at this node; nothing was written, try again a little later", leader)

@@ -292,7 +292,7 @@ internal sealed class Gateway : IGateway, IDisposable
     }
 
     private const string EmptyKey = "a key must not be empty";
-    private const string OnlyStale = "in mode async one replica answers with what it has, which may not be the newest. "
+    private const string OnlyStale = "in mode async a single replica answers, and its data may be stale. "
         + "To accept that, leave consistency out. Or switch the shard to raft, sync, chain or quorum";
 
     // Checks a command before any attempt. A key that a node issued in a register mode becomes the write's version.

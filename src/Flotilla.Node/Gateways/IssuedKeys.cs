@@ -52,7 +52,8 @@ internal static class IssuedKeys
 
     private const string Ended =
         "The shard that issued this Idempotency-Key has changed its mode since, or no longer has the record's slot. "
-        + "This request wrote nothing. An earlier attempt without an answer may have: read the record, and then request another key.";
+        + "This request wrote nothing. An earlier attempt that got no response may have written: read the record, "
+        + "and then request another key.";
 
     private const string Settled =
         "This Idempotency-Key is from a time before the shard changed its mode or got the record's slot. "

@@ -115,7 +115,7 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
                     default,
                     default,
                     null,
-                    $"{missing.Count} slots were on their way to another shard during each attempt to list them");
+                    $"{missing.Count} slots were moving to another shard during each attempt to list them");
             }
 
             await runner.UntilAsync(changed, Math.Min(pauseMs, deadline.MsSince(NodeClock.Now)));

@@ -77,7 +77,7 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
         {
             return route.Hosted is { } local
                 ? Attempts.LocalAsync(local, request, target.Leader, more)
-                : new(Outcome.Of(ResultCode.NotLeader, "the replica on this node was taken away", target.Leader));
+                : new(Outcome.Of(ResultCode.NotLeader, "the replica on this node was removed", target.Leader));
         }
 
         if (transport.LinkOf(target.Node)?.Session is not { } stream)

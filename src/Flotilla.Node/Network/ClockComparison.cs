@@ -33,8 +33,8 @@ public static class ClockComparison
             return [(sorted[0].Name, Warning(
                 node: null,
                 $"The clocks of {sorted[0].Name} and {sorted[^1].Name} differ by {Span(sorted[^1].AheadMs - sorted[0].AheadMs)}, so "
-                    + "locks, other records and tokens may end too early or too late. "
-                    + "Start the service that sets the clock on both machines."))];
+                    + "locks, other records and tokens may expire too early or too late. "
+                    + "Start time synchronization (NTP) on both machines."))];
         }
 
         var right = agreeing[agreeing.Length / 2].AheadMs;
@@ -43,8 +43,8 @@ public static class ClockComparison
             .. sorted.Where(clock => Math.Abs(clock.AheadMs - right) > LimitMs).Select(clock => (clock.Name, Warning(
                 clock.Name,
                 $"The clock of {clock.Name} is {Span(Math.Abs(clock.AheadMs - right))} {(clock.AheadMs > right ? "ahead of" : "behind")} "
-                    + "the others, so locks, other records and tokens may end too early or too late. "
-                    + "Start the service that sets the clock on its machine."))),
+                    + "the others, so locks, other records and tokens may expire too early or too late. "
+                    + "Start time synchronization (NTP) on its machine."))),
         ];
     }
 

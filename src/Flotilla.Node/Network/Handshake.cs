@@ -67,7 +67,7 @@ internal static class Handshake
 
         if (!await stream.WaitToReadAsync(cancellation))
         {
-            var reason = stream.Status.Message ?? "it closed the stream without a word";
+            var reason = stream.Status.Message ?? "it closed the stream without giving a reason";
             if (stream.Status.FlotillaCode == OtherClusterException.Code)
             {
                 guard.NoteContact(stream.Target);
@@ -136,13 +136,13 @@ internal static class Handshake
             }
             catch (PeerFormatException e)
             {
-                throw new HandshakeException($"its first frame makes no sense ({e.Message}): is this the RPC port of a Flotilla node?");
+                throw new HandshakeException($"its first frame is malformed ({e.Message}): is this the RPC port of a Flotilla node?");
             }
         }
 
         if (frame.Hello is not { } hello)
         {
-            throw new HandshakeException("its first frame is no Hello: is this the RPC port of a Flotilla node?");
+            throw new HandshakeException("its first frame is not a Hello: is this the RPC port of a Flotilla node?");
         }
 
         if (hello.Version != PeerFrame.ProtocolVersion)

@@ -149,7 +149,7 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     private static string? Refusal(PeerSession? stands, Hello remote) =>
         stands is null || stands.Remote.Name.Judge(remote.Name) != Newcomer.Refuse
             ? null
-            : $"another process speaks as {remote.Node} already, from another data directory "
+            : $"another process is already running as {remote.Node}, from another data directory "
                 + $"({stands.Remote.Incarnation.Value:x16}; this one is {remote.Incarnation.Value:x16}): stop one of the two. "
                 + "The newer one is let in as soon as the older one is gone";
 }

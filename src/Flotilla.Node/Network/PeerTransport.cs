@@ -274,7 +274,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
         if (!remote.IsRouter && self.Node.CompareTo(remote.Node) < 0 && LinkOf(remote.Node)?.Session is { } stands
             && stands.Remote.Name == remote.Name && stands.Remote.BootNumber == remote.BootNumber)
         {
-            throw new NotYetException($"a stream with node {remote.Node} stands already") { IsRoutine = true };
+            throw new NotYetException($"a stream with node {remote.Node} is already open") { IsRoutine = true };
         }
 
         if (await FindTwinAsync(remote) is { } twin)
@@ -286,7 +286,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
             $"two processes run node {remote.Node} from copies of one data directory ({remote.Incarnation.Value:x16}): "
             + $"one answers at {first.Rpc}, the other one, which came second, says that it is at {remote.Rpc} "
             + $"(it called from {stream.Target}). The second one stops. If it is the one to keep, stop the other one first; "
-            + $"to make a node of its own, start it with an empty data directory, another --node-id and --join {self.Rpc}");
+            + $"to make it a separate node, start it with an empty data directory, another --node-id and --join {self.Rpc}");
     }
 
     /// <exception cref="HandshakeException">The lab has cut this process off.</exception>
@@ -294,7 +294,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     {
         if (_options.IsPartitioned())
         {
-            throw new HandshakeException("this process is cut off from all others, for a trial");
+            throw new HandshakeException("this process is partitioned from all others, for a test");
         }
     }
 

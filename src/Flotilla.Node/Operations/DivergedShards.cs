@@ -20,8 +20,8 @@ internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTa
             StatusProblem.Bad,
             // Release 1.9.0 looks for "replicas differ" in this text: keep it (PinnedPhraseTests).
             $"Shard {view.Shard} takes no writes, since its replicas differ: the data on {string.Join(" and ", view.Divergence!.One)} "
-                + $"are not those on {string.Join(" and ", view.Divergence.Other)}. Either side may be right, so reads may be wrong, and "
-                + "nothing was deleted. Export each side with flotilla backup FILE --node NAME, and choose. To keep a majority, remove "
+                + $"differ from those on {string.Join(" and ", view.Divergence.Other)}. Either side may be right, so reads may be wrong, "
+                + "and nothing was deleted. Export each side with flotilla backup FILE --node NAME, and choose. To keep a majority, remove "
                 + "the other nodes with flotilla remove-node; if a node that you keep was rolled back, first start it with "
                 + "--accept-rollback. To keep a minority, stop the other nodes, and run "
                 + $"{ShellLine.Flotilla($"recover --shard {view.Shard}")}. Then add them again with empty data directories.")

@@ -23,9 +23,9 @@ internal static class OtherDirectories
         [
             .. strangers.Select(static node => new StatusProblem(
                 StatusProblem.Warning,
-                $"Node {node} runs on another data directory than the one that has its seat, so its votes and acknowledgements "
-                    + "don't count. Put the right directory back. If that one is lost, start the node with an empty one and --join, "
-                    + "and take the old seat away.",
+                $"Node {node} is not running on the data directory that the cluster knows for it, so its votes and acknowledgements "
+                    + "don't count. Put the original directory back. If that one is lost, start the node with an empty one and --join, "
+                    + "and remove the old member.",
                 ShellLine.Flotilla("remove-node", node.Value))
             { Kind = StatusKinds.WrongDataDirectory, Node = node.Value })
         ];
@@ -40,7 +40,7 @@ internal static class OtherDirectories
         var strangers = Strangers(replicas.Where(static replica => replica.Status.MembershipIsTaken), links);
         return strangers.Count == 0
             ? null
-            : $"is of another cluster: it knows {string.Join(" and ", strangers)}, but not with the data that they have";
+            : $"belongs to another cluster: it knows {string.Join(" and ", strangers)}, but with other data directories";
     }
 
     private static SortedSet<NodeId> Strangers(IEnumerable<HostedReplica> replicas, IEnumerable<PeerLink> links)

@@ -45,9 +45,9 @@ internal sealed class OverlayBound(
             .ToArray();
         var bytes = overlays.Sum(static overlay => overlay.Bytes);
         replicas.NoRegisterWritesBecause = bytes < maxBytes ? null
-            : $"what was written to shards in the modes quorum and async since their epochs began takes {maxBytes >> 20} MiB of memory "
-                + $"at node {node}, and more is not allowed. Nothing was written. As soon as all their replicas answer it goes into "
-                + "their logs, and writes go on";
+            : $"writes in the modes quorum and async that are not in a shard's log yet take {maxBytes >> 20} MiB of memory "
+                + $"at node {node}, which is the limit. Nothing was written. Once all replicas answer, these writes go into "
+                + "the logs, and writing resumes";
 
         // Deletes free a low disk only after the end of their epoch.
         var needsSpace = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _freesAt && bytes > 0;

@@ -52,7 +52,7 @@ internal sealed class RollbackMonitor(
     /// <summary>The problem, for an operator; null if there is none.</summary>
     public string? Warning => _reason is not { } reason ? null
         : $"the data directory {reason}. So this node neither votes nor acknowledges. "
-            + (_obstacle ?? "It is being taken out of its shards, and begins anew with an empty directory; the old data are kept");
+            + (_obstacle ?? "It is being removed from its shards, and restarts with an empty directory; the old data are kept");
 
     /// <summary>Stores the last promises. Call it after this task and the loops have ended, because they use the same files.</summary>
     public void KeepAtEnd()
@@ -177,7 +177,7 @@ internal sealed class RollbackMonitor(
         }
         catch (IOException e)
         {
-            _obstacle = $"That can't be written down yet ({e.Message}): make room on its disk";
+            _obstacle = $"This can't be recorded yet ({e.Message}): free up space on its disk";
             return false;
         }
     }
@@ -186,7 +186,7 @@ internal sealed class RollbackMonitor(
     {
         if (!cluster.Table.IsComplete)
         {
-            _obstacle = "It is replaced as soon as other nodes have told where the shards are: start them";
+            _obstacle = "It is replaced as soon as other nodes have reported where the shards are: start them";
             return;
         }
 
@@ -194,9 +194,9 @@ internal sealed class RollbackMonitor(
         if (shards.FirstOrDefault(static route => route.Facts.Mode == ShardMode.Async) is { } route)
         {
             _obstacle = $"Shard {route.Shard} is in mode async, "
-                + "and the directory that has this node's seat may hold writes that no other has. "
+                + "and the directory that the cluster knows for this node may hold writes that no other node has. "
                 + (IsForeign ? "Start the node with that one" : "Start the node with --accept-rollback to use its data as they are")
-                + ", or go on without those writes: flotilla mode raft --force";
+                + ", or continue without those writes: flotilla mode raft --force";
             return;
         }
 
@@ -206,18 +206,18 @@ internal sealed class RollbackMonitor(
         _obstacle = answer.Code switch
         {
             ChangeCode.Done or ChangeCode.UnderWay => null,
-            ChangeCode.MembershipIsTaken => "Another data directory has taken its seats: start the node with that one. "
-                + $"If that is lost, take its seats away: {ShellLine.Of("flotilla remove-node", self.Value)}",
-            _ => "It can't be replaced yet, since the other voters can't go on without it "
+            ChangeCode.MembershipIsTaken => "The cluster knows this node with another data directory: start the node with that one. "
+                + $"If that is lost, remove the old member: {ShellLine.Of("flotilla remove-node", self.Value)}",
+            _ => "It can't be replaced yet, since the other voters can't continue without it "
                 + $"({answer.Detail ?? answer.Code.ToString()}): start the other nodes. "
                 + "If a majority was rolled back, start one of these nodes with --accept-rollback: "
-                + "what none of the nodes that run has is lost then",
+                + "writes that no running node has are then lost",
         };
         if (answer.Code == ChangeCode.Done
             && !cluster.Table.Shards.Any(shard => shard.Members.Contains(self))
             && TryMark(reason, hasLeft: true))
         {
-            throw new NodeRebuildsException($"Node {self} begins anew with an empty data directory, since its own {reason}.");
+            throw new NodeRebuildsException($"Node {self} restarts with an empty data directory, since its own {reason}.");
         }
     }
 }

@@ -35,8 +35,8 @@ public sealed record Rollback(NodeId Witness, Promise Promise, Term Term, LogInd
 {
     /// <inheritdoc/>
     public override string ToString() => "was rolled back to an older state: " + (Promise.Term > Term
-        ? $"it had taken part in term {Promise.Term} by the word of {Witness}, and knows of none beyond {Term}"
+        ? $"it had taken part in term {Promise.Term} according to {Witness}, and knows of none beyond {Term}"
         : Promise.Registers > Registers
-            ? $"it had acknowledged register record {Promise.Registers} by the word of {Witness}, and its last one is {Registers}"
-        : $"it had acknowledged entries up to {Promise.Index} by the word of {Witness}, and its log ends with {LastIndex}");
+            ? $"it had acknowledged register record {Promise.Registers} according to {Witness}, and its last one is {Registers}"
+        : $"it had acknowledged entries up to {Promise.Index} according to {Witness}, and its log ends with {LastIndex}");
 }

@@ -57,7 +57,7 @@ internal sealed class BlockReader(
         var checksum = BlockFormat.BlockChecksum(head, bytes, _checksum);
         if (read < bytes.Length || checksum != BinaryPrimitives.ReadUInt32LittleEndian(head[4..]))
         {
-            throw damaged(Offset, $"the block of {length} bytes here does not fit its checksum");
+            throw damaged(Offset, $"the block of {length} bytes here does not match its checksum");
         }
 
         _checksum = checksum;
@@ -89,7 +89,7 @@ internal sealed class BlockReader(
         Offset += BlockFormat.FooterBytes;
         if (Offset != file.Length)
         {
-            throw damaged(Offset, "something stands behind its footer");
+            throw damaged(Offset, "there is data after its footer");
         }
 
         _ended = true;

@@ -122,7 +122,7 @@ public sealed class CheckpointStore
         {
             var what = found is null ? "it is not there" : $"it goes up to {found.Through} only: an older one was put in its place";
             throw new CheckpointMissingException(
-                $"A checkpoint is missing: the register records of group {group} in the log begin behind number {log.Released}, "
+                $"A checkpoint is missing: the register records of group {group} in the log begin after number {log.Released}, "
                 + $"so {_disk.PathOf(CheckpointInfo.NameOf(group))} must hold those before, but {what}. "
                 + $"Without it, writes that were acknowledged in mode quorum or async would be lost. "
                 + $"Put the file back if it was moved. Otherwise: {Rebuilding.Advice}");
@@ -227,7 +227,7 @@ public sealed class CheckpointStore
         _ = ReadHeader(file, group, out var info);
         return BlockFormat.HasFooter(file, CheckpointFormat.HeaderBytes, out var at)
             ? info
-            : throw Corrupt(group, at, "it does not end in a sound footer: it was cut, or grew");
+            : throw Corrupt(group, at, "it does not end in a valid footer: it was truncated or extended");
     }
 
     private uint ReadHeader(IDiskFile file, GroupId group, out CheckpointInfo info)
@@ -253,5 +253,5 @@ public sealed class CheckpointStore
     private CheckpointCorruptException Corrupt(GroupId group, long offset, string what) =>
         new(
             $"The checkpoint is damaged: {_disk.PathOf(CheckpointInfo.NameOf(group))}, offset {offset}: {what}. "
-            + $"No crash explains this. {Rebuilding.Advice}");
+            + $"A crash can't cause this. {Rebuilding.Advice}");
 }

@@ -61,7 +61,7 @@ public static class IdentityFile
             || !bytes.AsSpan(bytes.Length - ChecksumEnd.Length - 8, 8)
                 .SequenceEqual(Encoding.ASCII.GetBytes(Checksum(bytes.AsSpan()[..^tail]))))
         {
-            throw Damaged(path, "its checksum does not fit");
+            throw Damaged(path, "its checksum does not match");
         }
 
         try

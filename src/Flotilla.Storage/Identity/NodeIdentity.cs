@@ -70,33 +70,34 @@ public sealed record GenesisFlags(IReadOnlyList<ClusterMember> Members, int Shar
         {
             // New addresses for the same nodes do have an effect.
             differences.Add(
-                $"--initial-cluster was \"{Describe(Members)}\" at the first start, and those nodes count; "
+                $"--initial-cluster was \"{Describe(Members)}\" at the first start, and that list still applies; "
                 + $"\"{Describe(later.Members)}\" only says where nodes are now.");
         }
 
         if (Shards != later.Shards)
         {
             differences.Add(
-                $"--shards was {Shards} at the first start and counts; {later.Shards} has no effect. "
+                $"--shards was {Shards} at the first start and still applies; {later.Shards} has no effect. "
                 + "A running cluster gets more with: flotilla add-shard.");
         }
 
         if (Replicas != later.Replicas)
         {
-            differences.Add($"--replicas was {Replicas} at the first start and counts; {later.Replicas} has no effect.");
+            differences.Add($"--replicas was {Replicas} at the first start and still applies; {later.Replicas} has no effect.");
         }
 
         if (later.Members.Count > 1 && later.Nonce != 0 && later.Nonce != Nonce)
         {
             differences.Add(
-                "--initial-cluster-token has no effect: it counts at the first start only, "
+                "--initial-cluster-token has no effect: it applies at the first start only, "
                 + "when the cluster began with another one, or with none.");
         }
 
         if (Mode != later.Mode)
         {
             differences.Add(
-                $"--mode was {ShardModes.NameOf(Mode)} at the first start and counts; {ShardModes.NameOf(later.Mode)} has no effect. "
+                $"--mode was {ShardModes.NameOf(Mode)} at the first start and still applies; "
+                    + $"{ShardModes.NameOf(later.Mode)} has no effect. "
                 + $"A running cluster is switched with: flotilla mode {ShardModes.NameOf(later.Mode)}.");
         }
 

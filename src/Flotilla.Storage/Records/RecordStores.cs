@@ -45,7 +45,8 @@ public sealed class RecordStores
         {
             var state = RecordFormat.ReadState(key, value);
             (_states[state.Group], _stores[state.Store]) = (state, (state.Sizes, 0));
-            return state.Owner == owner ? true : throw new DamagedRecordsException("The folder 'records' is of another data directory.");
+            return state.Owner == owner ? true
+                : throw new DamagedRecordsException("The folder 'records' belongs to another data directory.");
         });
         while (StoreAfter(_lastStore) is { } store)
         {
@@ -89,8 +90,8 @@ public sealed class RecordStores
         (StateOf(group)?.Index ?? LogIndex.Zero) is var index && index >= logBase
             ? StateOf(group)
             : throw new DamagedRecordsException(
-                $"The log of group {group} begins behind entry {logBase}, but its records end at entry {index}. "
-                + "The folder 'records' was replaced, or its file MANIFEST was cut, or a snapshot is missing.");
+                $"The log of group {group} begins after entry {logBase}, but its records end at entry {index}. "
+                + "The folder 'records' was replaced, or its file MANIFEST was truncated, or a snapshot is missing.");
 
     /// <summary>Reads the head of a state, before its next checkpoint.</summary>
     public IEnumerable<byte[]> HeadOf(StoredState state)

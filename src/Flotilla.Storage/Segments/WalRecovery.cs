@@ -182,7 +182,7 @@ internal sealed class WalRecovery : IDisposable
     {
         if (damaged is not null)
         {
-            throw Corrupt(damaged, 0, "neither it nor any other file has a sound segment header");
+            throw Corrupt(damaged, 0, "neither it nor any other file has a valid segment header");
         }
 
         if (_options.MustExist)
@@ -302,7 +302,7 @@ internal sealed class WalRecovery : IDisposable
 
         if (_replay.SealedTo > last.Sequence)
         {
-            throw Corrupt(last, end, $"it says that segment {_replay.SealedTo} follows, but no file has a sound header of it");
+            throw Corrupt(last, end, $"it says that segment {_replay.SealedTo} follows, but no file has a valid header for it");
         }
 
         if (_replay.Oldest < _found[0].Segment.Sequence)
@@ -382,5 +382,5 @@ internal sealed class WalRecovery : IDisposable
     private WalCorruptException Corrupt(Segment segment, long offset, string what) => Corrupt(segment.Slot, offset, what);
 
     private WalCorruptException Corrupt(SegmentFile file, long offset, string what) =>
-        new($"The log is damaged: {_disk.PathOf(file.Name)}, offset {offset}: {what}. No crash explains this. {Rebuilding.Advice}");
+        new($"The log is damaged: {_disk.PathOf(file.Name)}, offset {offset}: {what}. A crash can't cause this. {Rebuilding.Advice}");
 }

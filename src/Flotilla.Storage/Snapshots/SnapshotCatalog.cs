@@ -97,6 +97,6 @@ internal static class SnapshotCatalog
         }
 
         return (bytes, BlockFormat.HasFooter(file, SnapshotFormat.HeaderBytes, out var at) ? null
-            : SnapshotFit.Corrupt(disk, named.FileName, at, "it does not end in a sound footer: it was cut, or grew"));
+            : SnapshotFit.Corrupt(disk, named.FileName, at, "it does not end in a valid footer: it was truncated or extended"));
     }
 }

@@ -9,7 +9,7 @@ namespace Flotilla.Storage.Snapshots;
 internal static class SnapshotFit
 {
     public static SnapshotCorruptException Corrupt(IDisk disk, string name, long offset, string what) =>
-        new($"The snapshot is damaged: {disk.PathOf(name)}, offset {offset}: {what}. No crash explains this. {Rebuilding.Advice}");
+        new($"The snapshot is damaged: {disk.PathOf(name)}, offset {offset}: {what}. A crash can't cause this. {Rebuilding.Advice}");
 
     /// <summary>Throws unless the newest snapshot reaches the start of the log: see <see cref="SnapshotStore.Recover"/>.</summary>
     public static void Check(IDisk disk, GroupId group, SnapshotInfo? latest, LogBase begin)
@@ -25,7 +25,7 @@ internal static class SnapshotFit
                 disk,
                 latest.FileName,
                 0,
-                $"it says that the term of entry {latest.Index} is {latest.Term}, but group {group}'s log begins behind it with {begin}");
+                $"it says that the term of entry {latest.Index} is {latest.Term}, but group {group}'s log begins after it with {begin}");
         }
     }
 
@@ -37,7 +37,7 @@ internal static class SnapshotFit
             ? "there is none of this group"
             : $"the newest of this group, {disk.PathOf(latest.FileName)}, includes entries up to {latest.Index} only";
         return new SnapshotMissingException(
-            $"A snapshot is missing: the log of group {group} begins behind entry {begin.Index}, "
+            $"A snapshot is missing: the log of group {group} begins after entry {begin.Index}, "
             + $"so {disk.PathOf(expected)} or a later one must be there, but {found}. "
             + $"Put the file back if it was moved. Otherwise: {Rebuilding.Advice}");
     }

@@ -357,7 +357,7 @@ public sealed class SnapshotStore
         {
             if (spaceBytes > _disk.FreeBytes)
             {
-                throw new IOException($"No room for {spaceBytes} bytes at {_disk.PathOf(name)}: {_disk.FreeBytes} are free.");
+                throw new IOException($"No space for {spaceBytes} bytes at {_disk.PathOf(name)}: {_disk.FreeBytes} are free.");
             }
 
             file.Preallocate(spaceBytes);

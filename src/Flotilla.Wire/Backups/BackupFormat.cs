@@ -88,18 +88,18 @@ public readonly record struct BackupHead(ulong ClusterId, long BegunAtMs, int Sh
     public static BackupHead Decode(in BackupFrame frame)
     {
         var content = frame.Content.Span;
-        frame.Require(content.Length >= 2, "the head has no format");
+        frame.Require(content.Length >= 2, "the header has no format");
         var format = BinaryPrimitives.ReadUInt16LittleEndian(content);
         frame.Require(
             format is > 0 and <= BackupFormat.Compressed,
             $"the format is {format}, and this program knows 1 to {BackupFormat.Compressed}: use a newer one");
-        frame.Require(content.Length == 22, "the head has not its length");
+        frame.Require(content.Length == 22, "the header has the wrong length");
         var head = new BackupHead(
             BinaryPrimitives.ReadUInt64LittleEndian(content[2..]),
             BinaryPrimitives.ReadInt64LittleEndian(content[10..]),
             BinaryPrimitives.ReadInt32LittleEndian(content[18..]))
         { Format = format };
-        frame.Require(head.Shards > 0 && head.BegunAtMs >= 0, "the head makes no sense");
+        frame.Require(head.Shards > 0 && head.BegunAtMs >= 0, "the header is invalid");
         return head;
     }
 }
@@ -123,7 +123,7 @@ public readonly record struct BackupShard(ulong ClusterId, int Shard)
     public static BackupShard Decode(in BackupFrame frame)
     {
         var content = frame.Content.Span;
-        frame.Require(content.Length == 12, "the head of a shard has not its length");
+        frame.Require(content.Length == 12, "the header of a shard has the wrong length");
         return new BackupShard(BinaryPrimitives.ReadUInt64LittleEndian(content), BinaryPrimitives.ReadInt32LittleEndian(content[8..]));
     }
 }
@@ -147,7 +147,7 @@ public readonly record struct BackupShardEnd(long Blocks, long Records)
     public static BackupShardEnd Decode(in BackupFrame frame)
     {
         var content = frame.Content.Span;
-        frame.Require(content.Length == 16, "the end of a shard has not its length");
+        frame.Require(content.Length == 16, "the end of a shard has the wrong length");
         return new BackupShardEnd(BinaryPrimitives.ReadInt64LittleEndian(content), BinaryPrimitives.ReadInt64LittleEndian(content[8..]));
     }
 }
@@ -202,7 +202,7 @@ public readonly record struct BackupFoot(int Shards, long Blocks, long Records, 
     public static BackupFoot Decode(in BackupFrame frame)
     {
         var content = frame.Content.Span;
-        frame.Require(content.Length == 28, "the foot has not its length");
+        frame.Require(content.Length == 28, "the footer has the wrong length");
         return new BackupFoot(
             BinaryPrimitives.ReadInt32LittleEndian(content), BinaryPrimitives.ReadInt64LittleEndian(content[4..]),
             BinaryPrimitives.ReadInt64LittleEndian(content[12..]), BinaryPrimitives.ReadInt64LittleEndian(content[20..]));

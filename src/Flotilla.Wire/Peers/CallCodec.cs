@@ -165,7 +165,7 @@ internal static class CallCodec
                 Check.That(
                     !change.Force || change.Kind is (uint)ChangeKind.SetMode or (uint)ChangeKind.RemoveMember,
                     "something else than a switch or a removal is forced");
-                Check.That(change.Access.Length <= AccessPages.MaxChangeBytes, "a change of users and rights is too long");
+                Check.That(change.Access.Length <= AccessPages.MaxChangeBytes, "a change of users and permissions is too long");
                 return new(proto.Id, shard, hops, timeoutMs, false, CallKind.Change, default, default, default)
                 {
                     Change = new ShardChange(

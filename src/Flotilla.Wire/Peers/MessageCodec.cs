@@ -263,7 +263,7 @@ internal static class MessageCodec
         Check.That(proto.Index > 0 && proto.LastTerm > 0 && proto.LastTerm <= term.Value, "a snapshot's last entry cannot be");
         Check.That(
             proto.IsStream || (proto.Offset <= proto.TotalBytes && (ulong)proto.Data.Length <= proto.TotalBytes - proto.Offset),
-            "a piece of a snapshot lies behind its end");
+            "a chunk of a snapshot is past its end");
         var snapshot = new SnapshotMeta(new(proto.Index), new(proto.LastTerm), proto.Id, bytes) { IsStream = proto.IsStream };
         return new InstallSnapshot(
             term, snapshot, Check.NonNegative(proto.Offset), proto.Data.Memory, proto.Crc, new Incarnation(proto.ReceiverIncarnation))

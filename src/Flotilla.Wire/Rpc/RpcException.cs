@@ -127,7 +127,7 @@ public sealed class RpcException : Exception
                 RpcFailure.Unreachable, new RpcStatus(RpcCode.Unavailable, $"cannot connect to {target}: {Deepest(error).Message}"), error)
             : new(
                 RpcFailure.Closed,
-                new RpcStatus(RpcCode.Unavailable, $"the connection to {target} was cut: {Deepest(error).Message}"),
+                new RpcStatus(RpcCode.Unavailable, $"the connection to {target} was lost: {Deepest(error).Message}"),
                 error);
     }
 

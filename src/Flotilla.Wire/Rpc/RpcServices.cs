@@ -177,7 +177,7 @@ public sealed partial class RpcServices(ILoggerFactory? loggers = null)
                 RpcStatus.WithCode(
                     RpcCode.ResourceExhausted,
                     "overloaded",
-                    "this node has no room for more connections of clients: nothing was done; try again later, or at another node"));
+                    "this node has reached its limit of client connections: nothing was done; try again later, or at another node"));
             extra.GiveWay();
             return;
         }

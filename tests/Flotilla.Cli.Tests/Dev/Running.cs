@@ -60,7 +60,7 @@ public sealed class Running : IDisposable
 
         var next = Dev("--mode", "chain", "--shards", "5", "--nodes", "4", "--resp-base", "off");
         await next.WaitForAsync("Data and logs:");
-        Assert.Contains("--shards was 2 at the first start and counts; 5 has no effect", next.Text, StringComparison.Ordinal);
+        Assert.Contains("--shards was 2 at the first start and still applies; 5 has no effect", next.Text, StringComparison.Ordinal);
         Assert.Contains("  n4 ", next.Text, StringComparison.Ordinal);
         await Eventually.IsTrueAsync(
             async () => (await Terminal.RunAsync(["mode"], Env)).Out.Split(": chain").Length == 3, "the router shows both shards in chain");

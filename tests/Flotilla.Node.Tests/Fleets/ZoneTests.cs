@@ -135,7 +135,8 @@ public sealed class ZoneTests
             await Claim.PassAsync(2 * ReplaceAfter);
             Assert.Empty(zoned.Gateway.Status.Local);
             Assert.Contains(
-                "n2 has no --zone, so replicas come and go there only on request.", zoned.Placement().Next, StringComparer.Ordinal);
+                "n2 has no --zone, so replicas are added or removed there only on request.",
+                    zoned.Placement().Next, StringComparer.Ordinal);
         });
     }
 

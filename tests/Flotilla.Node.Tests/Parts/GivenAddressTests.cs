@@ -45,6 +45,6 @@ public sealed class GivenAddressTests
     [Fact]
     public void A_name_that_would_have_to_be_looked_up_is_taken_and_that_is_said() =>
         Assert.Equal(
-            new GivenAddress(null, " (it says that it is at 10.0.0.4:50051; whether db4.example:50051 is the same host was not compared)"),
+            new GivenAddress(null, " (it says that it is at 10.0.0.4:50051; whether db4.example:50051 is the same host was not checked)"),
             GivenAddress.Compare(N4, "db4.example:50051", "10.0.0.4:50051", Nodes));
 }

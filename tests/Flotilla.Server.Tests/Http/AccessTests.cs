@@ -253,7 +253,7 @@ public sealed class AccessTests : IDisposable
         Assert.Equal(200, (await door.PutAsync("/kv/a", "v", ann)).Status);
         _access.AgeMs = 10_001;
         var refusal = (await door.PutAsync("/kv/a", "v", ann)).IsProblem(503, "no_quorum");
-        Assert.Contains("sign in with a node's certificate", refusal, StringComparison.Ordinal);
+        Assert.Contains("authenticate with a node's certificate", refusal, StringComparison.Ordinal);
         _access.AgeMs = 0;
         Assert.Equal(200, (await door.PutAsync("/kv/a", "v", ann)).Status);
         _access.State = _access.State with { IsKnown = false };

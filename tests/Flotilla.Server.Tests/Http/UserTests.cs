@@ -91,7 +91,8 @@ public sealed class UserTests
         Assert.Equal(200, (await door.GetAsync("/kv", ann)).Status);
         _access.Clock.Now += TimeSpan.FromSeconds(1);
         Assert.Contains(
-            "ended on 2030-01-01 01:00:00", (await door.GetAsync("/kv", ann)).IsProblem(401, "unauthenticated"), StringComparison.Ordinal);
+            "expired on 2030-01-01 01:00:00",
+                (await door.GetAsync("/kv", ann)).IsProblem(401, "unauthenticated"), StringComparison.Ordinal);
         Assert.DoesNotContain(
             "2030", (await door.GetAsync("/kv", Bearer("ann.guessed"))).IsProblem(401, "unauthenticated"), StringComparison.Ordinal);
         Assert.Contains(

@@ -197,7 +197,7 @@ public sealed class CheckpointTests
         _disk.SetContent("snapshots/" + Registers.FileName, older);
         (wal, store) = Open();
         var e = Assert.Throws<CheckpointMissingException>(() => Registers.Recover(store, wal));
-        Assert.Contains("begin behind number 9", e.Message, StringComparison.Ordinal);
+        Assert.Contains("begin after number 9", e.Message, StringComparison.Ordinal);
         Assert.Contains("it goes up to 4 only", e.Message, StringComparison.Ordinal);
 
         _disk.Remove("snapshots/" + Registers.FileName);
@@ -261,7 +261,7 @@ public sealed class CheckpointTests
         {
             _disk.SetContent(name, bytes);
             var e = Assert.ThrowsAny<CheckpointCorruptException>(() => Registers.Recover(Registers.Open(_disk.Folder("snapshots")), wal));
-            Assert.Contains("keep its data directory aside", e.Message, StringComparison.Ordinal);
+            Assert.Contains("move its data directory aside", e.Message, StringComparison.Ordinal);
         }
     }
 

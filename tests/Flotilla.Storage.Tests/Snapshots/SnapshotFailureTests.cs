@@ -116,7 +116,7 @@ public sealed class SnapshotFailureTests
             _ = Assert.Throws<IOException>(() => Small.Write(store, 5, Small.Blocks(5, 4, 8000)));
             Assert.Equal(free, disk.FreeBytes);
             var offered = Small.Write(Small.Open(new SimulatedDisk(), seed: 2), 5, Small.Blocks(5, 4, 8000));
-            Assert.Contains("No room", Assert.Throws<IOException>(() => Small.Receive(store, offered)).Message, StringComparison.Ordinal);
+            Assert.Contains("No space", Assert.Throws<IOException>(() => Small.Receive(store, offered)).Message, StringComparison.Ordinal);
             Assert.Equal(free, disk.FreeBytes);
             wal.Append(Small.G, Workload.Persist(Workload.Entries(6 + (ulong)round, 1, 1, 50)));
             wal.Sync();

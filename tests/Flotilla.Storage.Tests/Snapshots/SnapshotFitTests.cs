@@ -120,7 +120,7 @@ public sealed class SnapshotFitTests
         wal.Sync();
         _ = Small.Write(store, 25, term: 4);
         Assert.Contains(
-            "begins behind it with 25/t3",
+            "begins after it with 25/t3",
             Assert.Throws<SnapshotCorruptException>(() => store.Recover(Small.G, wal.Recovered(Small.G))).Message,
             StringComparison.Ordinal);
     }

@@ -35,7 +35,7 @@ internal sealed class BackupServer(
 
         if (route.Serving is not { } local)
         {
-            return Refused(ResultCode.NotLeader, $"this node has no replica of shard {shard} that votes");
+            return Refused(ResultCode.NotLeader, $"this node has no voting replica of shard {shard}");
         }
 
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
@@ -68,14 +68,15 @@ internal sealed class BackupServer(
 
             if (local.Status.Role != Role.Leader)
             {
-                return Refused(ResultCode.NotLeader, $"shard {shard} is open in a register mode, which its leader ends for a backup");
+                return Refused(ResultCode.NotLeader, $"shard {shard} is in mode quorum or async, "
+                    + "which its leader must interrupt for a backup");
             }
 
             if (NodeClock.Now.PlusMs(2 * EndingPauseMs) >= deadline)
             {
                 return Refused(
                     ResultCode.NoQuorum,
-                    $"shard {shard} is open in a register mode, and not every voter answers, so that it can't be ended");
+                    $"shard {shard} is in mode quorum or async, which can't be interrupted because not every voter answers");
             }
 
             await Machine.Current.Delay(EndingPauseMs);
@@ -91,8 +92,10 @@ internal sealed class BackupServer(
         var (code, state) = snapshots.Lend(snapshotId, shard);
         var detail = code switch
         {
-            ResultCode.NotFound => $"This node does not keep shard {shard} of that view. Ask another node, or make a new view.",
-            ResultCode.Overloaded => $"Shard {shard} of that view is being read here. Try again later, or ask another node.",
+            ResultCode.NotFound => $"This node does not keep shard {shard} of that backup snapshot. Try another node, "
+                + "or create a new snapshot.",
+            ResultCode.Overloaded => $"Shard {shard} of that backup snapshot is already being read here. Try again later, "
+                + "or try another node.",
             _ => null,
         };
         return new BackupAnswer(code, cluster.Table.ClusterId, state?.Image, default, null, detail) { View = state };

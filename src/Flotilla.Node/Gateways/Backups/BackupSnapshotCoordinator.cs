@@ -35,7 +35,8 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnap
     {
         if (cluster.Table.Shards.Count > 0 && cluster.Level < FormatLevel.Transactions)
         {
-            return new(ResultCode.NeedsUpgrade, "Until the upgrade is finished no transaction spans shards: read them without a view.");
+            return new(ResultCode.NeedsUpgrade, "Until the upgrade is finished no transaction spans shards: "
+                + "read them without a backup snapshot.");
         }
 
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);

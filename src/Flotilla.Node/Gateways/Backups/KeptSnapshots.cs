@@ -15,7 +15,7 @@ namespace Flotilla.Node.Gateways.Backups;
 /// node. Nothing of it enters a log, so it also works with full disks. Thread-safe.
 /// </summary>
 internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, BackupSnapshotPeers peers)
-    : PeriodicTask("the expiry of backup views")
+    : PeriodicTask("the expiry of backup snapshots")
 {
     /// <summary>The longest time for a step and its messages. A hold ends so long after the last step.</summary>
     public const int RoundMs = 1_500;
@@ -36,14 +36,14 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
     {
         if (cluster.Table.Of(shard) is not { Serving: { } local } route)
         {
-            return new(ChangeCode.NotLeader, $"node {cluster.Self} has no replica of it that votes");
+            return new(ChangeCode.NotLeader, $"node {cluster.Self} has no voting replica of it");
         }
 
         if ((step == ChangeKind.BackupCheck ? Add(id, local) : Find(id, shard)) is not { } kept)
         {
             return step == ChangeKind.BackupCheck
                 ? new(ChangeCode.Busy, $"{MaxSnapshots} backups are under way; one that was interrupted counts for {LifeMs / 1000} s")
-                : new(ChangeCode.NotReady, $"node {cluster.Self} has started again");
+                : new(ChangeCode.NotReady, $"node {cluster.Self} has restarted");
         }
 
         var reader = new ReplicaReader(route, local, NodeClock.Now.PlusMs(StepMs));

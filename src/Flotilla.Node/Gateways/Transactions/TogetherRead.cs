@@ -33,7 +33,7 @@ internal sealed class TogetherRead(
     private static readonly ScanAnswer Changing = Refusal(ResultCode.NoQuorum, "time ran out: the keys changed during each attempt");
 
     private static readonly ScanAnswer Moving =
-        Refusal(ResultCode.SlotMoving, "the keys' slots were on their way to another shard during each attempt");
+        Refusal(ResultCode.SlotMoving, "the keys' slots were moving to another shard during each attempt");
 
     private static readonly ScanAnswer Unknown =
         Refusal(ResultCode.NoQuorum, "this process has not learned yet which shard owns these keys");

@@ -15,7 +15,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
     private const int KeptOver = 16;
 
     private const double UnheardPauseMs = 100;
-    private const string Fresh = " Read the records anew, and watch without \"from\".";
+    private const string Fresh = " Read the records again, and watch without \"from\".";
 
     private int _open;
 
@@ -26,7 +26,8 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         {
             Interlocked.Decrement(ref _open);
             return new WatchOpening(
-                WatchOutcome.Overloaded, null, $"{maxWatches} watch here already. Ask another node, or try again later.");
+                WatchOutcome.Overloaded, null, $"This node has reached its limit of {maxWatches} watches. Try another node, "
+                    + "or try again later.");
         }
 
         var opening = new WatchOpening(WatchOutcome.NoQuorum, null, "This node is stopping. Watch at another one.");
@@ -74,12 +75,12 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             if (!WatchCursor.TryDecode(from, out var of, out cursor, out groups))
             {
                 return new WatchOpening(
-                    WatchOutcome.BadCursor, null, "The cursor is none that a watch gave: take it whole, from the id of an event.");
+                    WatchOutcome.BadCursor, null, "The cursor is not valid: use the complete id of an event.");
             }
 
             if (of != table.ClusterId)
             {
-                return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor is of another cluster.{Fresh}");
+                return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor belongs to another cluster.{Fresh}");
             }
         }
 
@@ -89,7 +90,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             return leader.IsNone || !cluster.IsAlive(leader) ? Unserved(missing, "no leader that answers") : new WatchOpening(
                 WatchOutcome.NotLeader,
                 null,
-                $"this node has no replica of shard {missing.Shard} that votes",
+                $"this node has no voting replica of shard {missing.Shard}",
                 leader,
                 cluster.HttpOf(leader));
         }
@@ -112,12 +113,13 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         HashSet<ShardId> over = [.. cursor.Where(static c => c.At == EventPosition.Over).Select(static c => c.Shard)];
         if (table.Shards.FirstOrDefault(route => over.Contains(route.Shard) && cluster.ReusesNumber(route)) is { } other)
         {
-            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor is of another shard with the number {other.Shard}.{Fresh}");
+            return new WatchOpening(WatchOutcome.Compacted, null, "The cursor belongs to another shard with the number "
+                + $"{other.Shard}.{Fresh}");
         }
 
         if (groups != 0 && groups != WatchCursor.GroupsOf(cursor, shard => table.OfAny(shard)?.Group ?? default))
         {
-            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard which is not there any more.{Fresh}");
+            return new WatchOpening(WatchOutcome.Compacted, null, $"The cursor names a shard that no longer exists.{Fresh}");
         }
 
         ShardRoute[] living = [.. table.Shards.Where(route => !over.Contains(route.Shard))];
@@ -130,7 +132,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
                     WatchOutcome.UnsupportedInMode,
                     null,
                     $"shard {living[i].Shard} is in a register mode (quorum or async), which has no events: "
-                        + "watch once it is in raft, sync or chain; a cursor from before goes on then");
+                        + "watch once it is in raft, sync or chain; an earlier cursor can then be resumed");
             }
 
             if (ends[i].Code != PullCode.Ok)
@@ -202,7 +204,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         {
             if (table.OfAny(shard) is null)
             {
-                return Compacted($"The cursor names shard {shard}, which is not there any more.");
+                return Compacted($"The cursor names shard {shard}, which no longer exists.");
             }
         }
 
@@ -211,7 +213,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             if (begins[i].At > ends[i].Reached)
             {
                 return Compacted(
-                    $"The cursor lies behind the end of shard {begins[i].Route.Shard}'s log: the data is not that which was watched.");
+                    $"The cursor is past the end of shard {begins[i].Route.Shard}'s log: this is not the data that was watched.");
             }
         }
 
@@ -229,8 +231,8 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
             if (walks[i] is not (PullCode.Ok, var arrivals))
             {
                 return walks[i].Code == PullCode.Compacted
-                    ? Compacted($"Shard {shard} does not keep all events behind the cursor any more.")
-                    : Unserved(begins[i].Route, "no replica that said whether it keeps the events behind the cursor");
+                    ? Compacted($"Shard {shard} no longer has all events after the cursor.")
+                    : Unserved(begins[i].Route, "no replica that confirmed that it has the events after the cursor");
             }
 
             foreach (var came in arrivals)
@@ -242,7 +244,7 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
                     && cluster.IsRetired(source))
                 {
                     return Compacted(
-                        $"Slots came to shard {shard} from shard {source}, which is not there any more: what was done there is not kept.");
+                        $"Slots moved to shard {shard} from shard {source}, which no longer exists, so its events are gone.");
                 }
             }
         }

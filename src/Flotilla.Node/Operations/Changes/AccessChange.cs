@@ -43,7 +43,8 @@ internal static class AccessChange
         {
             return (
                 Reply(ChangeCode.NeedsUpgrade, present),
-                "its log is for earlier releases too, which know no users: finish the upgrade first, with flotilla upgrade finish");
+                "its log is still in the format of earlier releases, which don't support users: finish the upgrade first, "
+                    + "with flotilla upgrade finish");
         }
 
         if (replica.Raft.Level < FormatLevel.ManyUsers
@@ -62,7 +63,7 @@ internal static class AccessChange
         {
             return replica.Moves.Propose(new ShardLogEntry.SetAccess(next, change.Access))
                 ? (Reply(ChangeCode.UnderWay, present), "it is being written")
-                : (NotReady, "its leader is new, or handing over: try again");
+                : (NotReady, "its leader is new, or is transferring leadership: try again");
         }
 
         return replica.Ownership.HadAccess(next, change.Access.Span) switch

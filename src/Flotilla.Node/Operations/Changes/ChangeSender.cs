@@ -66,7 +66,7 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
             return (
                 new ChangeResponse(ChangeCode.Refused),
                 $"its leader {leader} runs release {session.Remote.Release.Name}, "
-                + "which knows one ring only: finish the upgrade first (flotilla upgrade)");
+                + "which supports only one ring version: finish the upgrade first (flotilla upgrade)");
         }
 
         if (change.Kind is ChangeKind.SetAccess or ChangeKind.ConfirmAccess && !session.Remote.Release.Reads(FormatLevel.Access))
@@ -74,7 +74,7 @@ internal sealed class ChangeSender(ClusterState cluster, PeerTransport transport
             return (
                 new ChangeResponse(ChangeCode.NeedsUpgrade),
                 $"its leader {leader} runs release {session.Remote.Release.Name}, "
-                + "which knows no users: finish the upgrade first (flotilla upgrade)");
+                + "which does not support users: finish the upgrade first (flotilla upgrade)");
         }
 
         if (change.Kind == ChangeKind.RenewVersions && !session.Remote.Release.Reads(FormatLevel.Renewal))

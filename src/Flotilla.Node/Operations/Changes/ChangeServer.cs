@@ -132,7 +132,7 @@ internal sealed class ChangeServer(
             // It would take their mode again, and keep it after they have switched.
             ChangeKind.SetMode when (change.Mode, replica.Ownership.State) is (ShardMode.Raft, ShardState.Joining)
                 && ShardLife.ModeToTake(gossip.View) is not null =>
-                (new ChangeReply(ChangeCode.UnderWay), "it still joins, and until then it has the mode of the other shards"),
+                (new ChangeReply(ChangeCode.UnderWay), "it is still joining, and until then it has the mode of the other shards"),
             ChangeKind.SetMode => ModeChange.Request(replica, change.Mode, change.Force, clock),
             ChangeKind.Transfer => Transfer(replica, change.Node, clock),
             ChangeKind.RenewEpoch => Renew(replica, change.Index),
@@ -210,11 +210,11 @@ internal sealed class ChangeServer(
         {
             return (
                 new ChangeReply(ChangeCode.Refused),
-                $"Shard {shard} was removed, and a number is not used twice. Give the new one another number.");
+                $"Shard {shard} was removed, and shard numbers can't be reused. Give the new one another number.");
         }
 
         return replicas.Host.Create(shard) is null
-            ? (new ChangeReply(ChangeCode.Unreachable), "the node is stopping, or its disk has no room: its log says which")
+            ? (new ChangeReply(ChangeCode.Unreachable), "the node is stopping, or its disk is full: see its log")
             : (new ChangeReply(ChangeCode.Done), null);
     }
 
@@ -235,7 +235,8 @@ internal sealed class ChangeServer(
             default:
                 // The caller asks until the shard is leaving: a new leader may drop the entry, and in a register epoch there is none yet.
                 var why =
-                    !replica.Moves.Propose(new ShardLogEntry.SetState(ShardState.Leaving)) ? "its leader is new, or handing over: try again"
+                    !replica.Moves.Propose(new ShardLogEntry.SetState(ShardState.Leaving)) ? "its leader is new, "
+                        + "or is transferring leadership: try again"
                     : ownership.Mode is ShardMode.Quorum or ShardMode.Async
                         ? "its mode must be interrupted first, which in async needs every replica"
                     : "the removal is not committed yet: try again";
@@ -274,7 +275,7 @@ internal sealed class ChangeServer(
     {
         if (await inviter.TellAsync(node, address, AdoptTimeout) is not { } adoption)
         {
-            return new InvitationResult(ChangeCode.UnderWay, $"node {node} at {address} is told of this cluster");
+            return new InvitationResult(ChangeCode.UnderWay, $"node {node} at {address} is being invited to this cluster");
         }
 
         if (adoption.Code != ChangeCode.Done)
@@ -366,7 +367,7 @@ internal sealed class ChangeServer(
         {
             return (
                 new ChangeReply(ChangeCode.Refused, known),
-                $"it takes {bytes >> 20} MiB, and {id} has room for {space >> 20} MiB: "
+                $"it takes {bytes >> 20} MiB, and {id} has capacity for {space >> 20} MiB: "
                     + "give that node a larger disk, or more memory (--memory) if an upgrade is not finished");
         }
 
@@ -416,7 +417,7 @@ internal sealed class ChangeServer(
         }
 
         return replica.TransferLeadership(target, clock) || !replica.Raft.AcceptsProposals
-            ? (new ChangeReply(ChangeCode.UnderWay), $"{cluster.Self} hands over")
+            ? (new ChangeReply(ChangeCode.UnderWay), $"{cluster.Self} is transferring leadership")
             : (new ChangeReply(ChangeCode.Refused),
                 replica.Raft.ReplicasDiffer ? "its replicas differ, so only a voter with the leader's data can take over"
                 : target.IsNone ? "no other voter answers, so nobody else can lead it"
@@ -445,9 +446,9 @@ internal sealed class ChangeServer(
     {
         ChangeOutcome.ChangeUnderWay => (
             new ChangeReply(ChangeCode.Busy),
-            $"another change of its members is under way ({replica.Raft.Configuration}), and they go one at a time: try again when it "
+            $"another change of its members is under way ({replica.Raft.Configuration}), and only one can run at a time: try again when it "
                 + "is done"),
-        ChangeOutcome.NotReady => (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again"),
+        ChangeOutcome.NotReady => (new ChangeReply(ChangeCode.NotReady), "its leader is new, or is transferring leadership: try again"),
         ChangeOutcome.HeldBack when replica.Registers.Epoch is { Kind: RegisterKind.Async, Missing: { Count: > 0 } missing } => (
             new ChangeReply(ChangeCode.UnderWay),
             $"it is in mode async, and {string.Join(", ", missing)} does not answer: "

@@ -47,7 +47,8 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
         {
             return new ChangeAnswer(
                 ChangeCode.Refused, [],
-                $"A change of users and rights takes {change.Length} bytes, and may take {AccessPages.MaxChangeBytes}: make it in parts.");
+                $"A change of users and permissions takes {change.Length} bytes, but the limit is {AccessPages.MaxChangeBytes}: "
+                    + "split it up.");
         }
 
         var requesting = new ShardChange(ChangeKind.SetAccess, default) { AccessVersion = version, Access = change };
@@ -70,8 +71,8 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
                 case ChangeCode.UnderWay when response.AccessVersion > version && mayBeWritten:
                     return new ChangeAnswer(
                         ChangeCode.UnderWay, [],
-                        $"The users and rights were changed again, up to version {response.AccessVersion}: read them to see whether this "
-                            + "change was among those.");
+                        $"The users and permissions were changed again, up to version {response.AccessVersion}: "
+                            + "read them to see whether this change was among those.");
                 case ChangeCode.UnderWay when response.AccessVersion > version:
                 case ChangeCode.Refused:
                     // Whoever reads the document again now finds the change that came first.
@@ -111,7 +112,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
 
     private static ChangeAnswer Outdated(ulong present, ulong version) => new(
         ChangeCode.Refused, [],
-        $"The users and rights have version {present}, and the change was made from version {version}: read them again, and repeat "
+        $"The users and permissions have version {present}, and the change was made from version {version}: read them again, and repeat "
             + "the change.");
 
     /// <summary>Whether the version here was the newest one when this was called.</summary>
@@ -136,7 +137,7 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
         cluster.Access.Keeper is { } keeper
             && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group) is { } route
             ? await changes.RequestAsync(route, change)
-            : (new ChangeResponse(ChangeCode.NotReady), "This process has not learned yet which shard keeps the users and rights.");
+            : (new ChangeResponse(ChangeCode.NotReady), "This process has not learned yet which shard keeps the users and permissions.");
 
     private async Task<bool> IsKnownAsync(ulong version, Instant deadline)
     {

@@ -150,7 +150,7 @@ internal sealed class ClusterChanges(
                 route, new ShardChange(ChangeKind.Inspect, node), deadline, static response => response.Code == ChangeCode.UnderWay);
             if (seen.Code != ChangeCode.UnderWay)
             {
-                return (seen, detail ?? $"{node} is no member");
+                return (seen, detail ?? $"{node} is not a member");
             }
 
             if (earlier.Length > 0 && !seen.Incarnation.IsNone && !earlier.Any(one => one.IsNone || one == seen.Incarnation))
@@ -169,7 +169,7 @@ internal sealed class ClusterChanges(
                     change with { Incarnation = seen.Incarnation },
                     deadline,
                     response => earlier.Length == 0 && response.Code == ChangeCode.UnderWay)
-                : (seen with { Code = ChangeCode.MembershipIsTaken }, $"another data directory has the seat of {node}");
+                : (seen with { Code = ChangeCode.MembershipIsTaken }, $"{node} is a member with another data directory");
         });
 
         // Until the node has left all shards, one that lacks a replica may add it. So only a round that removes nothing ends the change.

@@ -10,7 +10,7 @@ namespace Flotilla.Node.Operations.Changes;
 /// are IP addresses. It does not look names up, because a host may have many; then a note says that the hosts were not compared.
 /// </summary>
 /// <param name="Refusal">Why the address belongs to another process, and what to do; null if it may be the same.</param>
-/// <param name="Note">A note about what was not compared, for the end of the answer; may be empty.</param>
+/// <param name="Note">A note about what was not checked, for the end of the answer; may be empty.</param>
 internal readonly record struct GivenAddress(string? Refusal, string Note)
 {
     /// <summary>Compares the addresses.</summary>
@@ -38,7 +38,7 @@ internal readonly record struct GivenAddress(string? Refusal, string Note)
         }
 
         return new GivenAddress(
-            null, isSame == true ? "" : $" (it says that it is at {known}; whether {given} is the same host was not compared)");
+            null, isSame == true ? "" : $" (it says that it is at {known}; whether {given} is the same host was not checked)");
     }
 
     /// <summary>Returns null if only a name lookup could tell.</summary>

@@ -190,7 +190,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             _ = replica.ChangeMembers(raft => raft.Exclude(new RemovedMember(id, directory), clock.Now));
         }
 
-        return (new ChangeReply(needsNote ? ChangeCode.UnderWay : ChangeCode.Done), $"{id} is no member");
+        return (new ChangeReply(needsNote ? ChangeCode.UnderWay : ChangeCode.Done), $"{id} is not a member");
     }
 
     private static (ChangeReply Reply, string? Detail) Drain(HostedReplica local, NodeId id, ClockReading clock)
@@ -222,7 +222,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             return (
                 new ChangeReply(ChangeCode.WouldStop, known),
                 $"without {id} its voters are {string.Join(", ", left)}, and {string.Join(", ", down)} can't be reached: it would "
-                    + "stop. Start what is down, or remove that first");
+                    + "stop. Start the nodes that are down, or remove them first");
         }
 
         var inSync = replica.Modes.InSync;

@@ -34,10 +34,10 @@ internal static class ModeChange
                 ShardMode.Raft or ShardMode.Quorum or ShardMode.Async => $"its mode is {name}",
                 ShardMode.Chain => $"its mode is {name}: {string.Join(" → ", replica.Modes.Chain)}",
                 _ => $"its mode is {name}; in sync: {string.Join(", ", replica.Modes.InSync)}",
-            } + (missing.Count > 0 ? $"; {who} could not be read when async was left, and what was written there alone is lost" : "")),
+            } + (missing.Count > 0 ? $"; {who} could not be read when the shard left async, so writes stored only there are lost" : "")),
             SwitchState.HeldUp when missing.Any(replica.Capacity.Memory.Overfull.Contains) => (
                 new ChangeReply(ChangeCode.UnderWay),
-                $"waiting for {who}, which has no memory for what was written elsewhere while it was cut off; "
+                $"waiting for {who}, which has no memory for what was written elsewhere while it was partitioned; "
                 + "until then it stays in async. Delete records, or start that node with more memory (--memory)"),
             SwitchState.HeldUp => (
                 new ChangeReply(ChangeCode.UnderWay),
@@ -46,7 +46,7 @@ internal static class ModeChange
             SwitchState.UnderWay => (
                 new ChangeReply(ChangeCode.UnderWay),
                 $"it switches to {name}: {phase.ToString().ToLowerInvariant()}{(missing.Count > 0 ? $", without {who}" : "")}"),
-            _ => (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again"),
+            _ => (new ChangeReply(ChangeCode.NotReady), "its leader is new, or is transferring leadership: try again"),
         };
     }
 
@@ -63,7 +63,7 @@ internal static class ModeChange
 
         return replica.Modes.HeldUpBy(now) is { IsNone: false } silent
             ? $"its mode is {mode}, and writes are refused: {silent} does not answer, and must have every write. "
-                + "They go on once it answers, or is taken out of the in-sync set (--heal-after)"
+                + "Writes resume once it answers, or is taken out of the in-sync set (--heal-after)"
             : replica.Modes.IsInDoubt(now) ? $"its mode is {mode}, and its leader asks whether all replicas answer" : null;
     }
 }

@@ -46,7 +46,7 @@ internal static class QuotaChange
         var lostRace = $"it has switched to mode {mode}. The quota is set, and counts there after flotilla mode raft";
         return replica.Quotas.BypassesLog
             ? (new ChangeReply(ChangeCode.Refused), lostRace)
-            : (new ChangeReply(ChangeCode.UnderWay), "it takes the new table");
+            : (new ChangeReply(ChangeCode.UnderWay), "it is applying the new quotas");
     }
 
     /// <summary>Tells a leader of the reads at a follower. On its loop.</summary>

@@ -59,7 +59,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
                 route.Shard,
                 ChangeCode.Refused,
                 $"{silent.Node} runs and does not say how far its log reaches: ask again once it has started. "
-                    + "If its release is too old to say so, upgrade it; if it is lost for good, stop it");
+                    + "If its release is too old to say so, upgrade it; if it is permanently lost, stop it");
         }
 
         var survivors = found
@@ -98,8 +98,8 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
         var warning = best.Detail is { } may ? $". {may}" : "";
         var words = $"{best.Node} has the newest log, up to entry {best.Reply.Index} of term {best.Reply.Term}. "
             + "Writes that were acknowledged later, or in quorum and async by other nodes, are lost. "
-            + (cluster.Level < FormatLevel.Transactions ? "" : "Transactions with other shards may be left half: check your data. ")
-            + $"{string.Join(", ", lost)} {(lost.Length == 1 ? "is" : "are")} shut out for good: "
+            + (cluster.Level < FormatLevel.Transactions ? "" : "Transactions with other shards may be partly applied: check your data. ")
+            + $"{string.Join(", ", lost)} {(lost.Length == 1 ? "is" : "are")} excluded permanently: "
             + $"to use {(lost.Length == 1 ? "that node" : "those nodes")} again, start with an empty data directory and --join{warning}";
         var present = string.Join(',', survivors.Select(static s => $"{s.Node}:{s.Reply.Term.Value}:{s.Reply.Index.Value}"));
         if (plan is not null && plan != present)
@@ -143,7 +143,7 @@ internal sealed class Recovery(ClusterState cluster, PeerTransport transport, Ch
             new ChangeReply(code, Index: raft.Log.LastIndex, Term: raft.Log.LastTerm),
             raft.Level >= FormatLevel.Recovery
                 ? null
-                : "Versions may be given again, since the cluster's upgrade is not finished: afterwards restart programs that hold "
+                : "Record versions may be reused, since the cluster's upgrade is not finished: afterwards restart programs that hold "
                     + "versions, ETags or watch cursors");
     }
 

@@ -27,14 +27,15 @@ internal static class RingChange
         {
             return (
                 new ChangeReply(ChangeCode.Refused),
-                $"its ring is of version {ownership.RingVersion}, and there is no way back");
+                $"its ring is of version {ownership.RingVersion}, and can't be downgraded");
         }
 
         if (replica.Raft.Level < FormatLevel.Ring)
         {
             return (
                 new ChangeReply(ChangeCode.Refused),
-                "its log is for earlier releases too, which know one ring only: finish the upgrade first, with flotilla upgrade finish");
+                "its log is still in the format of earlier releases, which support only one ring version: finish the upgrade first, "
+                    + "with flotilla upgrade finish");
         }
 
         var version = Math.Max(change.Ring, ownership.RingVersion);
@@ -42,8 +43,8 @@ internal static class RingChange
         if ((version, isPaused) != (ownership.RingVersion, ownership.IsPaused))
         {
             return replica.Moves.Propose(new ShardLogEntry.SetRing(version, isPaused))
-                ? (new ChangeReply(ChangeCode.UnderWay), "it is told")
-                : (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again");
+                ? (new ChangeReply(ChangeCode.UnderWay), "it is applying the change")
+                : (new ChangeReply(ChangeCode.NotReady), "its leader is new, or is transferring leadership: try again");
         }
 
         // This node may not have heard of the new version yet.

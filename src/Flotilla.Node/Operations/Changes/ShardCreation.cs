@@ -83,7 +83,8 @@ internal sealed class ShardCreation(
         if (cluster.IsRetired(shard))
         {
             return (default, Refused(
-                shard, ChangeCode.Refused, $"Shard {shard} was removed, and a number is not used twice. Give the new one another number."));
+                shard, ChangeCode.Refused, $"Shard {shard} was removed, and shard numbers can't be reused. "
+                    + "Give the new one another number."));
         }
 
         // A shard that only a cut-off minority knows would miss commands for all shards, and its number could be given twice.
@@ -107,8 +108,8 @@ internal sealed class ShardCreation(
             return (default, Refused(
                 shard, ChangeCode.Unknown,
                 address is null
-                    ? "No node that lives could take it by itself: one that was removed is left empty unless its address is given. "
-                        + $"Where each process is for one shard, start one for this: flotilla shard --shard-id {shard} --node-id 1, "
+                    ? "No running node could be chosen automatically: a removed node is used only if you give its address. "
+                        + $"If each process serves one shard, start one for this shard: flotilla shard --shard-id {shard} --node-id 1, "
                         + "with --peer-shards."
                     : $"No node is known at {address}; the nodes are {string.Join(", ", cluster.Nodes
                         .OrderBy(static n => n.Key)
@@ -138,7 +139,7 @@ internal sealed class ShardCreation(
             return (default, Refused(
                 shard,
                 ChangeCode.OtherShard,
-                $"At {address} is node {visit.Node}, a process of shard {only} alone. Start another one for shard {shard}."));
+                $"Node {visit.Node} at {address} serves only shard {only}. Start another one for shard {shard}."));
         }
 
         var (code, detail) = await here!.AdoptAsync(visit.Node, visit.Rpc, Timeout);

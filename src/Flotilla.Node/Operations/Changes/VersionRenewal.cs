@@ -14,12 +14,13 @@ internal static class VersionRenewal
     {
         if (replica.Raft.Level < FormatLevel.Renewal)
         {
-            return (new ChangeReply(ChangeCode.NeedsUpgrade), "its log is for earlier releases too, so its versions may repeat");
+            return (new ChangeReply(ChangeCode.NeedsUpgrade), "its log is still in the format of earlier releases, "
+                + "so its versions may repeat");
         }
 
         return replica.Renewal.Id == change.Index.Value ? (new ChangeReply(ChangeCode.Done), "its versions are new")
             : replica.Moves.Propose(new ShardLogEntry.Renew(change.Above, change.Index.Value))
                 ? (new ChangeReply(ChangeCode.UnderWay), "it is about to begin new versions")
-                : (new ChangeReply(ChangeCode.NotReady), "its leader is new, or handing over: try again");
+                : (new ChangeReply(ChangeCode.NotReady), "its leader is new, or is transferring leadership: try again");
     }
 }

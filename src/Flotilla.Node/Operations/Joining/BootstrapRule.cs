@@ -80,7 +80,7 @@ internal sealed class BootstrapRule(NodeId self, GenesisFlags flags)
         {
             var names = string.Join(", ", missing.Select(static other => other.Member.Node));
             var causes = string.Join("; ", missing.Select(static other => $"{other.Member.Rpc}: {other.Reason.TrimEnd('.')}"));
-            reasons.Add($"It is waiting for first contact with node {names}, since a new cluster needs all its first nodes ({causes}).");
+            reasons.Add($"It is waiting for first contact with node {names}, since a new cluster needs all its initial nodes ({causes}).");
         }
 
         return reasons.Count == 0 ? null : string.Join(' ', reasons);
@@ -100,7 +100,8 @@ internal sealed class BootstrapRule(NodeId self, GenesisFlags flags)
                 $"Node {name} waits to join a cluster: start it with the same --initial-cluster as this node.",
             ProbeResult.Empty { Node: var node } when node.FlagsHash != FlagsHash =>
                 $"Node {name} has other flags ({ClusterGuard.FlagsOnlyIn(node.Flags, flags.ToLines())}) than this node "
-                    + $"({ClusterGuard.FlagsOnlyIn(flags.ToLines(), node.Flags)}): start all first nodes with the same flags and release.",
+                    + $"({ClusterGuard.FlagsOnlyIn(flags.ToLines(), node.Flags)}): "
+                    + "start all initial nodes with the same flags and release.",
             ProbeResult.Empty { Node.Refusal: { } refusal } => $"Node {name} {refusal}.",
             _ => null,
         };

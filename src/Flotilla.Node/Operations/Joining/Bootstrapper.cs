@@ -206,7 +206,7 @@ public sealed class Bootstrapper
                     Dismiss(cluster.ClusterId);
                     break;
                 case ProbeResult.InCluster:
-                    Explain(result.Member, "it began with other first nodes, or another --shards, --replicas or --mode");
+                    Explain(result.Member, "it began with other initial nodes, or another --shards, --replicas or --mode");
                     break;
                 case ProbeResult.Empty:
                     Forget(result.Member);
@@ -238,7 +238,7 @@ public sealed class Bootstrapper
         // A node without a wait does not expect survivors, so a caller that it can't ask does not hold it up.
         if (_options.BootstrapAfter != TimeSpan.Zero && Callers() is [var caller, ..])
         {
-            return $"bootstraps no cluster, since node {caller.Member.Node} of cluster {caller.ClusterId:x16} has dialled it, "
+            return $"bootstraps no cluster, since node {caller.Member.Node} of cluster {caller.ClusterId:x16} has contacted it, "
                 + $"and it can't join that cluster by itself ({caller.Obstacle}). To join, start it with --join {caller.Member.Rpc} "
                 + "in place of --initial-cluster. For a new cluster, stop the nodes of the old one, and restart this node";
         }

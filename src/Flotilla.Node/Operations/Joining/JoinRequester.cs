@@ -187,7 +187,7 @@ public sealed class JoinRequester
 
             // A node that waits for a cluster itself has no other answer. Its message may be a reply to this very request.
             var waits = e is RpcException { Status.FlotillaCode: "not_joined" };
-            var reason = waits ? $"{contact} waits itself: name a member, or begin a cluster"
+            var reason = waits ? $"{contact} is also waiting to join: name a member, or bootstrap a cluster"
                 : e is RpcException { Status.Message: { Length: > 0 } words } ? words
                 : e.Message;
             var isDenied = FinalRefusals.IsDenial(status: 0, (e as RpcException)?.Status.FlotillaCode);
@@ -228,7 +228,7 @@ public sealed class JoinRequester
         catch (Exception e) when (e is OperationCanceledException or JsonException or NotSupportedException
             && !cancellation.IsCancellationRequested)
         {
-            return (null, e is OperationCanceledException ? "no answer in time" : "what answers there is no node", false);
+            return (null, e is OperationCanceledException ? "no answer in time" : "the server there is not a node", false);
         }
     }
 }

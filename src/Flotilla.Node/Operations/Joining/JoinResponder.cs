@@ -59,6 +59,7 @@ internal sealed class JoinResponder(NodeOptions options, NodeState state, Cluste
         : request.Release.RefusalAt(cluster.Level) is { } refusal ? $"node {request.Node} {refusal}"
         : request.Node == options.NodeId ? $"it calls itself {request.Node} too: give this node another --node-id"
         : transport.LinkOf(request.Node)?.Session is { } stands && stands.Remote.Incarnation != request.Incarnation
-            ? $"another process speaks as {request.Node} already, from another data directory: stop it, or give this node another --node-id"
+            ? $"another process is already running as {request.Node}, from another data directory: stop it, "
+                + "or give this node another --node-id"
             : null;
 }

@@ -51,7 +51,7 @@ internal sealed class DiskReport(
         new(
             StatusProblem.Warning,
             $"the disk of node {cluster.Self} is ten times slower than the others, so it does not lead. Check it. "
-                + $"This ends by itself once the disk has been quick for {SlowAfterMs / 1000} s")
+                + $"This ends by itself once the disk has been fast for {SlowAfterMs / 1000} s")
         { Kind = StatusKinds.SlowDisk, Node = cluster.Self.Value },
     ];
 

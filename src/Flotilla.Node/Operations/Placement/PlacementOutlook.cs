@@ -90,7 +90,7 @@ internal sealed class PlacementOutlook
             }
             else if (node.Zone is null && _cluster.IsAlive(node.Id) && _fleet.Nodes.Any(static other => other.Zone is not null))
             {
-                yield return $"{node.Id} has no --zone, so replicas come and go there only on request.";
+                yield return $"{node.Id} has no --zone, so replicas are added or removed there only on request.";
             }
             else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_survey.Silences.Works(node.Id) && _fleet.MovesUnasked
                 && node.Id != _cluster.Self && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
@@ -137,8 +137,8 @@ internal sealed class PlacementOutlook
             select node;
         return unrelieved.GroupBy(static node => node.Zone!, static node => node.Id, StringComparer.Ordinal)
             .OrderBy(static zone => zone.Key, StringComparer.Ordinal)
-            .Select(zone => $"The records of {Names(zone)} take over {DiskReport.CrowdedPercent} % of their room, and no node can take a "
-                + $"replica from there. {Need(zone.Key)} Or enlarge the disks.");
+            .Select(zone => $"The records of {Names(zone)} take over {DiskReport.CrowdedPercent} % of their capacity, "
+                + $"and no node can take a replica from there. {Need(zone.Key)} Or enlarge the disks.");
     }
 
     // The rule never lowers the number of voters. Of four in three zones, two are in one.
@@ -176,6 +176,6 @@ internal sealed class PlacementOutlook
     {
         var mib = (_shards.Max(static one => one.Shard.Bytes) >> 20) + 1;
         var others = _fleet.Nodes.Any(node => node.Zone != zone) ? " Nodes of other zones can't help if a shard would lose a zone." : "";
-        return $"Start another node with --zone {zone}, and with plenty of room: a replica has about {mib} MiB.{others}";
+        return $"Start another node with --zone {zone}, and with plenty of free space: a replica has about {mib} MiB.{others}";
     }
 }

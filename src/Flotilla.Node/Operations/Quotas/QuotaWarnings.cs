@@ -41,7 +41,7 @@ internal static class QuotaWarnings
         if (quota.Quota.Evicts)
         {
             return quota.LimitBytes < quota.ShareBytes && 2 * percent >= NearlyFullPercent
-                ? $"{name} evicts early in shard {replica.Shard}: the disks have room for {ByteSize.Text(quota.LimitBytes)} of its "
+                ? $"{name} evicts early in shard {replica.Shard}: the disks have space for {ByteSize.Text(quota.LimitBytes)} of its "
                     + $"{ByteSize.Text(quota.ShareBytes)}. Add disk space, or lower the quota"
                 : null;
         }

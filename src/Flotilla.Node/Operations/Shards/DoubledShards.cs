@@ -19,6 +19,6 @@ internal static class DoubledShards
         return groups.Count(static d => d.Slots.Count > 0) > 1
             ? $"Two groups own slots under the number of shard {shard}: {words}. Both go on serving and neither takes part in a move. "
                 + "Back both up, and put the records of one into the other by hand."
-            : $"Two groups go by the number of shard {shard}: {words}. One that owns no slots retires by itself.";
+            : $"Two groups have the number of shard {shard}: {words}. One that owns no slots retires by itself.";
     });
 }

@@ -168,7 +168,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             _trouble = new Trouble(
                 StatusKinds.DiskUnwritable,
                 $"the data directory of node {node} was deleted or replaced while it runs, so it takes no writes, which would be lost",
-                "If the other nodes have their data, remove this one and start it anew; if not, take a backup before you stop it");
+                "If the other nodes have their data, remove this one and start it as a new node; if not, take a backup before you stop it");
             _isFull = true;
             Tell(true);
             _handOver?.Invoke();
@@ -270,7 +270,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             return new Trouble(
                 StatusKinds.DiskUnwritable,
                 $"the log of node {node} can't grow since {refusal}: it takes no writes until it can{also}",
-                "It goes on by itself");
+                "Writes resume automatically");
         }
 
         // Release 1.9.0 looks for "the disk of node NAME is nearly full" at the start: keep it (PinnedPhraseTests).
@@ -278,7 +278,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
             StatusKinds.DiskNearlyFull,
             $"the disk of node {node} is nearly full: it takes no records before there are {ShowMiB(LowBytes + (reserve / 4))} MiB "
                 + $"free again{also}",
-            $"Free space where its data directory lies{(isFull ? "" : ", or delete records")}; it goes on by itself");
+            $"Free up space on the disk of its data directory{(isFull ? "" : ", or delete records")}; writes resume automatically");
     }
 
     private static long ShowMiB(long bytes) => (bytes + (1 << 20) - 1) >> 20;

@@ -353,8 +353,8 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     }
 
     private void Failed(Exception e) => _fatal(e as NodeFailedException ?? new NodeFailedException(
-        $"A snapshot met a state that must not be ({e.GetType().Name}: {e.Message}). "
-            + "The node stops rather than go on from it; its data is as durable as before. "
+        $"Internal error in a snapshot ({e.GetType().Name}: {e.Message}). "
+            + "The node stops. Its data on the disk is safe. "
             + "Start it again, and report this with the log.",
         e));
 }

@@ -68,7 +68,7 @@ internal abstract class Attempt(in ReplicaRequest request)
     /// <summary>The text for a failure that the replica has not explained; null if the code says enough.</summary>
     protected string? DetailOf(ResultCode code) => code switch
     {
-        ResultCode.Overloaded => "the shard has no room for more requests, or for their stored results; nothing was written",
+        ResultCode.Overloaded => "the shard has no capacity for more requests, or for their stored results; nothing was written",
         ResultCode.Indeterminate when Request.Command.WriteIdentity is WriteIdentity.ByRegister or WriteIdentity.SameWrite =>
             "the write may be on some replicas, but time ran out, or its epoch ended, before it was known to be on a majority; "
             + "it may still take effect",

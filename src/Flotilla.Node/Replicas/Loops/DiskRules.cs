@@ -13,8 +13,8 @@ internal static class DiskRules
     /// </summary>
     public static string? LackOfSpace(HostedReplica target, LoopServices services) =>
         services.Host.NoWritesBecause ?? (target.Replica.Capacity.LowMajority is [_, ..] low
-            ? $"the disks of {string.Join(" and ", low)} are nearly full, so that no majority of shard {target.Genesis.Shard} has room for "
-                + "more records. Nothing was written. Free space there, or delete records; it goes on by itself"
+            ? $"the disks of {string.Join(" and ", low)} are nearly full, so that no majority of shard {target.Genesis.Shard} has space "
+                + "for more records. Nothing was written. Free up space there, or delete records; writes resume automatically"
             : null);
 
     /// <summary>
@@ -61,7 +61,7 @@ internal static class DiskRules
             return Outcome.Of(
                 ResultCode.Overloaded,
                 $"the disks of {string.Join(" and ", target.Replica.Raft.WithoutSpace)} are full, so that no majority of shard "
-                    + $"{target.Genesis.Shard} can keep a write. Nothing was written. Free space there; they go on by themselves");
+                    + $"{target.Genesis.Shard} can keep a write. Nothing was written. Free up space there; writes resume automatically");
         }
 
         return null;

@@ -19,9 +19,9 @@ internal static class Explanations
         Reason.OverQuota quota => quota.Text,
         Reason.NoSpaceHere => hosted.Replica.Capacity.DiskRefusal,
         Reason.FullMemory full => $"the memory of {full.Nodes} is full, and shard {hosted.Genesis.Shard} has a replica there. "
-            + "Nothing was written. Delete records, or start the node with more memory (--memory); writes go on by themselves",
-        Reason.FullDisks full => $"full disks keep shard {hosted.Genesis.Shard} from taking a write: those of {full.Nodes}. "
-            + "Nothing was written. Free space there; it goes on by itself",
+            + "Nothing was written. Delete records, or start the node with more memory (--memory); writes resume automatically",
+        Reason.FullDisks full => $"shard {hosted.Genesis.Shard} can't accept writes, because the disks of {full.Nodes} are full. "
+            + "Nothing was written. Free up space there; writes resume automatically",
         Reason.SilentMember silent => OfSilence(hosted, silent.Node),
         _ => null,
     };

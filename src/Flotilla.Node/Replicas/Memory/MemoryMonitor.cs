@@ -88,7 +88,7 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// <summary>A warning for operators; null while there is room. Any thread.</summary>
     public string? Warning => _percent < MemoryLevels.WarningPercent
         ? null
-        : $"node {_node} uses {_percent} % of its memory for data ({_budget >> 20} MiB){(_levels.Full.Contains(_node)
+        : $"node {_node} uses {_percent} % of its working memory ({_budget >> 20} MiB){(_levels.Full.Contains(_node)
             ? ": no shard with a replica there takes new records"
             : $"; from {MemoryLevels.FullPercent} % on no shard with a replica there takes new records")}. "
             + "Delete records, or start the node with more memory (--memory)";

@@ -32,6 +32,6 @@ internal sealed class ReplicaProgress(ShardId shard)
         _lackOfMemory ??= new Stall(
             $"entry {replica.LastApplied.Next} of shard {shard} needs more memory than the node has. "
             + $"Restart the node with --memory {MemoryBudget.MemoryForEntry(bytes) >> 20}MiB. "
-            + "Once it has caught up and was stopped cleanly, its present memory is enough again");
+            + "Once it has caught up and was stopped cleanly, its current memory is enough again");
     }
 }

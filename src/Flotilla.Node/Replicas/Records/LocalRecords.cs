@@ -60,7 +60,7 @@ internal sealed class LocalRecords : IAsyncDisposable
         }
 
         throw new IOException(
-            $"The disk has no room for {bytes} bytes of a snapshot beside what it reserves for the log.", NoSpace.DiskFull);
+            $"The disk has no space for {bytes} bytes of a snapshot in addition to the reserve for the log.", NoSpace.DiskFull);
     }
 
     /// <summary>Frees the space of evicted records before the disk is low, if they take a tenth of the files.</summary>

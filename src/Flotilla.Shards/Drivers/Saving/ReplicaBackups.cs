@@ -60,7 +60,8 @@ public sealed class ReplicaBackups : ReplicaPart
             _epochs.WishForLog();
         }
 
-        return Machine.Epochs.State.IsRunning ? "its register epoch does not end: that needs a leader, and in mode async every voter"
+        return Machine.Epochs.State.IsRunning ? "mode quorum or async can't be interrupted: that needs a leader, "
+            + "and in mode async every voter"
             : !Ownership.Frozen.IsEmpty ? "a move of its slots does not end"
             : PartRefusal(through);
     }

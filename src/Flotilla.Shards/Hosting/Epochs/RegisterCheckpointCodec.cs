@@ -106,7 +106,7 @@ public sealed class RegisterCheckpointReader
     {
         if (block.Length < 2 || block[0] > 1)
         {
-            throw Malformed("a block of a checkpoint is no piece of a page");
+            throw Malformed("a block of a checkpoint is not part of a page");
         }
 
         _page.Append(block[1..]);

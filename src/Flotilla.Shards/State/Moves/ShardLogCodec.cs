@@ -299,7 +299,7 @@ public static class ShardLogCodec
                 return new ShardLogEntry.SetRing(version, isPaused == 1);
             case 19:
                 var access = new ShardLogEntry.SetAccess(reader.Varint(ulong.MaxValue), reader.Bytes());
-                reader.Require(access.Document.Length <= AccessPages.MaxChangeBytes, "a change of users and rights is too long");
+                reader.Require(access.Document.Length <= AccessPages.MaxChangeBytes, "a change of users and permissions is too long");
                 return access;
             case 20:
                 var renew = new ShardLogEntry.Renew((uint)reader.Varint(uint.MaxValue), reader.Varint(ulong.MaxValue));

@@ -20,7 +20,8 @@ public sealed record Quota(string Prefix, long MaxBytes, bool Evicts)
     public string? Refusal => this switch
     {
         { MaxBytes: < 1 or > MostBytes } => "A quota has from 1 byte to 256 TiB.",
-        { Prefix: "", Evicts: true } => "The empty prefix has all records, also locks and queues, so it can't evict. Name a prefix.",
+        { Prefix: "", Evicts: true } => "The empty prefix covers all records, including locks and queues, so it can't evict. "
+            + "Name a prefix.",
         _ when Encoding.UTF8.GetByteCount(Prefix) > MaxPrefixBytes => $"The prefix of a quota has up to {MaxPrefixBytes} bytes.",
         _ when CoversSomeDatabases(Encoding.UTF8.GetBytes(Prefix)) =>
             "This prefix ends within the name of a Redis database, and so would cover others too. Name the database with --database.",

@@ -175,7 +175,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
             cause = e;
         }
 
-        End(cause as RpcException ?? Cut($"the connection to {Target} was cut{(cause is null ? "" : $": {cause.Message}")}", cause));
+        End(cause as RpcException ?? Cut($"the connection to {Target} was lost{(cause is null ? "" : $": {cause.Message}")}", cause));
         Close();
     }
 
@@ -334,7 +334,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
                 OpenWindow(head.Stream, BinaryPrimitives.ReadInt32BigEndian(payload));
                 break;
             case FrameType.ResetStream when !_hasEnded: // Kestrel sends one after the status to say that it reads no more.
-                throw Cut($"{Target} cut the stream");
+                throw Cut($"{Target} reset the stream");
             case FrameType.GoAway when BinaryPrimitives.ReadInt32BigEndian(payload) < StreamNumber:
                 throw BinaryPrimitives.ReadInt32BigEndian(payload[4..]) == RpcException.Http11Required
                     ? RpcException.WrongPort(Target)
@@ -347,7 +347,7 @@ internal abstract class StreamConnection : RpcDuplexEnd
     private static RpcException Cut(string message, Exception? cause = null) =>
         new(RpcFailure.Closed, new RpcStatus(RpcCode.Unavailable, message), cause);
 
-    private RpcException Broken() => RpcException.Protocol(RpcCode.Internal, $"{Target} sent a frame that makes no sense");
+    private RpcException Broken() => RpcException.Protocol(RpcCode.Internal, $"{Target} sent a malformed frame");
 
     private void OnSettings(ReadOnlySpan<byte> settings)
     {

@@ -63,7 +63,7 @@ internal sealed class ClusterOperator(WholeRun run)
     public async Task<List<WholeNode>> TryRecoverAsync(int shard)
     {
         var answer = (await TryAsync("recover", $"/raft/recover?shard={shard}&confirm=true")).Body;
-        var sentence = Array.Find(answer.Split(". "), static one => one.Contains("shut out for good", StringComparison.Ordinal)) ?? "";
+        var sentence = Array.Find(answer.Split(". "), static one => one.Contains("excluded permanently", StringComparison.Ordinal)) ?? "";
         return Nodes.FindAll(node => sentence.Split(' ', ',').Contains(node.Options.NodeId.Value));
     }
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Installs the Debian package on a machine, by ssh as root, and starts its node. The same command again replaces program and settings. Do so
-# on one machine after the other. If the node runs, the script waits until it may be stopped, and then until it is ready again.
+# Installs the Debian package on a machine, by ssh as root, and starts its node. Run it again to update the program and settings,
+# one machine at a time. If the node is running, the script waits until it is safe to stop, and afterwards until it is ready again.
 #
-#   deploy/install.sh NAME ADDRESS             one of the first nodes, which deploy/flotilla.env names
+#   deploy/install.sh NAME ADDRESS             one of the initial nodes, which deploy/flotilla.env lists
 #   deploy/install.sh NAME ADDRESS HOST:RPC    joins the cluster of the node with this RPC address
-#   ZONE=b deploy/install.sh …                 in this zone. A new node is in the zone "main" otherwise, and others stay as they are
-#   FORCE=1 deploy/install.sh …                stops the node even if that costs a shard its majority
+#   ZONE=b deploy/install.sh …                 sets the zone. By default a new node gets "main", and an existing node keeps its zone
+#   FORCE=1 deploy/install.sh …                stops the node even if a shard then loses its quorum
 #
 # It needs curl, the package of scripts/release.sh, and the node's certificate in certs/NAME.
 set -euo pipefail
@@ -16,10 +16,10 @@ wait_s=1800
 not_now=10 too_few_voters=11 # exit codes of ok-to-stop
 ls "certs/$name/node.key" > /dev/null
 hash curl
-processor=$(ssh "$machine" dpkg --print-architecture) ||
+architecture=$(ssh "$machine" dpkg --print-architecture) ||
     { echo "install.sh: this needs ssh to $machine, and Debian or Ubuntu there. docs/operate/deploy.md has other ways." >&2; exit 1; }
-package=$(compgen -G "artifacts/release/flotilla_*_$processor.deb") ||
-    { echo "install.sh: there is no package for $address. Make it: scripts/release.sh $processor" >&2; exit 1; }
+package=$(compgen -G "artifacts/release/flotilla_*_$architecture.deb") ||
+    { echo "install.sh: there is no package for $address. Build it with: scripts/release.sh $architecture" >&2; exit 1; }
 
 settings=$(sed "s/NAME/$name/; s/ADDRESS/$address/" deploy/flotilla.env)
 if [ -n "$join" ]; then
@@ -63,7 +63,7 @@ await_ok_to_stop() {
     ok_to_stop --wait "${wait_s}s" || code=$?
     case $code in
         0) ;;
-        "$too_few_voters") echo "install.sh: waiting would not help, so $name is stopped all the same." >&2 ;;
+        "$too_few_voters") echo "install.sh: waiting would not help, so $name is stopped anyway." >&2 ;;
         *) keep_running "$code" ;;
     esac
 }
@@ -90,7 +90,7 @@ await_ready() {
     echo "$name is ready"
 }
 
-# The node runs until all that it needs is on its machine.
+# Download everything first, so that the node keeps running for as long as possible.
 ssh "$machine" 'cat > /var/lib/flotilla.deb && apt-get install -qq --allow-downgrades --download-only /var/lib/flotilla.deb' < "$package"
 
 was_ready=""
@@ -101,7 +101,7 @@ if grep -q ^FLOTILLA_NODE_ID= <<< "$before" && ssh "$machine" 'systemctl is-acti
             [ -n "${FORCE:-}" ] || await_ok_to_stop
             ;;
         503) [ -n "${FORCE:-}" ] || check_unready_node ;;
-        *) [ -n "${FORCE:-}" ] || await_ok_to_stop ;; # It runs, but did not answer. Its shards may need it all the same.
+        *) [ -n "${FORCE:-}" ] || await_ok_to_stop ;; # It runs, but did not answer. Its shards may still need it.
     esac
 fi
 

@@ -1,4 +1,4 @@
-# A nightly backup of the cluster of kubernetes.yaml. Fill in the image and the store. The token needs only the right backup.
+# A nightly backup of the cluster of kubernetes.yaml. Fill in the image and the store. The token needs only the backup permission.
 #
 #   kubectl create secret generic flotilla-backup --from-file=certs/ca.crt --from-file=backup.token --from-file=s3.secret
 apiVersion: batch/v1
@@ -31,7 +31,7 @@ spec:
                 - {name: FLOTILLA_S3_ACCESS_KEY, value: flotilla}
                 - {name: FLOTILLA_S3_SECRET_KEY_FILE, value: /etc/flotilla-backup/s3.secret}
                 - {name: TMPDIR, value: /var/tmp}
-              resources: # the keys of a shard wait on disk for their upload
+              resources: # a shard's keys are buffered on disk before the upload
                 requests: {cpu: 500m, memory: 512Mi, ephemeral-storage: 2Gi}
               securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
               volumeMounts:

@@ -9,7 +9,7 @@ spec: # for clients: only nodes that are ready
 apiVersion: v1
 kind: Service
 metadata: {name: flotilla-nodes}
-spec: # by which the nodes find each other before they are ready
+spec: # lets the nodes find each other before they are ready
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {app: flotilla}
@@ -28,13 +28,13 @@ metadata: {name: flotilla}
 spec:
   replicas: 3
   serviceName: flotilla-nodes
-  podManagementPolicy: Parallel # a new cluster begins only when all its first nodes run
+  podManagementPolicy: Parallel # a new cluster bootstraps only when all its initial nodes are running
   minReadySeconds: 10
   selector: {matchLabels: {app: flotilla}}
   template:
     metadata: {labels: {app: flotilla}}
     spec:
-      enableServiceLinks: false # its variables begin with FLOTILLA_, too
+      enableServiceLinks: false # the service link variables would also begin with FLOTILLA_
       terminationGracePeriodSeconds: 300 # preStop may take four minutes of it
       securityContext:
         runAsNonRoot: true
@@ -55,7 +55,7 @@ spec:
       containers:
         - name: flotilla
           image: registry.example.com/flotilla:1.10.0
-          envFrom: # has FLOTILLA_BOOTSTRAP_AFTER=off once the cluster runs, so that pods with new volumes never begin another one
+          envFrom: # has FLOTILLA_BOOTSTRAP_AFTER=off once the cluster runs, so that pods with new volumes never bootstrap a second one
             - configMapRef: {name: flotilla-bootstrap, optional: true}
           env:
             - {name: FLOTILLA_NODE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -72,7 +72,7 @@ spec:
             - name: FLOTILLA_INITIAL_CLUSTER
               value: "flotilla-0=flotilla-0.$(DOMAIN):50051,flotilla-1=flotilla-1.$(DOMAIN):50051,flotilla-2=flotilla-2.$(DOMAIN):50051"
             - {name: FLOTILLA_INITIAL_CLUSTER_TOKEN, value: production}
-          command: # pods that are added later join the first ones
+          command: # pods that are added later join the initial nodes
             - sh
             - -c
             - |
@@ -99,7 +99,7 @@ spec:
                     flotilla ok-to-stop $FLOTILLA_NODE_ID --wait 4m \
                         --endpoint 127.0.0.1:8001 --ca $FLOTILLA_CERTS/ca.crt --cert $FLOTILLA_CERTS/node.crt
                     sleep 5
-          resources: # a node takes up to the limit of its memory; a limit of processors would delay heartbeats
+          resources: # a node uses memory up to its limit; a CPU limit would delay heartbeats
             requests: {cpu: "1", memory: 4Gi}
             limits: {memory: 4Gi}
           securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}

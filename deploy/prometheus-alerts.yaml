@@ -14,10 +14,10 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.job }} serves, or Prometheus can't reach any"
-          description: "Run flotilla status. Start the nodes, or read in the list of targets why the scrapes fail (docs/operate/on-call.md)."
+          summary: "All nodes of {{ $labels.job }} are down, or Prometheus can't reach them"
+          description: "Run flotilla status. Start the nodes, or check the Prometheus targets for scrape errors (docs/operate/on-call.md)."
 
-      # A cluster that you have given up raises this for a day.
+      # This alert also fires for one day after you decommission a cluster.
       - alert: FlotillaTargetsMissing
         expr: >-
           (group by (job) (max_over_time(up{job=~".*flotilla.*"}[1d])) unless group by (job) (up{job=~".*flotilla.*"}))
@@ -26,31 +26,31 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus has no targets for Flotilla {{ $labels.job }}"
-          description: "Service discovery finds no node. Check that the machines or pods exist, and the scrape job (docs/operate/monitor.md)."
+          description: "Service discovery finds no nodes. Check the machines or pods, and the scrape configuration (docs/operate/monitor.md)."
 
       - alert: FlotillaNodeDown
         expr: up{job=~".*flotilla.*"} == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: "Start the process again; it catches up by itself. If its disk is lost, see docs/operate/troubleshoot.md."
+          summary: "{{ $labels.instance }} is down or unreachable"
+          description: "Restart the node, which then catches up automatically. If its disk is lost, see docs/operate/troubleshoot.md."
 
       - alert: FlotillaNoLeader
         expr: max by (job, shard) (flotilla_shard_has_leader) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Shard {{ $labels.shard }} has no leader and takes no writes"
-          description: "Run flotilla status, and start the nodes that are down or can't reach each other."
+          summary: "Shard {{ $labels.shard }} has no leader and cannot accept writes"
+          description: "Run flotilla status. Start the nodes that are down, or fix the network between the nodes."
 
       - alert: FlotillaMajorityLost
         expr: max by (job, shard) (flotilla_shard_voters_alive - floor(flotilla_shard_voters / 2)) < 1
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Shard {{ $labels.shard }} has lost the majority of its replicas"
-          description: "Start the nodes that are down. If they are lost for good, flotilla recover goes on with what is left."
+          summary: "Shard {{ $labels.shard }} has lost its quorum: no majority of its replicas is reachable"
+          description: "Start the nodes that are down. If they are permanently lost, rebuild from the rest with flotilla recover."
 
       - alert: FlotillaOneFailureFromMajorityLoss
         expr: >-
@@ -59,8 +59,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Shard {{ $labels.shard }} stops if one more node fails"
-          description: "Run flotilla status, and start the node that is down. Replace it only if it is lost for good."
+          summary: "Shard {{ $labels.shard }} will lose its quorum if one more node fails"
+          description: "Run flotilla status, and start the node that is down. Replace it only if it is permanently lost."
 
       # Longer than --replace-after, so that the cluster can first repair itself.
       - alert: FlotillaShardsUnderReplicated
@@ -68,10 +68,10 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} shards of {{ $labels.job }} have fewer working copies than configured"
-          description: "Run flotilla status. Start what is down, free a full disk, or add a node (docs/operate/zones.md)."
+          summary: "{{ $value }} shards of {{ $labels.job }} have fewer healthy replicas than configured"
+          description: "Run flotilla status. Start the nodes that are down, free up disk space, or add a node (docs/operate/zones.md)."
 
-      # Only for clusters with three zones. One that has given up a zone on purpose raises this for a day.
+      # Only for clusters with three zones. This alert also fires for one day after you remove a zone on purpose.
       - alert: FlotillaZoneToleranceLost
         expr: >-
           max by (job) (flotilla_shards_without_zone_tolerance) > 0
@@ -87,8 +87,8 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Shard {{ $labels.shard }} takes no writes, because its replicas hold different data"
-          description: "Restart nothing yet. Run flotilla status, export both sides, and choose one (docs/operate/troubleshoot.md)."
+          summary: "Shard {{ $labels.shard }} rejects writes, because its replicas hold different data"
+          description: "Do not restart any node yet. Run flotilla status, export both sides, and choose one (docs/operate/troubleshoot.md)."
 
       # Longer than --replace-after, so that the cluster can first replace a dead node by itself.
       - alert: FlotillaSeriousProblem
@@ -96,24 +96,24 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }} has a lasting failure, such as a dead node or a stuck transaction"
-          description: "Run flotilla status: it names each problem, and the command that mends it."
+          summary: "{{ $labels.job }} has a persistent failure, such as a dead node or a stuck transaction"
+          description: "Run flotilla status, which lists each problem and the command that fixes it."
 
       - alert: FlotillaProblem
         expr: max by (job, level) (flotilla_problems) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has a problem, such as overload or a shard that lacks a copy"
-          description: "Run flotilla status: it names each problem, and the command that mends it."
+          summary: "{{ $labels.job }} has a problem, such as overload or an under-replicated shard"
+          description: "Run flotilla status, which lists each problem and the command that fixes it."
 
       - alert: FlotillaNodeStalled
         expr: flotilla_node_stalled == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} makes no progress, and is not ready"
-          description: "Run flotilla status: it names the cause. Remove that, and the node goes on (docs/operate/troubleshoot.md)."
+          summary: "{{ $labels.instance }} is stalled and not ready"
+          description: "Run flotilla status to find the cause. The node resumes once it is fixed (docs/operate/troubleshoot.md)."
 
       - alert: FlotillaClocksDiffer
         expr: abs(flotilla_clock_ahead_seconds) > 1
@@ -121,23 +121,23 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clocks of {{ $labels.instance }} and {{ $labels.node }} differ by {{ $value | humanizeDuration }}"
-          description: "Run flotilla status: it names the wrong one. Start the service that sets the clock there (timedatectl set-ntp true)."
+          description: "Run flotilla status to see which clock is wrong, and enable NTP on that machine (timedatectl set-ntp true)."
 
       - alert: FlotillaMemoryHigh
         expr: flotilla_memory_used_bytes / flotilla_memory_budget_bytes > 0.85
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory for data"
-          description: "At 95 % it takes no new records. Give it more memory, or finish the upgrade. See docs/operate/plan.md."
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its working memory"
+          description: "At 95 % the node rejects new records. Give it more memory, or finish a pending upgrade (docs/operate/plan.md)."
 
       - alert: FlotillaMemoryFull
         expr: flotilla_memory_used_bytes / flotilla_memory_budget_bytes > 0.95
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes no new records: its memory is full"
-          description: "Start the node with more memory (--memory), or finish the upgrade. See docs/operate/plan.md."
+          summary: "{{ $labels.instance }} rejects new records, because its working memory is full"
+          description: "Restart the node with more memory (--memory), or finish a pending upgrade (docs/operate/plan.md)."
 
       - alert: FlotillaDiskNearlyFull
         expr: flotilla_disk_free_bytes < 4 * flotilla_disk_reserve_bytes
@@ -145,15 +145,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
-          description: "Free space where its data directory lies, or give it a larger disk. Below flotilla_disk_reserve_bytes it takes no writes."
+          description: "Free up space on the node's data disk, or enlarge it. Below flotilla_disk_reserve_bytes the node rejects writes."
 
       - alert: FlotillaDiskFull
         expr: flotilla_disk_low == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes no writes for want of disk space"
-          description: "Free space where its data directory lies, or raise its disk quota. The node goes on by itself."
+          summary: "{{ $labels.instance }} rejects writes, because its disk is full"
+          description: "Free up space on the node's data disk, or raise its disk quota. Writes then resume automatically."
 
       - alert: FlotillaQuotaNearlyFull
         expr: max by (job, prefix) (flotilla_quota_used_bytes{policy="refuse"} / flotilla_quota_limit_bytes{policy="refuse"}) > 0.9
@@ -161,14 +161,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A shard uses {{ $value | humanizePercentage }} of its share of the quota for {{ $labels.prefix }}"
-          description: "At 100 % it refuses growth. Delete records, or raise the quota with flotilla quota set."
+          description: "At 100 % the shard rejects writes that add data. Delete records, or raise the quota with flotilla quota set."
 
       - alert: FlotillaQuotaRefuses
         expr: sum by (job, prefix) (rate(flotilla_quota_refused_total[5m])) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The quota for {{ $labels.prefix }} refuses writes"
+          summary: "Writes are rejected, because the quota for {{ $labels.prefix }} is full"
           description: "Run flotilla status. Delete records, or raise the quota with flotilla quota set (docs/operate/quotas.md)."
 
       - alert: FlotillaSlowSyncs
@@ -176,8 +176,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One sync in a hundred takes over 100 ms on {{ $labels.instance }}, and writes wait for it"
-          description: "Look for other load on the disk, or for a failing one, and move the data directory to a faster disk."
+          summary: "The p99 fsync latency on {{ $labels.instance }} is over 100 ms, which slows down writes"
+          description: "Check whether the disk is failing or busy with other load, or move the data directory to a faster disk."
 
       - alert: FlotillaErrors
         expr: >-
@@ -187,7 +187,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} answers {{ $value | humanizePercentage }} of its requests with 429 or 5xx"
-          description: "The answers' code and detail say why (docs/reference/errors.md). After 500 the node's log names the defect."
+          description: "See the code and detail in the responses (docs/reference/errors.md). For status 500, read the node's log."
 
       - alert: FlotillaRedisErrors
         expr: >-
@@ -196,8 +196,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't carry out {{ $value | humanizePercentage }} of its Redis commands"
-          description: "INFO errorstats names the errors, docs/reference/errors.md explains them, and flotilla status names the cause."
+          summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of its Redis commands"
+          description: "INFO errorstats lists the errors, docs/reference/errors.md explains them, and flotilla status shows the cause."
 
       - alert: FlotillaRedisSlow
         expr: >-
@@ -205,16 +205,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "One Redis command in a hundred takes over 500 ms on {{ $labels.instance }}"
-          description: "INFO commandstats names the slow commands. Look for a slow disk or a busy node, and add nodes and shards."
+          summary: "The p99 latency of Redis commands on {{ $labels.instance }} is over 500 ms"
+          description: "INFO commandstats shows the slow commands. Check for a slow disk or a busy node, or add nodes and shards."
 
       - alert: FlotillaRedisConnectionsHigh
         expr: sum by (job, instance) (flotilla_redis_connections) / sum by (job, instance) (flotilla_redis_connections_limit) > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of the Redis clients that it can take"
-          description: "CLIENT LIST shows who they are. Close idle ones, raise ulimit -n, or spread them over more nodes."
+          summary: "{{ $labels.instance }} is at {{ $value | humanizePercentage }} of its Redis connection limit"
+          description: "CLIENT LIST shows the clients. Close idle connections, raise ulimit -n, or spread the clients over more nodes."
 
       # For a backup every night, with two hours to spare.
       - alert: FlotillaBackupMissing
@@ -238,8 +238,8 @@ groups:
         for: 7d
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.job }} has waited for a week to be told that its upgrade is finished"
-          description: "Run flotilla upgrade finish, unless you may go back to the earlier release."
+          summary: "The upgrade of {{ $labels.job }} has been unfinished for a week"
+          description: "Run flotilla upgrade finish, unless you may still want to roll back to the previous release."
 
       - alert: FlotillaCertificateExpires
         expr: flotilla_certificate_expires_seconds < 14 * 86400
@@ -247,4 +247,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Make a new one with flotilla cert node, and replace the files: no restart is needed (docs/operate/security.md)."
+          description: "Renew it with flotilla cert node, and replace the files. No restart is needed (docs/operate/security.md)."

@@ -20,14 +20,14 @@ find_browser() {
 has_recent_node() { node -e 'process.exit(process.features.require_module ? 0 : 1)' 2> /dev/null; }
 
 choose_node() {
-    local package processor
+    local package architecture
     ! has_recent_node || return 0
     dotnet restore runtime/Runtime.proj -v quiet -nodeReuse:false || return
     package=$(dotnet msbuild runtime/Runtime.proj -getProperty:PkgMicrosoft_Playwright)
-    processor=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
+    architecture=$(uname -m | sed 's/x86_64/x64/; s/aarch64/arm64/')
 
     # Only Debian's own Node.js knows where Debian's npm has its modules.
-    export PATH=$package/.playwright/node/linux-$processor:$PATH NODE_PATH=/usr/share/nodejs
+    export PATH=$package/.playwright/node/linux-$architecture:$PATH NODE_PATH=/usr/share/nodejs
     has_recent_node
 }
 

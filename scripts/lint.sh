@@ -7,7 +7,7 @@ scripts/shared/install-tools.sh git npm python3-yaml shellcheck
 
 # As a folder, since loading the projects takes longer than the check.
 DOTNET_TieredPGO=0 dotnet format whitespace --folder --verify-no-changes --exclude artifacts console '**/obj' '**/bin' < /dev/null ||
-    { echo "lint.sh: mend the layout with: dotnet format whitespace Flotilla.slnx" >&2; exit 1; }
+    { echo "lint.sh: fix the formatting with: dotnet format whitespace Flotilla.slnx" >&2; exit 1; }
 
 git ls-files -z | while IFS= read -r -d '' file; do
     [ ! -f "$file" ] || ! head -c 40 "$file" | grep -qaE '^#!.*sh$' || printf '%s\0' "$file"

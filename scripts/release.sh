@@ -1,18 +1,18 @@
 #!/usr/bin/env bash
 # Makes a release in artifacts/release: an archive and a Debian package that need no .NET, the NuGet packages, and their checksums.
 #
-#   scripts/release.sh [--no-nuget] [amd64] [arm64]        without a processor: for this machine's
+#   scripts/release.sh [--no-nuget] [amd64] [arm64]        by default, for this machine's architecture
 #
 # The program includes the runtime, because a warm server is slower with NativeAOT (docs/internals/measurements.md).
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_TieredPGO=0 NameCommit=true
 
-nuget=true processors=()
+nuget=true architectures=()
 for argument; do
     case $argument in
         --no-nuget) nuget=false ;;
-        amd64 | arm64) processors+=("$argument") ;;
+        amd64 | arm64) architectures+=("$argument") ;;
         *) echo "usage: scripts/release.sh [--no-nuget] [amd64] [arm64]" >&2; exit 2 ;;
     esac
 done
@@ -26,11 +26,11 @@ mkdir -p artifacts
 work=$(mktemp -d "$PWD/artifacts/release-XXXXXX")
 trap 'rm -rf "$work"' EXIT
 
-for processor in "${processors[@]:-$(dpkg --print-architecture)}"; do
-    echo "building $PACKAGE_VERSION for $processor"
-    dotnet publish src/Flotilla.Cli -c Release -r "linux-${processor/amd/x}" --self-contained -v quiet -nodeReuse:false \
-        -p:PackAsTool=false -p:RunAnalyzers=false -o "$work/$processor"
-    scripts/release/package.sh "$work/$processor" "$processor" "$work/release"
+for architecture in "${architectures[@]:-$(dpkg --print-architecture)}"; do
+    echo "building $PACKAGE_VERSION for $architecture"
+    dotnet publish src/Flotilla.Cli -c Release -r "linux-${architecture/amd/x}" --self-contained -v quiet -nodeReuse:false \
+        -p:PackAsTool=false -p:RunAnalyzers=false -o "$work/$architecture"
+    scripts/release/package.sh "$work/$architecture" "$architecture" "$work/release"
 done
 if $nuget; then
     scripts/pack.sh --compare

@@ -3,7 +3,7 @@
 #
 #   scripts/run_demo.sh [raft|sync|chain|quorum|async] [--keep]     default chain; --keep leaves the cluster running,
 #                                                                   to watch it in the console
-#   scripts/run_demo.sh --stop                                      ends what an earlier run has left, and removes its data and logs
+#   scripts/run_demo.sh --stop                                      stops what an earlier run has left, and removes its data and logs
 #
 # Workers: localhost:8001-8005 (HTTP on 18001-18005), logs in logs/w1.log ... w5.log. Master: HTTP on localhost:8080, log in
 # logs/master.log. Elsewhere with DEMO_DIR (the folder of logs/ and data/; that of ./flotilla if it is not set). If the mode does
@@ -65,7 +65,7 @@ until_true() {
     local what=$1 until=$((SECONDS + timeout_s))
     shift
     until "$@"; do
-        running master > /dev/null || fail "the master has ended"
+        running master > /dev/null || fail "the master has exited"
         [ "$SECONDS" -lt "$until" ] || fail "not within $timeout_s s: $what"
         sleep 0.2
     done
@@ -216,26 +216,26 @@ agree() {
     done
 }
 
-# One side of a cut is one replica; the others stand still, so that to it they are cut off. Then the other way round.
+# Simulates a network partition: pauses two replicas, so that the third can't reach them. Then it swaps the sides.
 show_async() {
     local alone=${others[0]}
     local side=("$leader" "${others[1]}")
     until_true "every replica has foo" eval '[ "$(for worker in "$leader" "${others[@]}"; do curl -s -m 2 "$(at "$worker")/get?key=foo"; done | grep -o "\"value\":\"bar\"" | wc -l)" -eq 3 ]'
-    echo "== ${side[*]} stand still (SIGSTOP): $alone is alone with foo"
+    echo "== ${side[*]} are paused (SIGSTOP): $alone is alone with foo"
     for worker in "${side[@]}"; do kill -STOP "$(pid_of "$worker")"; done
     does "$(at "$alone")/put?key=foo&value=after"
     does "$(at "$alone")/get?key=foo"
     [[ $said == *'"value":"after"'* ]] || fail "it does not see its own write: $said"
-    echo "== $alone stands still, and the others go on"
+    echo "== $alone is paused, and the others resume"
     kill -STOP "$(pid_of "$alone")"
     for worker in "${side[@]}"; do kill -CONT "$(pid_of "$worker")"; done
     does "$(at "${side[0]}")/put?key={foo}other&value=other"
     does "$(at "${side[1]}")/get?key=foo"
-    echo "== all go on"
+    echo "== all replicas run again"
     kill -CONT "$(pid_of "$alone")"
     until_true "all three say the same" eval 'agreed=""; agree'
     printf '%s' "$agreed"
-    shown="with two of three replicas cut off the third read and wrote, so did the two without the third, and after that all three said the same of both writes"
+    shown="both sides of a partition (one replica, and the other two) served reads and writes, and afterwards all three agreed on both writes"
 }
 
 for argument in "$@"; do
@@ -256,7 +256,7 @@ done
 mkdir -p "$dir/logs"
 cd "$dir"
 for name in master w1 w2 w3 w4 w5; do
-    ! running "$name" > /dev/null || { echo "run_demo.sh: it runs already: scripts/run_demo.sh --stop ends it" >&2; exit 1; }
+    ! running "$name" > /dev/null || { echo "run_demo.sh: it runs already: scripts/run_demo.sh --stop stops it" >&2; exit 1; }
 done
 for port in 8080 8001 8002 8003 8004 8005 18001 18002 18003 18004 18005; do
     ! (exec 3<> "/dev/tcp/localhost/$port") 2> /dev/null || { echo "run_demo.sh: port $port is in use (ss -ltnp 'sport = :$port' tells by whom). Nothing was started." >&2; exit 1; }
@@ -296,8 +296,8 @@ case $mode in
 esac
 echo "shown: $shown"
 if [ -n "$keep" ]; then
-    echo "it runs: http://localhost:8080; scripts/run_demo.sh --stop ends it"
+    echo "it runs: http://localhost:8080; scripts/run_demo.sh --stop stops it"
 else
     end_all
-    echo "all processes have ended, and their data is removed; logs are in $dir/logs"
+    echo "all processes have exited, and their data is removed; logs are in $dir/logs"
 fi

@@ -2,7 +2,7 @@
 # Three shards of three nodes each, one process a node, and a router, on this machine: a cluster without config servers.
 #
 #   scripts/run_unified.sh           starts it and returns once it serves; started again it starts what is missing
-#   scripts/run_unified.sh --stop    ends what it has started, and nothing else; the data stays
+#   scripts/run_unified.sh --stop    stops what it has started, and nothing else; the data stays
 #
 # Shard S, node N: HTTP on localhost:80SN, Raft on localhost:180SN, log in logs/unified_S_N.log, data in data/unified_S_N.
 # Router: localhost:3000, log in logs/router.log. Elsewhere with UNIFIED_HTTP_BASE (8000), UNIFIED_RAFT_BASE (18000),
@@ -33,13 +33,13 @@ start() {
     setsid -- "$root/flotilla" "$@" >> "$log" 2>&1 < /dev/null 9>&- &
     pid=$!
     disown "$pid"
-    at=$(began "$pid") || fail "$name ended at once" "$log"
+    at=$(began "$pid") || fail "$name exited immediately" "$log"
     [ ! -e "$pids" ] || sed -i "/^$name /d" "$pids"
     echo "$name $pid $at" >> "$pids"
     started+=("$name")
 }
 
-# Ends processes by name: asks all, waits, insists.
+# Stops processes by name: signals all of them, waits, and kills those that remain.
 end() {
     local name pid until
     for name in "$@"; do
@@ -51,7 +51,7 @@ end() {
     for name in "$@"; do
         while pid=$(running "$name"); do
             if [ "$SECONDS" -ge "$until" ]; then
-                echo "$name (pid $pid) does not end: it is killed (what it acknowledged is on disk)" >&2
+                echo "$name (pid $pid) does not exit, so it is killed (what it acknowledged is on disk)" >&2
                 kill -KILL "$pid" 2> /dev/null || true
             fi
             sleep 0.1
@@ -79,13 +79,13 @@ answers() {
     [ "$(curl -s -o /dev/null -m 2 -w '%{http_code}' "$1")" = 200 ]
 }
 
-# until_true WHAT LOG COMMAND…: waits for a condition, and for nothing once a process has ended.
+# until_true WHAT LOG COMMAND…: waits for a condition, and for nothing once a process has exited.
 until_true() {
     local what=$1 log=$2 name until=$((SECONDS + timeout_s))
     shift 2
     until "$@"; do
         for name in "${started[@]}"; do
-            running "$name" > /dev/null || fail "$name has ended" "$(log_of "$name")"
+            running "$name" > /dev/null || fail "$name has exited" "$(log_of "$name")"
         done
         [ "$SECONDS" -lt "$until" ] || fail "not within $timeout_s s: $what" "$log"
         sleep 0.3

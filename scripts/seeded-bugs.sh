@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Puts known bugs back, one at a time, into a scratch copy, and runs the simulator until it fails: prints how many seeds
-# each took. A bug that is not found is a hole in the simulator; a patch that no longer applies is mended with the code
+# each took. A bug that is not found is a hole in the simulator; a patch that no longer applies is fixed with the code
 # that it follows.
 #
 #   scripts/seeded-bugs.sh              all of tests/Flotilla.Simulation/bugs

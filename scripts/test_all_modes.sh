@@ -40,7 +40,7 @@ for mode in "${modes[@]}"; do
         result=FAILED
         failed=1
         shown=$(grep '^run_demo.sh: ' "$log" | head -n 1)
-        echo "${shown:=it ended without a word}; all that it said:" >&2
+        echo "${shown:=it exited without an error message}; its full output:" >&2
         sed 's/^/  /' "$log" >&2
     fi
     table+=$'\n'$(printf '%-7s %-7s %s' "$mode" "$result" "$shown")

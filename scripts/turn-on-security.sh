@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Turns TLS and rights on in a running cluster of three real processes, and off again, one node after the other, as docs/operate/security.md
+# Turns TLS and authentication on in a running cluster of three real processes, and off again, one node after the other, as docs/operate/security.md
 # says, while `flotilla bench` runs. Then the same with a node killed (-9) at each step. Fails on any client error. Takes about five
 # minutes.
 #
@@ -58,7 +58,7 @@ roll() {
     done
 }
 
-# load NAME FLAG…: clients that count every error; unload NAME ends them.
+# load NAME FLAG…: clients that count every error; unload NAME stops them.
 load() {
     local name=$1
     shift
@@ -70,7 +70,7 @@ load() {
 
 unload() {
     kill -TERM "${!1}"
-    wait "${!1}" || fail "the clients '$1' ended with an error: $(cat "$1.err")"
+    wait "${!1}" || fail "the clients '$1' exited with an error: $(cat "$1.err")"
     /usr/bin/python3 - "$1.json" << 'P' || fail "the clients '$1' met errors"
 import json, sys
 report = json.load(open(sys.argv[1]))
@@ -91,7 +91,7 @@ for i in 1 2 3; do
 done
 
 for signal in TERM KILL; do
-    echo "== there and back, each node is ended by SIG$signal"
+    echo "== there and back, each node is stopped by SIG$signal"
     load plain
     roll "$signal" --tls both --auth off
     load encrypted "${signed[@]}"

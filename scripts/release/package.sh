@@ -5,7 +5,7 @@
 set -euo pipefail
 umask 022
 mkdir -p "$3"
-program=$(realpath "$1") processor=$2 to=$(realpath "$3")
+program=$(realpath "$1") architecture=$2 to=$(realpath "$3")
 gzip_level=-6 deb_compression=-Zxz
 [ "${4:-}" != --quick ] || gzip_level=-1 deb_compression=-Znone
 cd -P "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -29,7 +29,7 @@ doc=usr/share/doc/flotilla
 add() { install -D -m 644 -t "$tree/$1" "${@:2}"; }
 
 add_program() {
-    local rocks=runtimes/linux-${processor/amd/x}/native
+    local rocks=runtimes/linux-${architecture/amd/x}/native
     # The provider for LTTng needs a library that distributions no longer have. dotnet-trace works without it.
     find "$program" -maxdepth 1 -type f ! -name '*.xml' ! -name libcoreclrtraceptprovider.so \
         -exec install -D -m 644 -t "$tree/usr/lib/flotilla" {} +
@@ -55,7 +55,7 @@ add_accessories() {
 
 make_archive() {
     tar -C "$tree" -c --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" --transform='s|^usr|flotilla|' usr |
-        gzip -n "$gzip_level" > "$to/flotilla-$PACKAGE_VERSION-linux-$processor.tar.gz"
+        gzip -n "$gzip_level" > "$to/flotilla-$PACKAGE_VERSION-linux-$architecture.tar.gz"
 }
 
 make_debian_package() {
@@ -67,7 +67,7 @@ make_debian_package() {
 
     install -D -t "$tree/DEBIAN" deploy/debian/{postinst,prerm,postrm}
     printf 'Version: %s\nArchitecture: %s\nMaintainer: %s\nInstalled-Size: %s\n' \
-        "$version" "$processor" "$maintainer" "$(du -sk --apparent-size "$tree/usr" | cut -f1)" |
+        "$version" "$architecture" "$maintainer" "$(du -sk --apparent-size "$tree/usr" | cut -f1)" |
         cat deploy/debian/control - > "$tree/DEBIAN/control"
     (cd "$tree" && printf '/%s\n' etc/* > DEBIAN/conffiles && find usr -type f | LC_ALL=C sort | xargs md5sum > DEBIAN/md5sums)
     dpkg-deb --root-owner-group "$deb_compression" -z2 --build "$tree" "$to" > /dev/null

@@ -8,7 +8,7 @@ began() {
     { read -r stat < "/proc/$1/stat"; } 2> /dev/null || return 1
     # The name, in parentheses, may hold anything; the start time is the 20th field behind it.
     set -- ${stat##*) }
-    [ "$1" != Z ] || return 1 # Ended, and nobody has asked how.
+    [ "$1" != Z ] || return 1 # A zombie: it has exited, but has not been reaped.
     echo "${20}"
 }
 

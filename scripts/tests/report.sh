@@ -2,12 +2,12 @@
 logs=artifacts/tests
 passed=0 failed=0 skipped=0
 
-heading() { printf '%-9s %-34s %7s %9s\n' '' '' wall processor; }
+heading() { printf '%-9s %-34s %7s %9s\n' '' '' wall CPU; }
 
-# row COUNTER NAME WALL PROCESSOR [RESULT]: a line of the table. The times are expressions of awk, in seconds.
+# row COUNTER NAME WALL CPU [RESULT]: a line of the table. The times are expressions of awk, in seconds.
 row() { awk "BEGIN { printf \"%-9s %-34s %5.0f s %7.0f s   %s\\n\", \"$1\", \"$2\", $3, $4, \"${5:-}\" }"; }
 
-# The seconds that all processors have worked. The compiler's server is no child of the build, so `time` would miss it.
+# The seconds of CPU time on all cores. The compiler's server is no child of the build, so `time` would miss it.
 busy_s() { awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / ticks) }' /proc/stat; }
 
 # Names the running steps once a minute, until it is killed.

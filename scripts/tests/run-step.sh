@@ -65,13 +65,13 @@ read -r good bad counted < <(awk -v suite="$step" -v skips="$logs/$step.skipped"
 skips=$(wc -l < "$logs/$step.skipped")
 
 if [ "$code" -eq 124 ] || [[ $code -eq 137 && ${wall%.*} -ge $limit_s ]]; then
-    echo "test.sh: $step did not end within $limit_s s" | tee -a "$log" >&2
+    echo "test.sh: $step did not finish within $limit_s s" | tee -a "$log" >&2
     bad=$((bad + 1))
 elif [[ $code -eq 0 && ${tier_of[$step]} == soak && $counted -eq 0 && $skips -eq 0 ]]; then
     # The scripts of the soak have only their exit code.
     good=1
 elif [ "$bad" -eq 0 ] && [ "$code" -ne 0 ]; then
-    echo "test.sh: $step ended with exit code $code" >> "$log"
+    echo "test.sh: $step exited with code $code" >> "$log"
     bad=1
 elif [ $((good + bad + skips)) -eq 0 ]; then
     echo "test.sh: $step ran no test" >> "$log"

@@ -61,7 +61,7 @@ serve() {
         fi
     done 7< "samples/$1/commands"
     kill "$pid"
-    wait "$pid" || fail "the sample $1 did not end well"
+    wait "$pid" || fail "the sample $1 did not exit cleanly"
 }
 
 # run SAMPLE FILE [ARGUMENT]: it prints what that file of its folder has.

@@ -49,7 +49,7 @@ run() {
     FLOTILLA_TIMEOUT=${timeout_s}s eval "$2" >> said 2>&1 < /dev/null || code=$?
     cat said >> heard
     if [ "$code" -ne 0 ]; then
-        wrong+=("$1 ended with exit code $code: $2$(tail -n 5 said)")
+        wrong+=("$1 exited with code $code: $2$(tail -n 5 said)")
         printf 'WRONG %s\n' "${wrong[-1]}"
     fi
     [ $((SECONDS - began)) -lt 3 ] || echo "  ($((SECONDS - began)) s)"
@@ -93,7 +93,7 @@ shows_new_certificate() {
         "$(openssl x509 -noout -serial -in certs/n1/node.crt)" ]
 }
 
-# The command costs half a second of processor time, so it is not repeated at once.
+# The command costs half a second of CPU time, so it is not repeated at once.
 has_no_warnings() { ./flotilla status 2> said > /dev/null && [ ! -s said ] || ! sleep 1; }
 
 # The probes of the pods succeed, also of one that is added, and a pod serves while Kubernetes waits for its preStop.
@@ -126,7 +126,7 @@ runs_in_pods() {
     wait $! || fail "preStop of deploy/kubernetes.yaml"
     grep -q '^ok to stop flotilla-2' said || fail "preStop of deploy/kubernetes.yaml says: $(cat said)"
     kill "$pid"
-    wait "$pid" || fail "flotilla-2 did not end well on SIGTERM"
+    wait "$pid" || fail "flotilla-2 did not exit cleanly on SIGTERM"
     for i in 0 1 2 3; do
         end_machine "10.0.0.5$i"
     done
@@ -149,7 +149,7 @@ until_true "flotilla status shows no warnings after nodes came and went" has_no_
 follow docs/operate/backup.md
 [ "$(grep -oE 'content [0-9a-f]+' heard | sort -u | wc -l)" = 1 ] || fail "the backup and the restored cluster differ: $(cat heard)"
 for i in 1 2 4 5; do
-    end_machine "10.0.0.$i" # Only processes that have ended count in this script's processor time.
+    end_machine "10.0.0.$i" # Only processes that have exited count in this script's CPU time.
 done
 [ ${#before[@]} -eq 0 ] || fail "no such headings: ${!before[*]}"
 [ ${#wrong[@]} -eq 0 ] || fail "${#wrong[@]} commands: $(printf '\n%s' "${wrong[@]}")"

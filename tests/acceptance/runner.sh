@@ -38,7 +38,7 @@ check() {
     : > artifacts/ran
     scripts/test.sh "${@:4}" > output 2>&1 || code=$?
     ran=$(sort artifacts/ran | xargs)
-    [ "$code; $(tail -n 1 output); $ran" = "$1; $2; $3" ] || fail "test.sh ${*:4} has run '$ran', and ended with exit code $code"
+    [ "$code; $(tail -n 1 output); $ran" = "$1; $2; $3" ] || fail "test.sh ${*:4} has run '$ran', and exited with code $code"
 }
 
 echo "== each tier includes those before it, and a name chooses a whole step"

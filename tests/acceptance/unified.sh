@@ -131,7 +131,7 @@ by_hand() {
     for name in 1_1 1_2 1_3 router; do
         read -r _ pid _ <<< "$(grep "^$name " logs/unified.pids)"
         kill -KILL "$pid"
-        until_true "$name has ended" eval "! ps -o stat= -p $pid | grep -qv Z"
+        until_true "$name has exited" eval "! ps -o stat= -p $pid | grep -qv Z"
     done
 
     # A port that somebody uses is named, and nothing is started.

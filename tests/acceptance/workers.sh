@@ -34,8 +34,8 @@ by_hand() {
     step './flotilla mode --endpoint http://localhost:8080'
     says 'shard 1: chain w800[123] → w800[123] → w800[123]' 'shard 2: chain w800[123] → w800[123] → w800[123]' 'shard 3: chain w800[123] → w800[123] → w800[123]'
 
-    # The README ends all with: pkill -f "bin/worker"; pkill -f "bin/master". Where this script has no processes of its own to itself, that
-    # would end those of others, so it only looks.
+    # The README stops all with: pkill -f "bin/worker"; pkill -f "bin/master". Where this script has no processes of its own to itself, that
+    # would kill those of others, so it only lists them.
     pgrep -f "bin/worker" | grep -qx "${pids[0]}" || fail "pkill -f bin/worker does not find the workers"
     pgrep -f "bin/master" | grep -qx "${pids[3]}" || fail "pkill -f bin/master does not find the master"
 
@@ -58,7 +58,7 @@ demo() {
     for mode in "${modes[@]}"; do
         grep -Eq "^$mode +ok +[^ ]" <<< "$said" || fail "its table has no line for $mode"
     done
-    for pattern in '"value":"bar"' '"value":"after"' 'worker w800[1-5] dies' 'all processes have ended'; do
+    for pattern in '"value":"bar"' '"value":"after"' 'worker w800[1-5] dies' 'all processes have exited'; do
         grep -Eq -- "$pattern" logs/demo_chain.log || fail "run_demo.sh does not say $pattern"
     done
     for name in w1 w2 w3 w4 w5 master; do

@@ -162,7 +162,7 @@ go_on "${all[@]}"
 holds $other "any(.shards[]; .leader == \"n$victim\")" ||
     "$flotilla" transfer-leader 1 "n$victim" --endpoint "127.0.0.1:$((http + other))"
 step hit "n$victim, a leader, is killed"
-# The followers stand still for a moment. So the leader dies with writes that it has sent on and not answered, which will take effect.
+# The followers are paused for a moment. So the leader dies with writes that it has sent on and not answered, which will take effect.
 kill -STOP "${nodes[other]}" "${nodes[third]}"
 sleep 0.2
 stop "$victim" KILL

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Stands between a client and Redis, and writes down what both say.
 
-proxy.py RECORD HEADLINE LISTEN:SERVER… records until it is ended by SIGTERM. Both are ports of 127.0.0.1.
+proxy.py RECORD HEADLINE LISTEN:SERVER… records until it is stopped by SIGTERM. Both are ports of 127.0.0.1.
 """
 import asyncio
 import signal

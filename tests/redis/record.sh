@@ -53,7 +53,7 @@ record() {
     $python "$here/proxy.py" "$here/clients/$1.txt" "$2, Redis $redis" "${pairs[@]}" &
     proxy=$!
     until (: <>"/dev/tcp/127.0.0.1/${pairs[-1]%:*}") 2>/dev/null; do sleep 0.1; done
-    (cd "$work" && timeout 120 "${@:3}") || echo "record.sh: $1 ended with $?" >&2
+    (cd "$work" && timeout 120 "${@:3}") || echo "record.sh: $1 exited with $?" >&2
     kill $proxy
     wait $proxy || true
 }

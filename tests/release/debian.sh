@@ -10,9 +10,9 @@ set -euo pipefail
 timeout_s=60
 logs="bench.log machines/*/copy/var/lib/flotilla.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/../acceptance/shared/prelude.sh"
-processor=$(dpkg --print-architecture)
-package=$(compgen -G "$root/artifacts/release/flotilla_*_$processor.deb") || fail "there is no release. Make it: scripts/release.sh"
-archive=$(compgen -G "$root/artifacts/release/flotilla-*-linux-$processor.tar.gz")
+architecture=$(dpkg --print-architecture)
+package=$(compgen -G "$root/artifacts/release/flotilla_*_$architecture.deb") || fail "there is no release. Make it: scripts/release.sh"
+archive=$(compgen -G "$root/artifacts/release/flotilla-*-linux-$architecture.tar.gz")
 needs=$(dpkg-deb --field "$package" Depends | sed -E 's/\([^)]*\)| //g')
 system=${XDG_CACHE_HOME:-$HOME/.cache}/flotilla-debian-$(cksum <<< "$needs" | cut -d' ' -f1)
 addresses=(10.0.0.{1,2,3})
@@ -58,7 +58,7 @@ at() {
 
 is_ready() { curl -sf --cacert certs/ca.crt "https://$1:8001/readyz"; }
 
-# The command costs half a second of processor time, so it is not repeated at once.
+# The command costs half a second of CPU time, so it is not repeated at once.
 has_no_warnings() { ./flotilla status 2> said > /dev/null && [ ! -s said ] || ! sleep 1; }
 
 has_all_records() {

@@ -70,7 +70,7 @@ for step in "${steps[@]}"; do
     esac
     printf '%-8s longest write beside it %4d ms, peak %4d MiB, %s\n' "$step" "$(sort -n "$work/beside" | tail -n 1)" "$(peak 0)" "$said"
     for pid in "${pids[@]}"; do
-        kill -0 "$pid" || { echo "failed: a node or the other client has ended" >&2; exit 1; }
+        kill -0 "$pid" || { echo "failed: a node or the other client has exited" >&2; exit 1; }
     done
     [ "$(terms)" = "$before" ] || { echo "failed: there was an election" >&2; exit 1; }
     [[ $factor -gt 1 || $said != *refused* ]] || { echo "failed: the step was refused" >&2; exit 1; }

@@ -6,7 +6,7 @@
 #   tests/soak/jobs.sh redis bullmq|celery [JOBS]      the master is killed twice, and Sentinel chooses another
 #
 # Flotilla fails if a job is lost, or runs again although the library has not put it back.
-# Before the second kill the replicas stand still for a moment, as if cut off. Those of Redis also lose their connections: on
+# Before the second kill the replicas pause for a moment, as if partitioned. Those of Redis also lose their connections: on
 # one machine the kernel would otherwise deliver all that the dead master has sent, and nothing would be lost.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -90,7 +90,7 @@ judge() {
 
 cut_off() { [ ! -d "$work/r$1" ] || redis-cli -p $((resp + $1)) client kill type replica >/dev/null; }
 
-# end SIGNAL I [stalled]: ends a server, perhaps while the others stand still.
+# end SIGNAL I [stalled]: stops a server, perhaps while the others are paused.
 end() {
     local others=("${pids[($2 + 1) % 3]}" "${pids[($2 + 2) % 3]}")
     [ -z "${3:-}" ] || { kill -STOP "${others[@]}" && cut_off "$2" && sleep 2; }

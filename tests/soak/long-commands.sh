@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Sends the longest commands to many shards of one small node at once, each for a list of 12 MB that is on the disk.
-# Some are refused, or time out. Fails if the node ends, or does not serve afterwards.
+# Some are refused, or time out. Fails if the node exits, or does not serve afterwards.
 #
 #   tests/soak/long-commands.sh [LISTS [MEMORY]]   default: 24 and 128MiB. NO_BUILD=1 uses the last build. Needs redis-tools.
 set -euo pipefail

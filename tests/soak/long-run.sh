@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The packaged program for an hour under faults: five nodes with TLS, rights and 512 MiB each, and 3 GB of records. A bank, a job queue,
+# The packaged program for an hour under faults: five nodes with TLS, users and 512 MiB each, and 3 GB of records. A bank, a job queue,
 # a cache, locks and a watch check every acknowledged write. Nodes are killed and frozen, one dies, one joins, and a disk fills.
 # Meanwhile backups are taken, and a prefix is restored.
 #

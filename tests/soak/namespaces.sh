@@ -1,5 +1,5 @@
 # For the scripts beside this one, within their own namespaces: three zones that are 2 ms apart, with the addresses 10.0.0.101 to 103.
-# The argument is the zone that can be cut off.
+# The argument is the zone that can be partitioned.
 # Sets holders (for each zone a process in its network) and links (the process of slow-links.py).
 # shellcheck disable=SC2034 # Its users read them.
 tests/soak/slow-links.py 3 2 "$1" &

@@ -1,5 +1,5 @@
 # For the scripts beside this one: nodes, three as a rule, in a folder of their own, on ports that nothing else here uses.
-# Needs $flotilla (an array: the command) and sets work, http, rpc, pids; ends what it started when the script ends.
+# Needs $flotilla (an array: the command) and sets work, http, rpc, pids; stops what it started when the script exits.
 work=$(mktemp -d)
 http=(18411 18412 18413 18414 18415)
 rpc=(18421 18422 18423 18424 18425)
@@ -42,7 +42,7 @@ serving() {
 }
 
 # until_serving BEGAN: waits, for two minutes at most, and prints how long it took since BEGAN (seconds of `date +%s.%N`).
-# It looks ten times a second: starting curl more often takes a good part of a core from the nodes.
+# It polls ten times a second: starting curl more often takes a good part of a core from the nodes.
 until_serving() {
     local began=$1 give_up=$((SECONDS + 120))
     until serving; do

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # How a cluster with certificates fares on a machine that is busy with something else: three nodes with 50 shards start on two cores,
-# first alone, and then beside programs that take all processor time they can get. Prints how long it takes until all nodes are ready,
+# first alone, and then beside programs that take all CPU time they can get. Prints how long it takes until all nodes are ready,
 # how many elections there were by then and half a minute later, and the threads of each node. Then the leader of a healthy cluster is
 # killed, a few times, first with few requests and then under a bulk load (100 records of 4 KB a request): how long its shard takes no
 # write, and how late the nodes reacted before, by their own measure.

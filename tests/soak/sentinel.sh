@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A library that is configured for Sentinel works at full speed, while its node is killed, frozen, and cut off from the other nodes.
+# A library that is configured for Sentinel works at full speed, while its node is killed, frozen, and partitioned from the other nodes.
 # Prints after how many seconds it goes on. Needs what jobs.sh and zones.sh need.
 #
 #   tests/soak/sentinel.sh bullmq|celery|stackexchange
@@ -29,7 +29,7 @@ if [ -z "${IN_NAMESPACE:-}" ]; then
     IN_NAMESPACE=1 exec unshare -rnpf --kill-child --mount-proc "$PWD/tests/soak/sentinel.sh" "$@"
 fi
 
-patience=30
+timeout_s=30
 work=$(mktemp -d)
 trap 'exec 2> /dev/null; kill -9 -1; wait; rm -rf "$work"' EXIT
 fail() { echo "failed: $*" >&2; tail -n 8 "$work/app.log" | cut -c1-200 >&2; exit 1; }
@@ -47,11 +47,11 @@ count() { wc -l < "$work/$1"; }
 
 # goes_on EVENT [JOBS]: waits until the library has added 100 jobs, and done as many or JOBS. What it had under way does not count.
 goes_on() {
-    local began=$EPOCHREALTIME until=$((SECONDS + patience)) to_do=${2:-100} accepted finished
+    local began=$EPOCHREALTIME until=$((SECONDS + timeout_s)) to_do=${2:-100} accepted finished
     sleep 0.5
     accepted=$(count accepted) finished=$(count "done")
     until (($(count accepted) >= accepted + 100 && $(count "done") >= finished + to_do)); do
-        ((SECONDS < until)) || fail "$1: it does not go on within $patience s"
+        ((SECONDS < until)) || fail "$1: it does not go on within $timeout_s s"
         sleep 0.1
     done
     printf '%-28s %.1f s\n' "$1" "$(bc <<< "$EPOCHREALTIME - $began")"
@@ -102,4 +102,4 @@ goes_on "that node runs again"
 
 start_app
 kill -HUP "$links"
-goes_on "its node is cut off"
+goes_on "its node is partitioned"

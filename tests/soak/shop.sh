@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds an ASP.NET application from the packages in an empty folder, and runs it as three processes: on three nodes, and on Redis with
-# FusionCache's backplane. Prints how soon the others see a write, and how many reads are stale after a kill and after a cut.
+# FusionCache's backplane. Prints how soon the others see a write, and how many reads are stale after a kill and a partition.
 #
 #   tests/soak/shop.sh        NO_BUILD=1 uses the last build and the last packages.
 set -euo pipefail

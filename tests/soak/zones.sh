@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Six nodes in three zones, which are network namespaces 2 ms apart. A zone goes dark, a node dies, and three nodes join. Prints how long
+# Six nodes in three zones, which are network namespaces 2 ms apart. A zone goes down, a node dies, and three nodes join. Prints how long
 # each event takes, and what clients see meanwhile. Needs /dev/net/tun, and so usually root.
 #
 #   tests/soak/zones.sh [RECORDS]       of 10,000 bytes each; by default 100,000
@@ -69,7 +69,7 @@ begin_event "nothing happens"
 sleep 10
 end_event
 
-begin_event "a zone is dark for twice the time after which nodes are replaced"
+begin_event "a zone is down for twice the time after which nodes are replaced"
 kill -USR1 $links
 sleep $((2 * replace_after))
 [ "$("${flotilla[@]}" scan --endpoint "$endpoint" --prefix bench: --keys --limit $((2 * records)) | wc -l)" -ge "$records" ] ||

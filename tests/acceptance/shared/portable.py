@@ -1,4 +1,4 @@
-"""portable.py PACKAGE…: fails if a package has machine code outside a folder that names its processor."""
+"""portable.py PACKAGE…: fails if a package has machine code outside a folder that names its CPU architecture."""
 import re
 import struct
 import sys
@@ -13,4 +13,4 @@ for path in sys.argv[1:]:
                 image = package.read(name)
                 (header,) = struct.unpack_from("<I", image, 60)
                 if struct.unpack_from("<H", image, header + 4) != (ANY_PROCESSOR,):
-                    sys.exit(f"{path}: {name} runs on one kind of processor only")
+                    sys.exit(f"{path}: {name} runs on one CPU architecture only")

@@ -1,4 +1,4 @@
-// Counts and reads with a client of Node.js until the process is ended. judge.py describes the output.
+// Counts and reads with a client of Node.js until the process is stopped. judge.py describes the output.
 const { setTimeout: sleep } = require('node:timers/promises');
 
 async function attempt(client, command, key) {

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# redis-benchmark counts until it is ended: redis-benchmark.sh NAME PORT PLAIN_PORT [OPTION…]. With --cluster it writes to keys of
+# redis-benchmark counts until it is stopped: redis-benchmark.sh NAME PORT PLAIN_PORT [OPTION…]. With --cluster it writes to keys of
 # each master, so their sum is the counter, read at PLAIN_PORT. judge.py describes the output.
 name=$1 port=$2 plain=$3 requests=192
 for (( ; ; )); do
-    # redis-benchmark 7.0 never ends if a connection is refused.
+    # redis-benchmark 7.0 never exits if a connection is refused.
     if said=$(timeout --foreground 30 redis-benchmark -p "$port" -q -c 6 -n $requests "${@:4}" incr "$name:{tag}" 2>&1 > /dev/null) &&
         [ -z "$said" ]; then
         echo "batch $name $requests"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# redis-cli counts and reads until it is ended: redis-cli.sh NAME PORT [cluster]. judge.py describes the output.
+# redis-cli counts and reads until it is stopped: redis-cli.sh NAME PORT [cluster]. judge.py describes the output.
 name=$1 port=$2 kind=${3:-}
 
 attempt() {

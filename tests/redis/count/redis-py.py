@@ -1,4 +1,4 @@
-"""redis-py counts and reads until it is ended: redis-py.py NAME PORT [cluster]. judge.py describes the output."""
+"""redis-py counts and reads until it is stopped: redis-py.py NAME PORT [cluster]. judge.py describes the output."""
 import logging
 import os
 import sys

@@ -19,7 +19,7 @@ LOCK_GOAL_SECONDS = 3
 
 
 class Node:
-    """A node's process. It takes cuts from its standard input, as in the lab of flotilla dev, and ends with this program."""
+    """A node's process. Its standard input controls partitions, as in the lab of flotilla dev. It exits with this program."""
 
     def __init__(self, work, number, *flags):
         self.name, self.http = f"n{number}", f"127.0.0.1:{18410 + number}"
@@ -36,7 +36,7 @@ class Node:
         self.process.kill()
         self.process.wait()
 
-    def cut(self, seconds):
+    def partition(self, seconds):
         self.process.stdin.write(b"cut\n")
         time.sleep(seconds)
         self.process.stdin.write(b"heal\n")
@@ -123,8 +123,8 @@ def strike(nodes, seconds):
             node.kill()
             node.start()
         else:
-            node.cut(2)
-        print(f"{node.name} was {'cut off' if turn % 2 else 'killed while slots moved'}")
+            node.partition(2)
+        print(f"{node.name} was {'partitioned' if turn % 2 else 'killed while slots moved'}")
         node.insist("/readyz")
         time.sleep(random.uniform(1, 3))
 

@@ -44,12 +44,12 @@ def until(port, path):
     while ask(port, "GET", path)[0] is None:
         assert time.monotonic() < deadline, f"no answer to {path} at port {port}"
         for name, process in running.items():
-            assert process.poll() is None, f"{name} has ended: {open(f'{name}.log').read()[-2000:]}"
+            assert process.poll() is None, f"{name} has exited: {open(f'{name}.log').read()[-2000:]}"
         time.sleep(0.1)
 
 
 class Cable:
-    """Forwards port + PROXY to each port. While it is cut, bytes vanish. When it is mended, the old connections close."""
+    """Forwards port + PROXY to each port. During a partition, bytes are dropped. When it heals, the old connections close."""
 
     def __init__(self, ports):
         self.is_cut, self.sockets = False, []
@@ -77,10 +77,10 @@ class Cable:
             pass
         self.close(target)
 
-    def cut(self):
+    def partition(self):
         self.is_cut = True
 
-    def mend(self):
+    def heal(self):
         old, self.sockets, self.is_cut = self.sockets, [], False
         for end in old:
             self.close(end)
@@ -213,7 +213,7 @@ try:
         stale_reads("kill", store.kill, store.revive)
         cable = Cable(store.ports)
         start_app(store, 2, PROXY)
-        stale_reads("cut", cable.cut, cable.mend)
+        stale_reads("partition", cable.partition, cable.heal)
         for name in list(running):
             stop(name)
 finally:

@@ -56,7 +56,7 @@ on() {
     fi
 }
 
-# end_machine ADDRESS: ends all of its processes, as if its power failed.
+# end_machine ADDRESS: kills all of its processes, as if its power failed.
 end_machine() {
     local net process
     net=$(readlink "/proc/$(cat "$machines/$1/pid")/ns/net")

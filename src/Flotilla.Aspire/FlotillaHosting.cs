@@ -4,17 +4,18 @@ using Flotilla.Local;
 
 namespace Flotilla.Aspire;
 
-/// <summary>Adds Flotilla to an Aspire app host.</summary>
+/// <summary>Extension methods that add Flotilla to an Aspire app host.</summary>
 public static class FlotillaHosting
 {
     /// <summary>
-    /// Runs one node, without a container. A published application gets the connection string as a parameter instead, since a real
-    /// cluster needs disks and certificates of its own.
+    /// Adds a single Flotilla node that runs as a local process, without a container. When the application is published, the resource
+    /// becomes a connection string parameter instead, because a production cluster needs its own disks and certificates.
     /// </summary>
-    /// <param name="builder">The app host.</param>
+    /// <param name="builder">The builder of the distributed application.</param>
     /// <param name="name">The name of the resource, and of its connection string.</param>
-    /// <param name="dataDirectory">Where the records stay between runs. Default <c>obj/flotilla/NAME</c> in the app host.</param>
-    /// <param name="port">The port of the console and of clients. Default: any free one.</param>
+    /// <param name="dataDirectory">The directory that keeps the data between runs; null for <c>obj/flotilla/NAME</c> in the app host
+    /// project.</param>
+    /// <param name="port">The HTTP port for clients and the web console; null for any free port.</param>
     public static IResourceBuilder<FlotillaResource> AddFlotilla(
         this IDistributedApplicationBuilder builder, [ResourceName] string name, string? dataDirectory = null, int? port = null)
     {

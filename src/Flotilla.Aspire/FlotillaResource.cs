@@ -3,7 +3,7 @@ using Flotilla.Local;
 
 namespace Flotilla.Aspire;
 
-/// <summary>A Flotilla node that an app host runs.</summary>
+/// <summary>An Aspire resource that represents a local Flotilla node.</summary>
 public sealed class FlotillaResource : ExecutableResource, IResourceWithConnectionString
 {
     internal FlotillaResource(string name, string folder)
@@ -11,13 +11,13 @@ public sealed class FlotillaResource : ExecutableResource, IResourceWithConnecti
     {
     }
 
-    /// <summary>The endpoint of the client and the console.</summary>
+    /// <summary>Gets the HTTP endpoint, which serves the .NET client and the web console.</summary>
     public EndpointReference Http => field ??= new EndpointReference(this, "http");
 
-    /// <summary>The endpoint for gRPC.</summary>
+    /// <summary>Gets the endpoint for gRPC clients.</summary>
     public EndpointReference Rpc => field ??= new EndpointReference(this, "rpc");
 
-    /// <summary>The endpoint for Redis clients.</summary>
+    /// <summary>Gets the endpoint for Redis clients.</summary>
     public EndpointReference Redis => field ??= new EndpointReference(this, "redis");
 
     /// <inheritdoc/>

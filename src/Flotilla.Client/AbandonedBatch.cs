@@ -13,7 +13,7 @@ internal sealed class AbandonedBatch : CancellationTokenSource
         _links = Array.ConvertAll(calls, call => call.Caller.UnsafeRegister(leave, call));
     }
 
-    /// <summary>Begins to follow the callers; null if one of them can't give up.</summary>
+    /// <summary>Starts to monitor the callers' tokens. Returns null if one of the tokens cannot be cancelled.</summary>
     public static AbandonedBatch? Watch(WaitingCall[] calls) =>
         Array.TrueForAll(calls, static call => call.Caller.CanBeCanceled) ? new AbandonedBatch(calls) : null;
 

@@ -4,8 +4,8 @@ using System.Text.Json.Serialization;
 namespace Flotilla.Client;
 
 /// <summary>
-/// Writes and conditions that take effect together or not at all (<see cref="IFlotillaDatabase.CommitAsync"/>). They may name any keys.
-/// Each step sees those before it. Not thread-safe.
+/// A list of writes and conditions that <see cref="IFlotillaDatabase.CommitAsync"/> applies atomically: either all steps take effect, or
+/// none does. The keys can be in any shards. Each step sees the effects of the steps before it. Not thread-safe.
 /// </summary>
 public sealed class AtomicBatch
 {
@@ -16,35 +16,48 @@ public sealed class AtomicBatch
     {
     }
 
-    /// <summary>Creates a batch that begins with these steps.</summary>
+    /// <summary>Creates a batch that initially contains the specified steps.</summary>
     [JsonConstructor]
     public AtomicBatch(IReadOnlyList<AtomicStep> steps) => _steps.AddRange(steps);
 
-    /// <summary>The steps so far: at most 1,000, with 1 MiB of keys and values.</summary>
+    /// <summary>
+    /// Gets the steps that have been added. A batch can have at most 1,000 steps, with 1 MiB of keys and values in total.
+    /// </summary>
     public IReadOnlyList<AtomicStep> Steps => _steps;
 
-    /// <summary>Requires that the record has this version. <see cref="RecordVersion.None"/> requires that there is no record.</summary>
+    /// <summary>
+    /// Adds a condition: the batch commits only if the record has the specified version. Pass <see cref="RecordVersion.None"/> to require
+    /// that the key does not exist.
+    /// </summary>
     public AtomicBatch Check(FlotillaBytes key, RecordVersion version) => Add(new AtomicStep.Check(key, version));
 
-    /// <summary>Requires that there is no record.</summary>
+    /// <summary>Adds a condition: the batch commits only if the key does not exist.</summary>
     public AtomicBatch CheckAbsent(FlotillaBytes key) => Check(key, RecordVersion.None);
 
-    /// <summary>Writes a value. Without a time to live it stays.</summary>
+    /// <summary>Adds a step that writes a value. If <c>timeToLive</c> is null, the record does not expire.</summary>
     public AtomicBatch Put(FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null) =>
         Add(new AtomicStep.Put(key, value, timeToLive));
 
-    /// <summary>Writes a value. See <see cref="PutOptions.KeepExpiry"/>.</summary>
+    /// <summary>
+    /// Adds a step that writes a value. If <c>keepExpiry</c> is true and the record already has an expiry time, that time is kept.
+    /// Otherwise <c>timeToLive</c> applies, and null means that the record does not expire.
+    /// </summary>
     [OverloadResolutionPriority(-1)]
     public AtomicBatch Put(FlotillaBytes key, FlotillaBytes value, bool keepExpiry, TimeSpan? timeToLive = null) =>
         Add(new AtomicStep.Put(key, value, timeToLive) { KeepExpiry = keepExpiry });
 
-    /// <summary>Deletes a record, if there is one.</summary>
+    /// <summary>Adds a step that deletes a record. The step does nothing if the key does not exist.</summary>
     public AtomicBatch Delete(FlotillaBytes key) => Add(new AtomicStep.Delete(key));
 
-    /// <summary>Adds to a decimal 64-bit integer. A missing record counts as 0.</summary>
+    /// <summary>
+    /// Adds a step that increments a counter, which is a 64-bit integer stored as decimal text. A missing key counts as 0.
+    /// </summary>
     public AtomicBatch Increment(FlotillaBytes key, long delta = 1) => Add(new AtomicStep.Increment(key, delta));
 
-    /// <summary>Adds to a counter, which gets the time to live unless it has an expiry.</summary>
+    /// <summary>
+    /// Adds a step that increments a counter. A missing key counts as 0. <c>timeToLive</c> applies only if the counter has no expiry time
+    /// yet.
+    /// </summary>
     public AtomicBatch Increment(FlotillaBytes key, long delta, TimeSpan? timeToLive) =>
         Add(new AtomicStep.Increment(key, delta) { TimeToLive = timeToLive });
 
@@ -66,13 +79,15 @@ public abstract record AtomicStep
 
     internal abstract BatchCommand Command { get; }
 
-    /// <summary>See <see cref="AtomicBatch.Check"/>.</summary>
+    /// <summary>
+    /// A condition that the record has the specified version. <c>RecordVersion.None</c> requires that the key does not exist.
+    /// </summary>
     public sealed record Check(FlotillaBytes Key, RecordVersion Version) : AtomicStep
     {
         internal override BatchCommand Command => BatchCommand.Check(Key.Memory, Version == RecordVersion.None ? null : Version.ToString());
     }
 
-    /// <summary>See <see cref="AtomicBatch.Put(FlotillaBytes, FlotillaBytes, TimeSpan?)"/>.</summary>
+    /// <summary>A step that writes a value. If <c>TimeToLive</c> is null, the record does not expire.</summary>
     public sealed record Put(FlotillaBytes Key, FlotillaBytes Value, TimeSpan? TimeToLive) : AtomicStep
     {
         /// <inheritdoc cref="PutOptions.KeepExpiry"/>
@@ -82,38 +97,38 @@ public abstract record AtomicStep
             BatchCommand.Put(Key.Memory, Value.ToStore(), new PutOptions { TimeToLive = TimeToLive, KeepExpiry = KeepExpiry });
     }
 
-    /// <summary>See <see cref="AtomicBatch.Delete"/>.</summary>
+    /// <summary>A step that deletes a record. The step does nothing if the key does not exist.</summary>
     public sealed record Delete(FlotillaBytes Key) : AtomicStep
     {
         internal override BatchCommand Command => BatchCommand.Delete(Key.Memory);
     }
 
-    /// <summary>See <see cref="AtomicBatch.Increment(FlotillaBytes, long)"/>.</summary>
+    /// <summary>A step that increments a counter, which is a 64-bit integer stored as decimal text. A missing key counts as 0.</summary>
     public sealed record Increment(FlotillaBytes Key, long Delta) : AtomicStep
     {
-        /// <summary>The life of a counter that has no expiry yet.</summary>
+        /// <summary>Gets the time to live that the counter receives if it has no expiry time yet. Null sets no expiry time.</summary>
         public TimeSpan? TimeToLive { get; init; }
 
         internal override BatchCommand Command => BatchCommand.Increment(Key.Memory, Delta, TimeToLive);
     }
 }
 
-/// <summary>The result of an <see cref="AtomicBatch"/>.</summary>
-/// <param name="Committed">False if a check did not hold. Nothing was written then.</param>
+/// <summary>The result of committing an <see cref="AtomicBatch"/>.</summary>
+/// <param name="Committed">True if the batch took effect; false if a check failed, in which case nothing was written.</param>
 public sealed record CommitResult(bool Committed)
 {
     /// <summary>
-    /// The version of the first record that the batch wrote, and of all with the same hash tag; <see cref="RecordVersion.None"/> if it
-    /// wrote none.
+    /// Gets the new version of the first record that the batch wrote, or <see cref="RecordVersion.None"/> if it wrote no record. All
+    /// written records with the same hash tag share this version.
     /// </summary>
     public RecordVersion Version { get; init; }
 
-    /// <summary>The version that each step wrote, in their order; <see cref="RecordVersion.None"/> for checks and deletes.</summary>
+    /// <summary>Gets the version that each step wrote, in step order. Checks and deletes have <see cref="RecordVersion.None"/>.</summary>
     public IReadOnlyList<RecordVersion> Versions { get; init; } = [];
 
-    /// <summary>The result of each increment, in their order.</summary>
+    /// <summary>Gets the new value of the counter after each increment step, in step order.</summary>
     public IReadOnlyList<long> Sums { get; init; } = [];
 
-    /// <summary>The check that did not hold; null if the batch was committed.</summary>
+    /// <summary>Gets the check that failed, or null if the batch was committed.</summary>
     public AtomicStep.Check? FailedCheck { get; init; }
 }

@@ -71,7 +71,7 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
 
         _ = IgnoreAsync(sending);
         var message = reached == Stage.Sent ? $"interrupted while waiting for {pool.Endpoint}"
-            : request.IsRetry ? "interrupted while the outcome of an earlier attempt was being asked for"
+            : request.IsRetry ? "interrupted while checking the outcome of an earlier attempt"
             : throw new OperationCanceledException(cancel);
         return (new Reply(Said.Nothing, new CallError("interrupted", message, 0)), default);
     }
@@ -180,14 +180,14 @@ internal sealed class Attempt<T>(KvRequest request, ConnectionPool pool, Flotill
         catch (JsonException garbled)
         {
             // The request succeeded, but its result can't be read. So a write is in doubt, and a read fails.
-            var error = new CallError("bad_answer", $"the answer is not what it should be: {garbled.Message}", response.Status);
+            var error = new CallError("bad_answer", $"the response is malformed: {garbled.Message}", response.Status);
             return (new Reply(request.IsWrite || request.IsAdministrative ? Said.Nothing : Said.Refused, error), default);
         }
     }
 
     private Reply ReplyIn(Http1Response response)
     {
-        var problem = ProblemAnswer.Of(response); // Without one, the status alone decides.
+        var problem = ProblemAnswer.Of(response); // Without a problem document, the status alone decides.
         var reply = Reply.Of(request, ProblemAnswer.ErrorOf(response, problem), problem);
         if (reply.Error.Code is "not_joined")
         {

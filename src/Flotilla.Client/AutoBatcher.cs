@@ -3,8 +3,8 @@ using System.Collections.Concurrent;
 namespace Flotilla.Client;
 
 /// <summary>
-/// Sends concurrent calls together (<see cref="FlotillaClientOptions.AutoBatch"/>). A call is sent at once if no other of its shard is
-/// under way. Calls made before that one is answered are sent as one batch, or earlier if they are many. Thread-safe.
+/// Combines concurrent calls (<see cref="FlotillaClientOptions.AutoBatch"/>). A call is sent immediately if no other call for its shard is
+/// in flight. Later calls are queued, and sent as one batch when the response arrives or the batch is full. Thread-safe.
 /// </summary>
 internal sealed class AutoBatcher : IDisposable
 {

@@ -3,8 +3,8 @@ using System.Runtime.Serialization;
 namespace Flotilla.Client;
 
 /// <summary>
-/// One command of a batch (<see cref="FlotillaClient.BatchAsync"/>). Do not change the memory of keys and values until the call
-/// has ended.
+/// A command for <see cref="FlotillaClient.BatchAsync"/> or <c>FlotillaClient.AtomicAsync</c>. Keys and values are not copied, so do not
+/// modify their memory until the call has completed.
 /// </summary>
 public readonly record struct BatchCommand
 {
@@ -19,34 +19,41 @@ public readonly record struct BatchCommand
 
     internal long Delta { get; private init; }
 
-    /// <summary>Writes a value, optionally under conditions.</summary>
+    /// <summary>Creates a command that writes a value. <c>options</c> can set conditions and a time to live.</summary>
     public static BatchCommand Put(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options = null) =>
         new() { Op = BatchOp.Put, Key = key, Value = value, Options = options };
 
-    /// <summary>Deletes a record, optionally only if it has a certain version.</summary>
+    /// <summary>Creates a command that deletes a record. If <c>ifVersion</c> is not null, the record must have that version.</summary>
     public static BatchCommand Delete(ReadOnlyMemory<byte> key, string? ifVersion = null) =>
         new() { Op = BatchOp.Delete, Key = key, Options = ifVersion is null ? null : new PutOptions { IfVersion = ifVersion } };
 
-    /// <summary>Adds to a decimal 64-bit integer. A missing record counts as 0.</summary>
+    /// <summary>
+    /// Creates a command that increments a counter, which is a 64-bit integer stored as decimal text. A missing key counts as 0.
+    /// </summary>
     public static BatchCommand Increment(ReadOnlyMemory<byte> key, long delta = 1) =>
         new() { Op = BatchOp.Increment, Key = key, Delta = delta };
 
-    /// <summary>Adds to a counter, which gets the time to live unless it has an expiry.</summary>
+    /// <summary>
+    /// Creates a command that increments a counter. A missing key counts as 0. <c>timeToLive</c> applies only if the counter has no expiry
+    /// time yet.
+    /// </summary>
     public static BatchCommand Increment(ReadOnlyMemory<byte> key, long delta, TimeSpan? timeToLive) =>
         Increment(key, delta) with { Options = timeToLive is null ? null : new PutOptions { TimeToLive = timeToLive } };
 
-    /// <summary>Sets a record's time to live, or for null removes its expiry. Not for atomic batches.</summary>
+    /// <summary>
+    /// Creates a command that sets the time to live of a record. Null removes the expiry time. Atomic batches do not support this command.
+    /// </summary>
     public static BatchCommand Expire(ReadOnlyMemory<byte> key, TimeSpan? timeToLive) =>
         new() { Op = BatchOp.Expire, Key = key, Options = new PutOptions { TimeToLive = timeToLive } };
 
     /// <summary>
-    /// For atomic batches: writes nothing, and makes the batch fail unless the record has this version. Null means that there
-    /// must be no record.
+    /// Creates a condition for an atomic batch: the batch fails unless the record has the specified version. A null version requires that
+    /// the key does not exist.
     /// </summary>
     public static BatchCommand Check(ReadOnlyMemory<byte> key, string? version) =>
         new() { Op = BatchOp.Check, Key = key, Options = new PutOptions { IfVersion = version, IfAbsent = version is null } };
 
-    /// <summary>Reads a value.</summary>
+    /// <summary>Creates a command that reads a value. Atomic batches do not support this command.</summary>
     public static BatchCommand Get(ReadOnlyMemory<byte> key) => new() { Op = BatchOp.Get, Key = key };
 
     /// <summary>Copies the key and the value, so that the caller may change the memory.</summary>
@@ -71,11 +78,12 @@ internal enum BatchOp
 }
 
 /// <summary>The result of one command of a batch.</summary>
-/// <param name="Outcome">How the command ended, with the same meaning as for a single call.</param>
-/// <param name="Value">For a get the value, for an increment the new number in decimal; else empty. The memory belongs to the
-/// caller.</param>
-/// <param name="Version">The record's version. For a mismatch the present version, if the server returned it. Else null.</param>
-/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
+/// <param name="Outcome">The outcome of the command, with the same meaning as for an individual call.</param>
+/// <param name="Value">The value that a get has read, or the new value of a counter as decimal text; empty for other commands. The caller
+/// owns the memory.</param>
+/// <param name="Version">The version of the record. After a version mismatch, its current version if the server returned it; otherwise
+/// null.</param>
+/// <param name="Error">The error, or null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 [DataContract]
 public readonly record struct BatchResult(
     [property: DataMember] CallOutcome Outcome,
@@ -83,11 +91,11 @@ public readonly record struct BatchResult(
     [property: DataMember] string? Version,
     [property: DataMember] CallError? Error)
 {
-    /// <summary>For a get the type of the value, as <see cref="GetResult.Type"/>; null for a string.</summary>
+    /// <summary>Gets the Redis type of the record that a get has read, such as <c>hash</c> or <c>list</c>; null for a string.</summary>
     [DataMember]
     public string? Type { get; init; }
 
-    /// <summary>For a get, when the record expires, by the cluster's clock; null for never.</summary>
+    /// <summary>Gets the expiry time of the record that a get has read, by the cluster's clock; null if it does not expire.</summary>
     [DataMember]
     public DateTimeOffset? ExpiresAt { get; init; }
 
@@ -101,10 +109,10 @@ public readonly record struct BatchResult(
 }
 
 /// <summary>The result of an atomic batch.</summary>
-/// <param name="Outcome">How the batch ended; <see cref="CallOutcome.VersionMismatch"/> if a condition did not hold. Nothing was
-/// written, unless this is <see cref="CallOutcome.Ok"/> or <see cref="CallOutcome.Unknown"/>.</param>
-/// <param name="Results">For <see cref="CallOutcome.Ok"/> the result of each command, in their order; else empty.</param>
-/// <param name="Version">For a mismatch the record's present version, if there is a record.</param>
-/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>. <see cref="CallError.Command"/> is the index of the
-/// command that failed.</param>
+/// <param name="Outcome">The outcome of the batch; <see cref="CallOutcome.VersionMismatch"/> if a condition failed. Nothing was written
+/// unless the outcome is <see cref="CallOutcome.Ok"/> or <see cref="CallOutcome.Unknown"/>.</param>
+/// <param name="Results">The result of each command, in order, if the outcome is <see cref="CallOutcome.Ok"/>; otherwise empty.</param>
+/// <param name="Version">After a version mismatch, the current version of the record; null if the record does not exist.</param>
+/// <param name="Error">The error, or null if the outcome is <see cref="CallOutcome.Ok"/>. <see cref="CallError.Command"/> is the index of
+/// the command that failed.</param>
 public readonly record struct AtomicResult(CallOutcome Outcome, IReadOnlyList<BatchResult> Results, string? Version, CallError? Error);

@@ -7,7 +7,7 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
 
-/// <summary>A connection that works on the caller's thread alone. Asynchronous sockets and timers need a free thread of the pool.</summary>
+/// <summary>A connection that uses only the caller's thread, because asynchronous sockets and timers need a free pool thread.</summary>
 internal sealed class BlockingConnection(HostPort to, Credentials? credentials, TimeSpan timeout) : IDisposable
 {
     private Stream? _stream;

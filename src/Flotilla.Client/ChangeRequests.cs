@@ -16,7 +16,7 @@ internal static class ChangeRequests
     public static KvRequest RepeatableChange(string method, string path) =>
         new() { Method = method, Path = path, IsAdministrative = true, IsRepeatable = true };
 
-    /// <summary>Such a change at a route below <c>/raft</c>.</summary>
+    /// <summary>A repeatable change that is sent to a route under <c>/raft</c>.</summary>
     public static KvRequest RaftChange(string what, string fields, TimeSpan wait) => RepeatableChange(
         "POST", string.Create(CultureInfo.InvariantCulture, $"/raft/{what}?{fields}&waitSeconds={wait.TotalSeconds:0.###}"));
 }

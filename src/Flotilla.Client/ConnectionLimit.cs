@@ -2,22 +2,22 @@ using System.Numerics;
 
 namespace Flotilla.Client;
 
-/// <summary>Requests that are fast or slow together, and that wait for a connection in the order of their arrival.</summary>
+/// <summary>Identifies requests that tend to be fast or slow together. The requests of a group get connections in FIFO order.</summary>
 /// <param name="Shards">A bit for each shard that the requests need; 0 if they need none, or the shards are unknown.</param>
 /// <param name="IsWrite">Writes wait for the disk, and reads must not wait behind them.</param>
 /// <param name="IsSimple">Each command has one key. So the renewal of a lock does not wait behind a burst of acquisitions.</param>
 internal readonly record struct RequestGroup(ulong Shards, bool IsWrite, bool IsSimple)
 {
-    /// <summary>The requests need several shards.</summary>
+    /// <summary>Whether the requests need several shards.</summary>
     public bool IsWide => BitOperations.PopCount(Shards) > 1;
 }
 
 /// <summary>Limits how many requests a client has in flight, and so its connections. Thread-safe.</summary>
 /// <remarks>
-/// A group may take a connection only while it has fewer than are free. So one slow group occupies at most half of the connections, two
-/// occupy two thirds, and some stay free for the others. Network switches share their buffers by this rule (Choudhury and Hahne,
-/// "Dynamic queue length thresholds for shared-memory packet switches", 1998).
-/// <para>One slow shard can stall many wide groups. So all wide groups together may have only three times as many as are free.</para>
+/// A group may take a connection only while it holds fewer connections than are free. So one slow group occupies at most half of the
+/// connections, two occupy two thirds, and some stay free for other groups. Network switches share their buffers by this rule (Choudhury
+/// and Hahne, "Dynamic queue length thresholds for shared-memory packet switches", 1998). <para>One slow shard can stall many multi-shard
+/// groups, so together they may hold only three times as many connections as are free.</para>
 /// </remarks>
 /// <param name="most">The number of connections.</param>
 /// <param name="time">The clock.</param>
@@ -91,7 +91,7 @@ internal sealed class ConnectionLimit(int most, TimeProvider time)
         _free -= taken;
     }
 
-    /// <summary>Of the groups whose first waiter may take a connection, the one that has the fewest; null if there is none.</summary>
+    /// <summary>Returns the group with the fewest connections among those whose first waiter may take one; null if there is none.</summary>
     private Usage? NextToServe() => _queued.Count == 0
         ? null
         : _queued.Where(usage => IsBelowThreshold(usage.Group, usage.InUse)).MinBy(static usage => usage.InUse);

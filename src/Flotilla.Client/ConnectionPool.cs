@@ -71,7 +71,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
     public void Suspect(TimeSpan time) => _health.Failed(In(time));
 
     /// <summary>
-    /// As <see cref="Suspect"/>, after a failed connect. Lasts longer if no connection to a learned address has ever succeeded.
+    /// Calls <see cref="Suspect"/> after a failed connect, with a longer time for a learned address that has never been reachable.
     /// </summary>
     public void SuspectUnreached(TimeSpan time) => Suspect(_isLearned && !Volatile.Read(ref _wasReached) ? BeyondReachPause : time);
 
@@ -234,8 +234,8 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
         return await ConnectAsync(connectTimeout);
     }
 
-    /// <summary>Waits for any answer in HTTP.</summary>
-    /// <exception cref="Http1Exception">There is none, and the connection is closed.</exception>
+    /// <summary>Checks that the port speaks HTTP, by waiting for any HTTP response to a probe.</summary>
+    /// <exception cref="Http1Exception">No HTTP response arrived. The connection is closed.</exception>
     private async ValueTask CheckPortAsync(Http1Connection connection, TimeSpan timeout)
     {
         var answer = await RequestFirstAsync(connection, KvRequest.ProbePath, timeout);
@@ -250,7 +250,7 @@ internal sealed class ConnectionPool(HostPort endpoint, FlotillaClientOptions op
         Volatile.Write(ref _speaksHttp, true);
     }
 
-    /// <summary>Asks something before the caller's request.</summary>
+    /// <summary>Sends a preliminary request on the connection, before the caller's request.</summary>
     private async ValueTask<Http1Response> RequestFirstAsync(Http1Connection connection, string path, TimeSpan timeout)
     {
         try

@@ -50,11 +50,11 @@ internal static partial class ConnectionString
                 case "directrouting": options = options with { DirectRouting = Switch(name, value) }; break;
                 case "autobatch": options = options with { AutoBatch = Switch(name, value) }; break;
                 case "exactlyonce": options = options with { ExactlyOnce = Switch(name, value) }; break;
-                case "name" when !FlotillaClientOptions.IsName(value): throw Wrong($"name has {FlotillaClientOptions.NameRule}");
+                case "name" when !FlotillaClientOptions.IsName(value): throw Wrong($"name can have {FlotillaClientOptions.NameRule}");
                 case "name": options = options with { Name = value }; break;
                 case "ca": ca = value; break;
                 case "certificate": certificate = value; break;
-                case "tokenfile" when Secret.IsMatch(value) && !File.Exists(value): throw Wrong("a token itself goes into token=");
+                case "tokenfile" when Secret.IsMatch(value) && !File.Exists(value): throw Wrong("tokenFile needs a path; use token=");
                 case "tokenfile": tokenFile = value; break;
                 case "token": token = value; break;
 

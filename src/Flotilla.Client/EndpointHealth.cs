@@ -11,7 +11,7 @@ internal sealed class EndpointHealth
     private bool _mustAnswer;
     private int _isProbed;
 
-    /// <summary>Others are preferred.</summary>
+    /// <summary>Whether other endpoints are currently preferred to this one.</summary>
     public bool IsSuspect(long now) => Volatile.Read(ref _mustAnswer) || now < Volatile.Read(ref _avoidUntil);
 
     /// <summary>The endpoint works, but others are better until this time.</summary>

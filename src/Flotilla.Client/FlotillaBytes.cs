@@ -9,10 +9,10 @@ using System.Text.Json.Serialization.Metadata;
 namespace Flotilla.Client;
 
 /// <summary>
-/// A key or a value. Strings, arrays and memory convert to it by themselves; a string becomes UTF-8. Bytes are not copied, so do not
-/// change them until the call has ended.
+/// The bytes of a key or a value. Strings, byte arrays and <c>ReadOnlyMemory</c> convert to this type implicitly; strings are encoded as
+/// UTF-8. Arrays and memory are not copied, so do not modify them until the call has completed.
 /// </summary>
-/// <param name="memory">The bytes.</param>
+/// <param name="memory">The bytes to wrap.</param>
 [TypeConverter(typeof(FlotillaBytesTextConverter))]
 [method: JsonConstructor]
 public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<FlotillaBytes>
@@ -20,41 +20,43 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
     // The default encoding replaces half a surrogate pair, so that two strings would name one record.
     private static readonly UTF8Encoding Strict = new(encoderShouldEmitUTF8Identifier: false, throwOnInvalidBytes: true);
 
-    /// <summary>The bytes.</summary>
+    /// <summary>Gets the bytes, without copying them.</summary>
     public ReadOnlyMemory<byte> Memory => memory;
 
     /// <summary>The Redis type of the record that these bytes show as JSON; null for all other bytes.</summary>
     internal string? ShownType { get; init; }
 
-    /// <summary>The text as UTF-8.</summary>
-    /// <exception cref="ArgumentException">The text is null, or contains half a surrogate pair.</exception>
+    /// <summary>Encodes a string as UTF-8.</summary>
+    /// <exception cref="ArgumentException">The string is null or contains an unpaired surrogate.</exception>
     public static implicit operator FlotillaBytes(string text) => new(Strict.GetBytes(text));
 
-    /// <summary>The bytes of the array.</summary>
+    /// <summary>Wraps a byte array without copying it.</summary>
     /// <exception cref="ArgumentNullException">The array is null.</exception>
     public static implicit operator FlotillaBytes(byte[] bytes) => new(bytes ?? throw new ArgumentNullException(nameof(bytes)));
 
-    /// <summary>The bytes of the memory.</summary>
+    /// <summary>Wraps a region of memory without copying it.</summary>
     public static implicit operator FlotillaBytes(ReadOnlyMemory<byte> bytes) => new(bytes);
 
-    /// <summary>Whether both have the same bytes.</summary>
+    /// <summary>Determines whether two instances contain the same bytes.</summary>
     public static bool operator ==(FlotillaBytes left, FlotillaBytes right) => left.Equals(right);
 
-    /// <summary>Whether the bytes differ.</summary>
+    /// <summary>Determines whether two instances contain different bytes.</summary>
     public static bool operator !=(FlotillaBytes left, FlotillaBytes right) => !left.Equals(right);
 
-    /// <summary>A value as JSON.</summary>
+    /// <summary>Serializes a value as UTF-8 JSON, using the specified type metadata.</summary>
     public static FlotillaBytes Json<T>(T value, JsonTypeInfo<T> type) => JsonSerializer.SerializeToUtf8Bytes(value, type);
 
-    /// <summary>A value as JSON, by reflection. The default options are <see cref="JsonSerializerOptions.Web"/>.</summary>
+    /// <summary>
+    /// Serializes a value as UTF-8 JSON, using reflection. The default options are <see cref="JsonSerializerOptions.Web"/>.
+    /// </summary>
     [RequiresUnreferencedCode(FlotillaJson.NeedsReflection), RequiresDynamicCode(FlotillaJson.NeedsReflection)]
     [OverloadResolutionPriority(-1)]
     public static FlotillaBytes Json<T>(T value, JsonSerializerOptions? options = null) => Json(value, FlotillaJson.TypeOf<T>(options));
 
-    /// <summary>Reads the bytes as JSON.</summary>
-    /// <exception cref="JsonException">They are not JSON of this type.</exception>
-    /// <exception cref="FlotillaException"><c>wrong_type</c>: they are the summary of a collection, or a hash in base64, and the type has
-    /// members that would stay empty.</exception>
+    /// <summary>Deserializes the bytes from JSON.</summary>
+    /// <exception cref="JsonException">The bytes are not valid JSON for the requested type.</exception>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the bytes are only the summary of a Redis collection, or a hash encoded in
+    /// base64, so members of the requested type would be left empty.</exception>
     public T? As<T>(JsonTypeInfo<T> type)
     {
         ArgumentNullException.ThrowIfNull(type);
@@ -67,10 +69,10 @@ public readonly struct FlotillaBytes(ReadOnlyMemory<byte> memory) : IEquatable<F
         return JsonSerializer.Deserialize(memory.Span, type);
     }
 
-    /// <summary>A copy of the bytes.</summary>
+    /// <summary>Copies the bytes to a new array.</summary>
     public byte[] ToArray() => memory.ToArray();
 
-    /// <summary>Reads the bytes as UTF-8. Bytes that are not valid become U+FFFD.</summary>
+    /// <summary>Decodes the bytes as UTF-8. Invalid byte sequences are replaced with U+FFFD.</summary>
     public override string ToString() => Encoding.UTF8.GetString(memory.Span);
 
     /// <inheritdoc/>

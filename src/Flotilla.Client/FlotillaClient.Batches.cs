@@ -7,18 +7,16 @@ namespace Flotilla.Client;
 /// <content>Many commands in one request.</content>
 public sealed partial class FlotillaClient
 {
-    /// <summary>So many keys fit into a batch, however long they are.</summary>
+    /// <summary>The number of keys that always fit into one batch, even at the maximum key length.</summary>
     internal const int KeysPerBatch = 160;
 
-    /// <summary>
-    /// Executes up to 10,000 commands, each with its own result. Commands of one key take effect in their order, others in any
-    /// order. Other clients may see some of them done before the rest. Each write takes effect at most once, like a single write.
-    /// </summary>
+    /// <summary>Executes up to 10,000 commands, each with its own result. The batch is not atomic: other clients can see some writes before
+    /// others. Commands for the same key run in order, and all others in any order. Each write takes effect at most once.</summary>
     /// <param name="commands">The commands; at most 16 MiB as JSON.</param>
-    /// <param name="stale">Gets may return stale values, from the replica that receives the request.</param>
-    /// <param name="cancel">Ends the call. Commands that were not sent get <see cref="CallOutcome.Unavailable"/>, and writes
-    /// under way <see cref="CallOutcome.Unknown"/>, both with the code <c>interrupted</c>.</param>
-    /// <returns>A result for each command, in their order.</returns>
+    /// <param name="stale">True to allow stale reads, which the replica that receives the request serves.</param>
+    /// <param name="cancel">Cancels the call. Unsent commands get <see cref="CallOutcome.Unavailable"/>, and writes in flight get
+    /// <see cref="CallOutcome.Unknown"/>, both with the code <c>interrupted</c>.</param>
+    /// <returns>One result for each command, in the same order.</returns>
     public Task<IReadOnlyList<BatchResult>> BatchAsync(
         IReadOnlyList<BatchCommand> commands, bool stale = false, CancellationToken cancel = default)
     {
@@ -26,12 +24,10 @@ public sealed partial class FlotillaClient
         return new BatchCall(this, _sender, _options, commands, stale, cancel).RunAsync();
     }
 
-    /// <summary>
-    /// Executes commands for any keys atomically: all take effect, or none does. The batch takes effect at most once, like a single
-    /// write. Shards in the modes quorum and async refuse it.
-    /// </summary>
+    /// <summary>Executes commands atomically: either all take effect, or none does. The keys can be in any shards. The batch takes effect
+    /// at most once, even if it is retried. Shards in <c>quorum</c> or <c>async</c> mode reject atomic batches.</summary>
     /// <param name="commands">1 to 1000 puts, deletes, increments and checks, with at most 1 MiB of keys and values.</param>
-    /// <param name="cancel">Ends the call.</param>
+    /// <param name="cancel">Cancels the call.</param>
     public async ValueTask<AtomicResult> AtomicAsync(IReadOnlyList<BatchCommand> commands, CancellationToken cancel = default)
     {
         ArgumentNullException.ThrowIfNull(commands);
@@ -58,10 +54,9 @@ public sealed partial class FlotillaClient
             cancel);
     }
 
-    /// <summary>
-    /// Deletes the records whose keys begin with the prefix, page by page. This is not atomic: a record that is written meanwhile may
-    /// stay, and after a failure some are gone. Call it again then.
-    /// </summary>
+    /// <summary>Deletes all records whose keys start with the prefix, one page at a time. The operation is not atomic: a record that is
+    /// written concurrently can survive, and after a failure some records may already be deleted. Call the method again to
+    /// finish.</summary>
     /// <exception cref="ArgumentException">The prefix is empty.</exception>
     public async ValueTask<DeletePrefixResult> DeletePrefixAsync(ReadOnlyMemory<byte> prefix, CancellationToken cancel = default)
     {
@@ -89,7 +84,7 @@ public sealed partial class FlotillaClient
 
         // The other outcomes promise that nothing was written.
         DeletePrefixResult Failed(CallOutcome outcome, CallError error) => deleted == 0 ? new(outcome, 0, error)
-            : new(CallOutcome.Unknown, deleted, error with { Message = $"{deleted} records are deleted. Of the next: {error.Message}" });
+            : new(CallOutcome.Unknown, deleted, error with { Message = $"{deleted} records were deleted, then: {error.Message}" });
     }
 
     internal static void ThrowIfEmpty(ReadOnlyMemory<byte> prefix)
@@ -101,7 +96,7 @@ public sealed partial class FlotillaClient
     }
 
     private static CallError Explained(CallError error) => error.Code is not "unknown_route" ? error
-        : error with { Message = "the node asked is of an earlier release, which has no batches: nothing was written" };
+        : error with { Message = "the node runs an older release, which has no batches: nothing was written" };
 
     /// <summary>Sends a command of a batch alone, as part of a call that began at <paramref name="started"/>.</summary>
     internal async ValueTask<BatchResult> SendAsync(BatchCommand command, bool stale, long started, CancellationToken cancel)

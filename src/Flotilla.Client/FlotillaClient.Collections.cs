@@ -5,9 +5,9 @@ namespace Flotilla.Client;
 /// <content>The lists, sets, sorted sets, hashes and streams of Redis clients.</content>
 public sealed partial class FlotillaClient
 {
-    /// <summary>Reads one page of the elements of a collection.</summary>
-    /// <param name="key">Its key.</param>
-    /// <param name="limit">About how many, 1 to 1,000.</param>
+    /// <summary>Reads one page of the elements of a Redis list, set, sorted set, hash or stream.</summary>
+    /// <param name="key">The key of the collection.</param>
+    /// <param name="limit">The approximate number of elements to return, from 1 to 1,000.</param>
     /// <param name="cursor">The cursor of the previous page; null for the first page.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<ElementsResponse>> ElementsAsync(
@@ -21,10 +21,13 @@ public sealed partial class FlotillaClient
         DocumentsJson.Default.ElementsResponse,
         cancel);
 
-    /// <summary>Sends the commands with which tools copy collections (<c>POST /redis</c>). The value has their replies.</summary>
-    /// <param name="key">Any key of their slot.</param>
-    /// <param name="commands">As RESP. Without <paramref name="ifVersion"/> they may run twice, so that must do no harm.</param>
-    /// <param name="ifVersion">The version that the first command's record must have. A mismatch may come from an earlier attempt.</param>
+    /// <summary>Sends the Redis commands that tools use to copy collections (<c>POST /redis</c>). The result's value has the
+    /// replies.</summary>
+    /// <param name="key">Any key in the slot that the commands use.</param>
+    /// <param name="commands">The commands in RESP format. Without <paramref name="ifVersion"/> they can run twice, so they must be
+    /// idempotent.</param>
+    /// <param name="ifVersion">The version that the first command's record must have; null for no condition. A mismatch can be caused by an
+    /// earlier attempt of the same call.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<GetResult> SendRedisAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> commands, string? ifVersion = null, CancellationToken cancel = default) =>

@@ -3,22 +3,22 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client;
 
-/// <content>Users and their rights.</content>
+/// <content>Users and their permissions.</content>
 public sealed partial class FlotillaClient
 {
-    /// <summary>Returns all users with their rights: <c>GET /users</c>.</summary>
+    /// <summary>Gets all users and their permissions (<c>GET /users</c>).</summary>
     public ValueTask<DocumentResult<UsersDocument>> UsersAsync(CancellationToken cancel = default) =>
         DocumentAsync("/users", UserDocumentsJson.Default.UsersDocument, cancel);
 
-    /// <summary>Creates a user, or replaces the rights of one: <c>PUT /users/{name}</c>.</summary>
+    /// <summary>Creates a user, or replaces the permissions of an existing user (<c>PUT /users/{name}</c>).</summary>
     /// <param name="name">The user's name.</param>
-    /// <param name="rights">All rights that the user has from now on, as <see cref="RightsDocument"/> describes them.</param>
+    /// <param name="rights">All permissions of the user, such as <c>read shop/</c>. <see cref="RightsDocument"/> lists the syntax.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<UserDocument>> SetUserAsync(
         string name, IReadOnlyList<string> rights, CancellationToken cancel = default) =>
         SetUserAsync(name, new RightsDocument(rights), cancel);
 
-    /// <summary>The same, and also sets the user's Redis database.</summary>
+    /// <summary>Creates or updates a user with the specified permissions and Redis database (<c>PUT /users/{name}</c>).</summary>
     public ValueTask<DocumentResult<UserDocument>> SetUserAsync(
         string name, RightsDocument settings, CancellationToken cancel = default) => DocumentAsync(
         OfUser("PUT", name) with
@@ -29,14 +29,14 @@ public sealed partial class FlotillaClient
         UserDocumentsJson.Default.UserDocument,
         cancel);
 
-    /// <summary>
-    /// Makes a new token for a user: <c>POST /users/{name}/token</c>. Earlier tokens stay valid. If an answer is lost, the outcome is
-    /// <see cref="CallOutcome.Unknown"/>: the user may have one more token, which nobody knows.
-    /// </summary>
+    /// <summary>Creates a token that does not expire (<c>POST /users/{name}/token</c>). The user's existing tokens stay valid. If the
+    /// response is lost, the outcome is <see cref="CallOutcome.Unknown"/>, and the user may have an additional token that nobody
+    /// knows.</summary>
     public ValueTask<DocumentResult<TokenDocument>> AddTokenAsync(string name, CancellationToken cancel = default) =>
         DocumentAsync(OfUser("POST", name, "/token"), UserDocumentsJson.Default.TokenDocument, cancel);
 
-    /// <summary>Likewise for a token that ends by itself, after a second or more. Nodes before 1.5.0 make one that never ends.</summary>
+    /// <summary>Creates a token that expires after <c>life</c>, which must be at least one second (<c>POST /users/{name}/token</c>). The
+    /// user's existing tokens stay valid. Nodes older than 1.5.0 create a token that never expires.</summary>
     public ValueTask<DocumentResult<TokenDocument>> AddTokenAsync(string name, TimeSpan life, CancellationToken cancel = default) =>
         DocumentAsync(
             OfUser("POST", name, "/token") with
@@ -48,14 +48,14 @@ public sealed partial class FlotillaClient
             UserDocumentsJson.Default.TokenDocument,
             cancel);
 
-    /// <summary>Ends all tokens of a user: <c>DELETE /users/{name}/token</c>.</summary>
+    /// <summary>Revokes all tokens of a user (<c>DELETE /users/{name}/token</c>).</summary>
     public ValueTask<WriteResult> RevokeTokensAsync(string name, CancellationToken cancel = default) =>
         DoneAsync(OfUser("DELETE", name, "/token"), cancel);
 
-    /// <summary>Likewise, with a choice.</summary>
+    /// <summary>Revokes the tokens of a user, and optionally the user's certificates (<c>DELETE /users/{name}/token</c>).</summary>
     /// <param name="name">The user's name.</param>
-    /// <param name="keepNewest">The newest token stays valid, to which programs were changed over.</param>
-    /// <param name="certificates">Every certificate of the user that was made until now is refused, too.</param>
+    /// <param name="keepNewest">True to keep the newest token valid, for example at the end of a token rotation.</param>
+    /// <param name="certificates">True to also revoke all certificates that have been issued for the user so far.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<WriteResult> RevokeTokensAsync(
         string name, bool keepNewest, bool certificates, CancellationToken cancel = default) => DoneAsync(
@@ -69,10 +69,8 @@ public sealed partial class FlotillaClient
             }),
         cancel);
 
-    /// <summary>
-    /// Brings back users from a backup, with their rights and tokens: <c>PUT /users</c>. Users of the same names are replaced, and all
-    /// others stay.
-    /// </summary>
+    /// <summary>Restores users from a backup, with their permissions and tokens (<c>PUT /users</c>). Existing users with the same names are
+    /// replaced, and all other users are kept.</summary>
     public ValueTask<WriteResult> RestoreUsersAsync(StoredUsersDocument users, CancellationToken cancel = default) => DoneAsync(
         new KvRequest
         {
@@ -85,7 +83,7 @@ public sealed partial class FlotillaClient
         },
         cancel);
 
-    /// <summary>Removes a user with all rights and tokens: <c>DELETE /users/{name}</c>.</summary>
+    /// <summary>Deletes a user, including all permissions and tokens (<c>DELETE /users/{name}</c>).</summary>
     public ValueTask<WriteResult> RemoveUserAsync(string name, CancellationToken cancel = default) =>
         DoneAsync(OfUser("DELETE", name), cancel);
 

@@ -6,10 +6,8 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client;
 
-/// <summary>
-/// A client for a Flotilla cluster, over HTTP. It keeps connections, switches to another endpoint if one fails, and retries
-/// requests. Thread-safe; create one per cluster and keep it.
-/// </summary>
+/// <summary>The low-level HTTP client of a Flotilla cluster, which reports failures as results instead of exceptions. It pools connections,
+/// fails over between endpoints and retries requests. Thread-safe; create one instance for each cluster and reuse it.</summary>
 /// <remarks>
 /// <para>The client retries a write whose outcome is unknown (broken connection, timeout, 504) until
 /// <see cref="FlotillaClientOptions.Timeout"/>, at another endpoint if there is one. All attempts carry the same
@@ -30,7 +28,7 @@ public sealed partial class FlotillaClient : IDisposable
     private readonly AutoBatcher? _batcher;
     private readonly LeaseRenewer _renewer;
 
-    /// <summary>Creates a client. It connects at the first call.</summary>
+    /// <summary>Creates a client. The client does not connect until its first call.</summary>
     public FlotillaClient(FlotillaClientOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
@@ -40,23 +38,21 @@ public sealed partial class FlotillaClient : IDisposable
         _batcher = options.AutoBatch ? new AutoBatcher(this, _sender, options) : null;
     }
 
-    /// <summary>The options with which the client was created.</summary>
+    /// <summary>Gets the options with which the client was created.</summary>
     public FlotillaClientOptions Options => _options;
 
     /// <summary>The limit of this client's connections.</summary>
     internal ConnectionLimit Limit => _sender.Limit;
 
-    /// <summary>Writes a value, if the conditions in <paramref name="options"/> hold.</summary>
+    /// <summary>Writes a value. <paramref name="options"/> can set conditions and a time to live; by default the record does not
+    /// expire.</summary>
     public ValueTask<WriteResult> PutAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options = null, CancellationToken cancel = default) =>
         _batcher is null
             ? PutAsync(key, value, options, 0, cancel)
             : WriteAsync(_batcher.SendAsync(BatchCommand.Put(key, value, options), cancel));
 
-    /// <summary>
-    /// A put within a call that began at <paramref name="started"/> (a timestamp of the client's clock); 0
-    /// for now.
-    /// </summary>
+    /// <summary>Puts a value as part of a call that started at the timestamp <paramref name="started"/>; 0 means now.</summary>
     internal ValueTask<WriteResult> PutAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, PutOptions? options, long started, CancellationToken cancel) =>
         WriteAsync(PutOf(key, value, options), started, cancel);
@@ -74,9 +70,7 @@ public sealed partial class FlotillaClient : IDisposable
             started);
     }
 
-    /// <summary>
-    /// Adds idempotency keys from a backup of another cluster, so that retries of their writes are not executed again here.
-    /// </summary>
+    /// <summary>Imports idempotency keys from the backup of another cluster, so that retried writes are not applied again here.</summary>
     /// <param name="key">Any key of the slot to which the idempotency keys belong. Its record does not change.</param>
     /// <param name="keys">The idempotency keys, as the backup contains them.</param>
     /// <param name="cancel">Cancels the call.</param>
@@ -94,13 +88,12 @@ public sealed partial class FlotillaClient : IDisposable
         static (outcome, error, version) => new WriteResult(outcome, version, error),
         cancel);
 
-    /// <summary>
-    /// Reads a value: linearizable or, with <paramref name="stale"/>, from the state of the node that is asked, which may be old.
-    /// </summary>
+    /// <summary>Reads a value. The read is linearizable by default. If <paramref name="stale"/> is true, the node that receives the request
+    /// may return outdated data. The outcome is <c>CallOutcome.NotFound</c> if the key does not exist.</summary>
     public ValueTask<GetResult> GetAsync(ReadOnlyMemory<byte> key, bool stale = false, CancellationToken cancel = default) =>
         _batcher is null || stale ? GetAsync(key, stale, 0, cancel) : ReadAsync(_batcher.SendAsync(BatchCommand.Get(key), cancel));
 
-    /// <summary>As <see cref="PutAsync(ReadOnlyMemory{byte}, ReadOnlyMemory{byte}, PutOptions?, long, CancellationToken)"/>.</summary>
+    /// <summary>Reads a value as part of a call that started at the timestamp <c>started</c>; 0 means now.</summary>
     internal ValueTask<GetResult> GetAsync(ReadOnlyMemory<byte> key, bool stale, long started, CancellationToken cancel) =>
         _sender.SendAsync(
         new KvRequest { Method = "GET", Key = key, Stale = stale, RawAnswer = true },
@@ -113,16 +106,14 @@ public sealed partial class FlotillaClient : IDisposable
         cancel,
         started);
 
-    /// <summary>
-    /// Deletes a record, or only the version <paramref name="ifVersion"/> of it. <see cref="CallOutcome.NotFound"/> if there was
-    /// none.
-    /// </summary>
+    /// <summary>Deletes a record. If <paramref name="ifVersion"/> is not null, the record must have that version. The outcome is
+    /// <see cref="CallOutcome.NotFound"/> if the key does not exist.</summary>
     public ValueTask<WriteResult> DeleteAsync(ReadOnlyMemory<byte> key, string? ifVersion = null, CancellationToken cancel = default) =>
         _batcher is null
             ? DeleteAsync(key, ifVersion, 0, cancel)
             : WriteAsync(_batcher.SendAsync(BatchCommand.Delete(key, ifVersion), cancel));
 
-    /// <summary>As <see cref="PutAsync(ReadOnlyMemory{byte}, ReadOnlyMemory{byte}, PutOptions?, long, CancellationToken)"/>.</summary>
+    /// <summary>Deletes a record as part of a call that started at the timestamp <c>started</c>; 0 means now.</summary>
     internal ValueTask<WriteResult> DeleteAsync(ReadOnlyMemory<byte> key, string? ifVersion, long started, CancellationToken cancel) =>
         _sender.SendAsync(
         new KvRequest { Method = "DELETE", Key = key, IfMatch = ifVersion },
@@ -135,7 +126,7 @@ public sealed partial class FlotillaClient : IDisposable
 
     /// <summary>Reads one page of the records whose keys begin with <paramref name="prefix"/>, in key order.</summary>
     /// <param name="prefix">The prefix; empty for all records.</param>
-    /// <param name="limit">The most records in the page, 1 to 10,000.</param>
+    /// <param name="limit">The maximum number of records in the page, from 1 to 10,000.</param>
     /// <param name="cursor">The cursor of the previous page; null for the first page.</param>
     /// <param name="cancel">Cancels the call.</param>
     public async ValueTask<DocumentResult<ListResponse>> ListAsync(
@@ -156,11 +147,10 @@ public sealed partial class FlotillaClient : IDisposable
             : page;
     }
 
-    /// <summary>
-    /// Reads any records as they are at one moment. Missing records are listed in <see cref="TogetherResponse.Missing"/>.
-    /// </summary>
+    /// <summary>Reads records from any shards as one consistent snapshot. Keys that do not exist are listed in
+    /// <see cref="TogetherResponse.Missing"/>.</summary>
     /// <param name="keys">1 to 1000 keys.</param>
-    /// <param name="stale">Reads states that may be old, and of another moment for each shard.</param>
+    /// <param name="stale">True to allow outdated data. Each shard can then be read at a different point in time.</param>
     /// <param name="cancel">Cancels the call.</param>
     public ValueTask<DocumentResult<TogetherResponse>> GetManyAsync(
         IReadOnlyList<ReadOnlyMemory<byte>> keys, bool stale = false, CancellationToken cancel = default)
@@ -176,7 +166,8 @@ public sealed partial class FlotillaClient : IDisposable
         return DocumentAsync(request, DocumentsJson.Default.TogetherResponse, cancel);
     }
 
-    /// <summary>Reads all pages, one after the other. Ends after the first page that failed.</summary>
+    /// <summary>Reads all records whose keys start with the prefix, as pages in key order. Stops after returning a page that
+    /// failed.</summary>
     public async IAsyncEnumerable<DocumentResult<ListResponse>> ScanAsync(
         ReadOnlyMemory<byte> prefix, int pageSize = 1000, [EnumeratorCancellation] CancellationToken cancel = default)
     {
@@ -190,18 +181,20 @@ public sealed partial class FlotillaClient : IDisposable
         while (cursor is not null);
     }
 
-    /// <summary>Adds to a decimal integer. A missing record counts as 0. Retries never add twice.</summary>
+    /// <summary>Increments a counter, which is a 64-bit integer stored as decimal text. A missing key counts as 0. A retry never applies
+    /// the increment twice.</summary>
     public ValueTask<IncrementResult> IncrementAsync(ReadOnlyMemory<byte> key, long delta = 1, CancellationToken cancel = default) =>
         IncrementAsync(key, delta, timeToLive: null, cancel);
 
-    /// <summary>Adds to a counter, which gets the time to live unless it has an expiry.</summary>
+    /// <summary>Increments a counter. A missing key counts as 0. <c>timeToLive</c> applies only if the counter has no expiry time
+    /// yet.</summary>
     [OverloadResolutionPriority(-1)]
     public ValueTask<IncrementResult> IncrementAsync(
         ReadOnlyMemory<byte> key, long delta, TimeSpan? timeToLive, CancellationToken cancel = default) => _batcher is null
         ? IncrementAsync(key, delta, timeToLive, 0, cancel)
         : AddAsync(_batcher.SendAsync(BatchCommand.Increment(key, delta, timeToLive), cancel));
 
-    /// <summary>As <see cref="PutAsync(ReadOnlyMemory{byte}, ReadOnlyMemory{byte}, PutOptions?, long, CancellationToken)"/>.</summary>
+    /// <summary>Increments a counter as part of a call that started at the timestamp <c>started</c>; 0 means now.</summary>
     internal ValueTask<IncrementResult> IncrementAsync(
         ReadOnlyMemory<byte> key, long delta, TimeSpan? timeToLive, long started, CancellationToken cancel) => _sender.SendAsync(
         new KvRequest
@@ -223,7 +216,7 @@ public sealed partial class FlotillaClient : IDisposable
         cancel,
         started);
 
-    /// <summary>Sets a record's time to live, or for null removes its expiry. The record gets a new version.</summary>
+    /// <summary>Sets the time to live of a record; null removes its expiry time. The record gets a new version.</summary>
     public ValueTask<WriteResult> ExpireAsync(ReadOnlyMemory<byte> key, TimeSpan? timeToLive, CancellationToken cancel = default) =>
         _batcher is null
             ? ExpireAsync(key, timeToLive, 0, cancel)
@@ -235,15 +228,14 @@ public sealed partial class FlotillaClient : IDisposable
         return WriteAsync(new KvRequest { Method = "PATCH", Key = key, Body = body, ContentType = KvRequest.Json }, started, cancel);
     }
 
-    /// <summary>
-    /// Gives a record a new time to live if it still has this value. This is for leases: it blocks, needs no thread of the pool, and
-    /// also works after <see cref="Dispose"/>. It has a connection of its own, and tries each endpoint once.
-    /// </summary>
+    /// <summary>Renews a lease: sets a new time to live if the record still has the specified value. The method is synchronous, does not
+    /// depend on the thread pool, and also works after <see cref="Dispose"/>. It uses a separate connection and tries each endpoint
+    /// once.</summary>
     /// <param name="key">The key.</param>
     /// <param name="value">The value that the record must have.</param>
-    /// <param name="timeToLive">The record's life from now on.</param>
-    /// <param name="timeout">How long to wait for each connection and each answer.</param>
-    /// <returns>False if the record has another value or is gone, or if no node has confirmed the write.</returns>
+    /// <param name="timeToLive">The new time to live, counted from now.</param>
+    /// <param name="timeout">The timeout for each connection attempt and each response.</param>
+    /// <returns>True if the lease was renewed; false if the value differs, the record is gone, or no node confirmed the write.</returns>
     public bool TryRenew(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, TimeSpan timeToLive, TimeSpan timeout) =>
         _renewer.TryRenew(key, value, timeToLive, timeout);
 

@@ -3,7 +3,7 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
 
-/// <summary>Addresses, timeouts and behaviour of a <see cref="FlotillaClient"/>.</summary>
+/// <summary>The endpoints, timeouts and other options of a <see cref="FlotillaClient"/>.</summary>
 public sealed record FlotillaClientOptions
 {
     internal const string NameRule = "up to 64 printable ASCII characters";
@@ -13,41 +13,44 @@ public sealed record FlotillaClientOptions
     private readonly int? _maxConnections;
     private readonly int? _maxIdleConnections;
 
-    /// <summary>HTTP addresses of nodes or routers, in order of preference; at least one.</summary>
+    /// <summary>Gets the HTTP addresses of nodes or routers, in order of preference. At least one is required.</summary>
     public required IReadOnlyList<HostPort> Endpoints { get; init; }
 
     /// <summary>
-    /// For a cluster with TLS: the CA to trust, and the certificate or token that names this client. Every connection then uses TLS.
-    /// Default null: HTTP without TLS.
+    /// Gets the CA to trust, and the certificate or token with which the client authenticates. If credentials are set, every connection
+    /// uses TLS. The default is null, which uses plain HTTP.
     /// </summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>What <c>flotilla clients</c> and the slow log call this client, in printable ASCII. Default null: no name.</summary>
+    /// <summary>
+    /// Gets the name under which this client appears in <c>flotilla clients</c> and in the slow log: up to 64 printable ASCII characters.
+    /// The default is null, for no name.
+    /// </summary>
     public string? Name
     {
         get;
         init => field = IsName(value) ? value : throw new ArgumentException($"A client's name has {NameRule}.", nameof(value));
     }
 
-    /// <summary>The time limit for a call, including all retries. Default 10 s.</summary>
+    /// <summary>Gets the timeout of a call, including all retries. The default is 10 seconds.</summary>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(10);
 
     /// <summary>
-    /// Sends each write with an <c>Idempotency-Key</c>. So a write with an unknown outcome can be retried within
-    /// <see cref="Timeout"/>, and still takes effect at most once. Default true. If false, a write is not retried once its
-    /// outcome is unknown.
+    /// Gets whether each write is sent with an <c>Idempotency-Key</c>. The key lets the client retry a write with an unknown outcome until
+    /// <see cref="Timeout"/> without applying it twice. The default is true. If false, such a write is not retried.
     /// </summary>
     /// <remarks>
-    /// A key costs each replica a microsecond, 50 bytes of log and 60 bytes of memory. It is kept for <see cref="Timeout"/> and
-    /// 10 s more. A shard keeps a million keys, enough for some 50,000 new ones a second, and answers 429 beyond that. In the
-    /// modes quorum and async the shard issues the keys, which costs one more request for each write.
+    /// An idempotency key costs each replica about a microsecond, 50 bytes of log and 60 bytes of memory, and is kept for
+    /// <see cref="Timeout"/> plus 10 seconds. A shard keeps up to a million keys, which is enough for about 50,000 writes a second; beyond
+    /// that it responds with HTTP 429. In <c>quorum</c> and <c>async</c> mode the shard issues the keys, which costs an additional request
+    /// for each write.
     /// </remarks>
     public bool ExactlyOnce { get; init; } = true;
 
     /// <summary>
-    /// The time limit for one attempt of a write; after that its outcome is unknown. Default 6 s, a little more than a node's own
-    /// limit, so that the node's definite answer still arrives. With <see cref="ExactlyOnce"/> at most 60 % of <see cref="Timeout"/>,
-    /// so that there is time for another attempt.
+    /// Gets the timeout of a single write attempt, after which the outcome of that attempt is unknown. The default is 6 seconds, slightly
+    /// more than a node's own timeout, so that the node's definite response can still arrive. With <see cref="ExactlyOnce"/>, an attempt
+    /// takes at most 60 % of <see cref="Timeout"/>, which leaves time for a retry.
     /// </summary>
     public TimeSpan WriteAttemptTimeout
     {
@@ -56,7 +59,7 @@ public sealed record FlotillaClientOptions
     }
 
     /// <summary>
-    /// The time limit for one attempt of a read; after that the client asks another endpoint. Default 2 s, or 60 % of
+    /// Gets the timeout of a single read attempt, after which the client tries another endpoint. The default is 2 seconds, or 60 % of
     /// <see cref="Timeout"/> if that is less.
     /// </summary>
     public TimeSpan ReadAttemptTimeout
@@ -66,24 +69,24 @@ public sealed record FlotillaClientOptions
     }
 
     /// <summary>
-    /// If no endpoint accepts connections, the call fails after this time, before <see cref="Timeout"/>: the cluster does not
-    /// run. Default 2 s.
+    /// Gets how long a call keeps retrying while every endpoint refuses connections. After this time the client assumes that the cluster is
+    /// not running, and fails the call without waiting for <see cref="Timeout"/>. The default is 2 seconds.
     /// </summary>
     public TimeSpan RefusedPatience { get; init; } = TimeSpan.FromSeconds(2);
 
-    /// <summary>The time limit for opening a connection. Default 1 s.</summary>
+    /// <summary>Gets the timeout for opening a connection. The default is 1 second.</summary>
     public TimeSpan ConnectTimeout { get; init; } = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// Sends each request directly to the leader of the key's shard, which saves a hop. The client learns the leaders from
-    /// <c>/config</c> and from answers. Default false: any node forwards requests.
+    /// Gets whether each request is sent directly to the leader of the key's shard, which saves a network hop. The client discovers the
+    /// leaders from <c>/config</c> and from responses. The default is false: the endpoint forwards requests to the leader.
     /// </summary>
     public bool DirectRouting { get; init; }
 
     /// <summary>
-    /// Sends calls that are made while others are under way as one batch for each shard. This at least doubles the throughput if many
-    /// callers share one client. A single call is sent at once, and no call waits longer than 50 ms for its batch. Default false: each
-    /// call is a request of its own.
+    /// Gets whether concurrent calls are combined into one batch for each shard. Batching at least doubles the throughput when many callers
+    /// share a client. A call is sent immediately if no other call is in flight, and never waits more than 50 ms for its batch. The default
+    /// is false, which sends each call as a separate request.
     /// </summary>
     public bool AutoBatch { get; init; }
 
@@ -92,10 +95,15 @@ public sealed record FlotillaClientOptions
     /// </summary>
     internal TimeSpan WatchSilence { get; init; } = TimeSpan.FromSeconds(15);
 
-    /// <summary>Uses all endpoints in turn, and not the first one only. Default false.</summary>
+    /// <summary>
+    /// Gets whether calls are spread over all endpoints in round-robin order. The default is false, which prefers the first endpoint.
+    /// </summary>
     public bool Spread { get; init; }
 
-    /// <summary>Idle connections kept per endpoint. Each one is closed after a minute without a request. Default 256.</summary>
+    /// <summary>
+    /// Gets the maximum number of idle connections kept for each endpoint. The default is 256. A connection is closed after it has been
+    /// idle for one minute.
+    /// </summary>
     public int MaxIdleConnections
     {
         get => _maxIdleConnections ?? 256;
@@ -103,10 +111,13 @@ public sealed record FlotillaClientOptions
     }
 
     /// <summary>
-    /// The most connections that calls use at a time; at least 2. Further calls wait. One kind of call for one shard gets at most half of
-    /// them. A running watch has a connection of its own. Default 128, or twice a <see cref="MaxIdleConnections"/> that you have set, if
-    /// that is more.
+    /// Gets the maximum number of connections that calls can use at the same time; further calls wait. The minimum is 2. The default is
+    /// 128, or twice <see cref="MaxIdleConnections"/> if you have set that property and the result is higher.
     /// </summary>
+    /// <remarks>
+    /// Calls of one kind for one shard, such as its writes, can use at most half of the connections, so a slow shard does not block the
+    /// others. Each running watch has an additional connection.
+    /// </remarks>
     public int MaxConnections
     {
         get => _maxConnections ?? int.CreateSaturating(Math.Max(128, 2L * (_maxIdleConnections ?? 0)));
@@ -116,8 +127,8 @@ public sealed record FlotillaClientOptions
     }
 
     /// <summary>
-    /// The clock of all timeouts, pauses and expiry times of this client, and of the locks and caches that use it. Default
-    /// <see cref="TimeProvider.System"/>. Another one is meant for tests.
+    /// Gets the clock for the timeouts, retry delays and expiry times of this client, and of the locks and caches that use it. The default
+    /// is <see cref="TimeProvider.System"/>. Replace it only in tests.
     /// </summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 

@@ -5,11 +5,11 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
 
-/// <summary>A connection to a Flotilla cluster. Thread-safe; create one for each cluster, and keep it.</summary>
-/// <param name="options">Addresses and behaviour. <see cref="Connect(string)"/> makes them from a connection string.</param>
+/// <summary>A connection to a Flotilla cluster. Thread-safe; create one instance for each cluster and reuse it.</summary>
+/// <param name="options">The endpoints and other options. To use a connection string instead, call <see cref="Connect(string)"/>.</param>
 public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaDatabase, IDisposable
 {
-    /// <summary>The name of the <c>ActivitySource</c> and of the <c>Meter</c>.</summary>
+    /// <summary>The name of the <c>ActivitySource</c> and the <c>Meter</c> to which OpenTelemetry can subscribe.</summary>
     public const string TelemetryName = "Flotilla.Client";
 
     // A node takes request lines of 64 KiB.
@@ -18,25 +18,32 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     private readonly CancellationTokenSource _closed = new();
     private readonly Lazy<HttpClient> _watching = new(() => FlotillaWatch.NewHttpClient(options));
 
-    /// <summary>The client below, which returns outcomes instead of throwing. It also has large batches and administration.</summary>
+    /// <summary>
+    /// Gets the underlying low-level client, which returns outcomes instead of throwing exceptions. It also provides large batches and
+    /// cluster administration.
+    /// </summary>
     public FlotillaClient Client { get; } = new(options);
 
     /// <summary>
-    /// Creates a connection that sends each call to the leader of its key, and simultaneous calls as one batch. The first call opens it.
+    /// Creates a database from a connection string, without connecting until the first call. By default, the database sends each call
+    /// directly to the leader of its key, and combines concurrent calls into batches.
     /// </summary>
     /// <param name="connectionString">Addresses and options, such as <c>127.0.0.1:8001,127.0.0.1:8002,timeout=5s</c>.</param>
     /// <exception cref="FormatException">The connection string is not valid.</exception>
-    /// <exception cref="CredentialsException">A file that it names can't be used.</exception>
+    /// <exception cref="CredentialsException">A certificate or token file in the connection string cannot be used.</exception>
     public static FlotillaDatabase Connect(string connectionString) => Connect(connectionString, TimeProvider.System);
 
-    /// <summary>As <see cref="Connect(string)"/>, with another clock: see <see cref="FlotillaClientOptions.TimeProvider"/>.</summary>
+    /// <summary>
+    /// Creates a database from a connection string, with a custom clock for timeouts, retry delays and expiry times. Intended for tests.
+    /// </summary>
     public static FlotillaDatabase Connect(string connectionString, TimeProvider timeProvider) =>
         Connect(connectionString, token: null, timeProvider);
 
-    /// <summary>As <see cref="Connect(string)"/>, with a token that may change.</summary>
-    /// <param name="connectionString">Addresses and options.</param>
-    /// <param name="token">See <see cref="Credentials.WithToken(Func{string})"/>; null for none.</param>
-    /// <param name="timeProvider">See <see cref="FlotillaClientOptions.TimeProvider"/>.</param>
+    /// <summary>Creates a database from a connection string, with a callback that supplies the current authentication token.</summary>
+    /// <param name="connectionString">Addresses and options, such as <c>127.0.0.1:8001,127.0.0.1:8002,timeout=5s</c>.</param>
+    /// <param name="token">Returns the current token, and must return quickly. It is called immediately, and then at most once a second.
+    /// Null for no callback.</param>
+    /// <param name="timeProvider">The clock for timeouts, retry delays and expiry times; null for the system clock.</param>
     public static FlotillaDatabase Connect(string connectionString, Func<string>? token, TimeProvider? timeProvider = null)
     {
         ArgumentNullException.ThrowIfNull(connectionString);
@@ -210,7 +217,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         }
     }
 
-    /// <summary>Closes the connections. Watches and unfinished calls may end with <see cref="ObjectDisposedException"/>.</summary>
+    /// <summary>Closes all connections. Watches and calls in progress may fail with <see cref="ObjectDisposedException"/>.</summary>
     public void Dispose()
     {
         _closed.Cancel();
@@ -221,7 +228,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         }
     }
 
-    /// <summary>As <see cref="GetManyAsync"/> for distinct keys, but at one moment. Null if one request can't read them.</summary>
+    /// <summary>Reads distinct keys as one consistent snapshot. Returns null if they do not fit into one request.</summary>
     internal async ValueTask<IReadOnlyList<FlotillaRecord?>?> TryGetTogetherAsync(
         IReadOnlyCollection<FlotillaBytes> keys, CancellationToken cancel)
     {
@@ -245,8 +252,8 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     }
 
     /// <summary>
-    /// Continues on the thread pool if the caller runs on a user interface's thread or in a grain. The client's work would else wait for
-    /// that caller, and with it the calls of others in the same batch.
+    /// Switches to the thread pool if the caller runs on a UI thread or in a grain. Otherwise the client's continuations would wait for
+    /// that context, and so would the other calls in the same batch.
     /// </summary>
     private static ConfiguredTaskAwaitable LeaveContext() => Task.CompletedTask.ConfigureAwait(
         SynchronizationContext.Current is null && TaskScheduler.Current == TaskScheduler.Default

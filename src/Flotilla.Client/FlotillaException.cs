@@ -1,12 +1,12 @@
 namespace Flotilla.Client;
 
-/// <summary>A call of an <see cref="IFlotillaDatabase"/> has failed.</summary>
+/// <summary>The exception that is thrown when a call of an <see cref="IFlotillaDatabase"/> fails.</summary>
 public sealed class FlotillaException : Exception
 {
     /// <summary>Creates the exception.</summary>
-    /// <param name="outcome">How the call ended.</param>
-    /// <param name="code">The stable code of the error.</param>
-    /// <param name="message">An explanation for people.</param>
+    /// <param name="outcome">The outcome of the call.</param>
+    /// <param name="code">The stable error code.</param>
+    /// <param name="message">A human-readable description of the error.</param>
     public FlotillaException(CallOutcome outcome, string code, string message)
         : base(message)
     {
@@ -15,15 +15,16 @@ public sealed class FlotillaException : Exception
     }
 
     /// <summary>
-    /// <see cref="CallOutcome.Failed"/>: a retry would fail too. <see cref="CallOutcome.Unavailable"/>: a later call may succeed. In both
-    /// cases nothing was written. <see cref="CallOutcome.Unknown"/>: the write may have happened, but not twice.
+    /// Gets the outcome of the call. <see cref="CallOutcome.Failed"/> means that nothing was written and a retry would fail too.
+    /// <see cref="CallOutcome.Unavailable"/> means that nothing was written and a later call may succeed. <see cref="CallOutcome.Unknown"/>
+    /// means that the write may have taken effect, but at most once.
     /// </summary>
     public CallOutcome Outcome => Data[nameof(Outcome)] is int outcome ? (CallOutcome)outcome : CallOutcome.Unknown;
 
-    /// <summary>The stable code, such as <c>no_quorum</c> or <c>too_large</c>: see <see cref="CallError.Code"/>.</summary>
+    /// <summary>Gets the stable error code, such as <c>no_quorum</c> or <c>too_large</c>. See also <see cref="CallError.Code"/>.</summary>
     public string Code => Data[nameof(Code)] as string ?? "";
 
-    /// <summary>For the code <c>version_mismatch</c> of a transaction: the check that did not hold. Else null.</summary>
+    /// <summary>Gets the check that failed if a transaction threw with the code <c>version_mismatch</c>; otherwise null.</summary>
     public AtomicStep.Check? FailedCheck { get; init; }
 
     internal static FlotillaException Of(CallOutcome outcome, CallError error) => new(

@@ -5,19 +5,22 @@ using System.Text.Json.Serialization.Metadata;
 namespace Flotilla.Client;
 
 /// <summary>
-/// JSON values without a <see cref="JsonTypeInfo{T}"/>, by reflection. The default options are <see cref="JsonSerializerOptions.Web"/>,
-/// as in <c>System.Net.Http.Json</c>.
+/// Extension methods that serialize JSON values by reflection, so they need no <see cref="JsonTypeInfo{T}"/>. The default options are
+/// <see cref="JsonSerializerOptions.Web"/>, as in <c>System.Net.Http.Json</c>.
 /// </summary>
-/// <remarks>The methods have names of their own, because <c>PutAsync(key, "text")</c> stores the text, and not its JSON.</remarks>
+/// <remarks>
+/// These methods have <c>Json</c> in their names because <c>PutAsync(key, "text")</c> stores the text itself, not its JSON form.
+/// </remarks>
 public static class FlotillaJson
 {
     internal const string NeedsReflection =
         "This call finds the members of the type by reflection. In a program that is trimmed or compiled ahead of time, "
         + "give a JsonTypeInfo to GetAsync, PutAsync, UpdateAsync, Put, As or Json.";
 
-    /// <summary>Reads a value as JSON; the type's default if there is no record.</summary>
-    /// <exception cref="JsonException">The value is not JSON of this type.</exception>
-    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is neither a string nor a small hash of text.</exception>
+    /// <summary>Reads a value and deserializes it from JSON. Returns the default value of the type if the key does not exist.</summary>
+    /// <exception cref="JsonException">The value is not valid JSON for the requested type.</exception>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a Redis collection, or a hash with fields that are not
+    /// UTF-8.</exception>
     [RequiresUnreferencedCode(NeedsReflection), RequiresDynamicCode(NeedsReflection)]
     public static ValueTask<T?> GetJsonAsync<T>(
         this IFlotillaDatabase database, FlotillaBytes key, JsonSerializerOptions? options, CancellationToken cancel = default) =>
@@ -28,22 +31,28 @@ public static class FlotillaJson
     public static ValueTask<T?> GetJsonAsync<T>(this IFlotillaDatabase database, FlotillaBytes key, CancellationToken cancel = default) =>
         database.GetJsonAsync<T>(key, options: null, cancel);
 
-    /// <summary>Writes a value as JSON, and returns its version. Without a time to live the record stays.</summary>
+    /// <summary>
+    /// Serializes a value as JSON, writes it, and returns the new version. If <c>timeToLive</c> is null, the record does not expire.
+    /// </summary>
     [RequiresUnreferencedCode(NeedsReflection), RequiresDynamicCode(NeedsReflection)]
     public static ValueTask<RecordVersion> PutJsonAsync<T>(
         this IFlotillaDatabase database, FlotillaBytes key, T value, TimeSpan? timeToLive = null, JsonSerializerOptions? options = null,
         CancellationToken cancel = default) => database.PutAsync(key, value, TypeOf<T>(options), timeToLive, cancel);
 
-    /// <summary>Changes a JSON value without losing the change of another writer, and returns what was written.</summary>
+    /// <summary>
+    /// Atomically reads, changes and writes a JSON value, and returns the value that was written. The update uses compare-and-swap, so it
+    /// never overwrites a concurrent change.
+    /// </summary>
     /// <param name="database">The database.</param>
     /// <param name="key">The key.</param>
-    /// <param name="change">Makes the new value from the present one, which is the type's default if there is no record. It is called
-    /// again if another writer was faster.</param>
-    /// <param name="timeToLive">The record's life from now on; null removes its expiry.</param>
-    /// <param name="keepExpiry">A record that has an expiry keeps it, and the time to live counts only for others.</param>
-    /// <param name="options">How to read and write the value; null for <see cref="JsonSerializerOptions.Web"/>.</param>
+    /// <param name="change">Computes the new value from the current one, which is the default value of the type if the key does not exist.
+    /// It is called again if another writer changes the record first.</param>
+    /// <param name="timeToLive">The time to live, counted from this write. Null means that the record does not expire.</param>
+    /// <param name="keepExpiry">True to keep the record's existing expiry time. <paramref name="timeToLive"/> then applies only if the
+    /// record has none.</param>
+    /// <param name="options">The serializer options; null for <see cref="JsonSerializerOptions.Web"/>.</param>
     /// <param name="cancel">Cancels the call.</param>
-    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a hash or a collection. It stays as it is.</exception>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a Redis hash or collection. It is left unchanged.</exception>
     [RequiresUnreferencedCode(NeedsReflection), RequiresDynamicCode(NeedsReflection)]
     public static ValueTask<T> UpdateJsonAsync<T>(
         this IFlotillaDatabase database, FlotillaBytes key, Func<T?, T> change, TimeSpan? timeToLive = null, bool keepExpiry = false,

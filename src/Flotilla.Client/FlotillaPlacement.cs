@@ -4,17 +4,18 @@ using static Flotilla.Client.ChangeRequests;
 
 namespace Flotilla.Client;
 
-/// <summary>The calls of a <see cref="FlotillaClient"/> that prepare the removal or the maintenance of a node.</summary>
+/// <summary>Extension methods of <see cref="FlotillaClient"/> that prepare a node for removal or maintenance.</summary>
 public static class FlotillaPlacement
 {
     /// <summary>
-    /// Says what <see cref="FlotillaClient.RemoveNodeAsync"/> would do, and changes nothing: <c>POST /raft/plan-leave</c>. A node before
-    /// release 1.10.0 answers that it does not know the route.
+    /// Reports what <see cref="FlotillaClient.RemoveNodeAsync"/> would do, without changing anything (<c>POST /raft/plan-leave</c>). The
+    /// call fails on nodes older than 1.10.0, which do not have this route.
     /// </summary>
     /// <param name="client">The client.</param>
     /// <param name="node">The node's id.</param>
     /// <param name="shard">The shard; null for all shards.</param>
-    /// <param name="revoke">Plans <see cref="FlotillaClient.RemoveNodeAndRevokeAsync"/> instead, which does not wait for copies.</param>
+    /// <param name="revoke">True to plan <see cref="FlotillaClient.RemoveNodeAndRevokeAsync"/> instead, which does not wait for replicas to
+    /// be copied to other nodes.</param>
     /// <param name="cancel">Cancels the call.</param>
     public static ValueTask<DocumentResult<ChangeDocument>> PlanNodeRemovalAsync(
         this FlotillaClient client, string node, int? shard, bool revoke, CancellationToken cancel = default)
@@ -25,10 +26,13 @@ public static class FlotillaPlacement
         return client.DocumentAsync(request, DocumentsJson.Default.ChangeDocument, cancel);
     }
 
-    /// <summary>Keeps one node from being replaced, while all others still are: <c>POST /raft/maintenance</c>.</summary>
+    /// <summary>
+    /// Puts a node into maintenance, so that the cluster does not replace it while it is down (<c>POST /raft/maintenance</c>). Other failed
+    /// nodes are still replaced.
+    /// </summary>
     /// <param name="client">The client.</param>
     /// <param name="node">The node's id.</param>
-    /// <param name="duration">How long the maintenance lasts from now on, at most seven days. Zero ends it.</param>
+    /// <param name="duration">The duration of the maintenance, counted from now: at most seven days. Zero ends the maintenance.</param>
     /// <param name="wait">How long the server waits until the change is stored.</param>
     /// <param name="cancel">Cancels the call.</param>
     public static ValueTask<DocumentResult<ChangeDocument>> SetMaintenanceAsync(

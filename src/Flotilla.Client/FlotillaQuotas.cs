@@ -4,10 +4,10 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client;
 
-/// <summary>The calls of a <see cref="FlotillaClient"/> for quotas.</summary>
+/// <summary>Extension methods of <see cref="FlotillaClient"/> that manage quotas.</summary>
 public static class FlotillaQuotas
 {
-    /// <summary>All quotas with their use: <c>GET /quotas</c>.</summary>
+    /// <summary>Gets all quotas and their current usage (<c>GET /quotas</c>).</summary>
     public static ValueTask<DocumentResult<QuotasDocument>> QuotasAsync(this FlotillaClient client, CancellationToken cancel = default)
     {
         ArgumentNullException.ThrowIfNull(client);
@@ -15,8 +15,9 @@ public static class FlotillaQuotas
     }
 
     /// <summary>
-    /// Adds a quota, or replaces that of the same prefix: <c>PUT /config/quota</c>. One that evicts removes existing records without
-    /// asking. The change is done when all shards have it. Otherwise like <see cref="FlotillaClient.AddNodeAsync"/>.
+    /// Creates or replaces the quota of a prefix (<c>PUT /config/quota</c>). An evicting quota deletes existing records above its limit
+    /// without confirmation. The change is done when all shards have the quota. If that takes longer than <c>wait</c>, the change continues
+    /// in the background; call the method again to get its progress.
     /// </summary>
     public static ValueTask<DocumentResult<ChangeDocument>> SetQuotaAsync(
         this FlotillaClient client, QuotaSetting quota, TimeSpan wait, CancellationToken cancel = default)
@@ -27,7 +28,10 @@ public static class FlotillaQuotas
         return client.DocumentAsync(request, DocumentsJson.Default.ChangeDocument, cancel);
     }
 
-    /// <summary>Removes the quota of a prefix, if it has one: <c>DELETE /config/quota</c>. Its keys then count for an outer one.</summary>
+    /// <summary>
+    /// Removes the quota of a prefix, if it has one (<c>DELETE /config/quota</c>). Its keys then count against the quota with the next
+    /// longest matching prefix, if any.
+    /// </summary>
     public static ValueTask<DocumentResult<ChangeDocument>> RemoveQuotaAsync(
         this FlotillaClient client, string prefix, TimeSpan wait, CancellationToken cancel = default)
     {

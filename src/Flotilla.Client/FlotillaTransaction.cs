@@ -4,12 +4,13 @@ using System.Text.Json.Serialization.Metadata;
 namespace Flotilla.Client;
 
 /// <summary>
-/// One run of the function of <c>TransactAsync</c> (<see cref="FlotillaTransactions"/>). It notes reads, and holds writes back
-/// until the function has ended. A key that is read again gives the same record, or what this run has written. Thread-safe.
+/// The transaction that <c>TransactAsync</c> passes to your function (see <see cref="FlotillaTransactions"/>). It tracks reads, and buffers
+/// writes until the function returns. Reading a key again returns the same record, or the value that this transaction has written.
+/// Thread-safe.
 /// </summary>
 /// <remarks>
-/// Keys read, checks and writes may be 1,000 together, with 1 MiB of keys and written values. Beyond that, a method throws a
-/// <see cref="FlotillaException"/> with the code <c>too_large</c>.
+/// A transaction can have at most 1,000 reads, checks and writes in total, with 1 MiB of keys and written values. Beyond these limits, its
+/// methods throw a <see cref="FlotillaException"/> with the code <c>too_large</c>.
 /// </remarks>
 public sealed class FlotillaTransaction
 {
@@ -33,7 +34,7 @@ public sealed class FlotillaTransaction
     internal FlotillaTransaction(IFlotillaDatabase database, ReadAhead ahead, CancellationToken cancel) =>
         (_database, _ahead, _cancel) = (database, ahead, cancel);
 
-    /// <summary>The keys read from the database. Like the other internal properties, only for after <see cref="End"/>.</summary>
+    /// <summary>The keys read from the database. Use this and the other internal properties only after <see cref="End"/>.</summary>
     internal IReadOnlyCollection<FlotillaBytes> ReadKeys => _read.Keys;
 
     /// <summary>The conditions that nothing read has changed.</summary>
@@ -45,23 +46,31 @@ public sealed class FlotillaTransaction
 
     internal IReadOnlyList<AtomicStep> Writes => _writes;
 
-    /// <summary>Whether the reads are known to fit together without a check.</summary>
+    /// <summary>Whether the reads are known to be a consistent snapshot without a further check.</summary>
     internal bool SawOneMoment => _read.Count <= 1 || (_ahead.IsOneMoment && _read.Keys.All(_ahead.Records.ContainsKey));
 
-    /// <summary>Reads a record; null if there is none. A record that this run has written has no version and no expiry yet.</summary>
+    /// <summary>
+    /// Reads a record. Returns null if the key does not exist. A record that this transaction has written has no version and no expiry time
+    /// yet.
+    /// </summary>
     public async Task<FlotillaRecord?> GetAsync(FlotillaBytes key) =>
         Note(key, IsKnown(key) ? null : await _database.GetAsync(key, _cancel).ConfigureAwait(false));
 
-    /// <summary>Reads a value as JSON; the type's default if there is no record.</summary>
-    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is neither a string nor a small hash of text.</exception>
+    /// <summary>Reads a value and deserializes it from JSON. Returns the default value of the type if the key does not exist.</summary>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a Redis collection, or a hash with fields that are not
+    /// UTF-8.</exception>
     public async Task<T?> GetAsync<T>(FlotillaBytes key, JsonTypeInfo<T> type) =>
         await GetAsync(key).ConfigureAwait(false) is { } record ? record.Content().As(type) : default;
 
-    /// <summary>Reads a value as UTF-8; null if there is no record.</summary>
-    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is neither a string nor a small hash of text.</exception>
+    /// <summary>Reads a value as a UTF-8 string. Returns null if the key does not exist.</summary>
+    /// <exception cref="FlotillaException"><c>wrong_type</c>: the record is a Redis collection, or a hash with fields that are not
+    /// UTF-8.</exception>
     public async Task<string?> GetStringAsync(FlotillaBytes key) => (await GetAsync(key).ConfigureAwait(false))?.Content().ToString();
 
-    /// <summary>Reads the record of each key, or null, in the order of the keys. This is faster than one read after the other.</summary>
+    /// <summary>
+    /// Reads several records, which is faster than reading them one by one. The result is in the order of the keys, with null for each key
+    /// that does not exist.
+    /// </summary>
     public async Task<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<FlotillaBytes> keys)
     {
         FlotillaBytes[] all = [.. keys], unknown = [.. all.Distinct().Where(key => !IsKnown(key))];
@@ -74,18 +83,24 @@ public sealed class FlotillaTransaction
     public Task<IReadOnlyList<FlotillaRecord?>> GetManyAsync(IEnumerable<string> keys) =>
         GetManyAsync(keys.Select(static key => (FlotillaBytes)key));
 
-    /// <summary>Writes a value at the commit. Without a time to live it stays; but see <see cref="PutOptions.KeepExpiry"/>.</summary>
+    /// <summary>
+    /// Writes a value when the transaction commits. If <c>keepExpiry</c> is true and the record already has an expiry time, that time is
+    /// kept. Otherwise <c>timeToLive</c> applies, and null means that the record does not expire.
+    /// </summary>
     public void Put(FlotillaBytes key, FlotillaBytes value, TimeSpan? timeToLive = null, bool keepExpiry = false)
     {
         var record = new FlotillaRecord(key.ToArray(), value.ToStore().ToArray(), RecordVersion.None);
         Write(record.Key, record, new AtomicStep.Put(record.Key, record.Value, timeToLive) { KeepExpiry = keepExpiry });
     }
 
-    /// <summary>Writes a value as JSON at the commit.</summary>
+    /// <summary>
+    /// Serializes a value as JSON, and writes it when the transaction commits. If <c>keepExpiry</c> is true and the record already has an
+    /// expiry time, that time is kept. Otherwise <c>timeToLive</c> applies, and null means that the record does not expire.
+    /// </summary>
     public void Put<T>(FlotillaBytes key, T value, JsonTypeInfo<T> type, TimeSpan? timeToLive = null, bool keepExpiry = false) =>
         Put(key, FlotillaBytes.Json(value, type), timeToLive, keepExpiry);
 
-    /// <summary>Deletes a record at the commit, if there is one.</summary>
+    /// <summary>Deletes a record when the transaction commits. Does nothing if the key does not exist.</summary>
     public void Delete(FlotillaBytes key)
     {
         var delete = new AtomicStep.Delete(key.ToArray());
@@ -93,12 +108,12 @@ public sealed class FlotillaTransaction
     }
 
     /// <summary>
-    /// Adds to a decimal 64-bit integer at the commit. A missing record counts as 0. Other writers of the counter cause no conflict,
-    /// unless the function also reads it.
+    /// Increments a counter when the transaction commits. A counter is a 64-bit integer stored as decimal text, and a missing key counts as
+    /// 0. Concurrent writes to the counter cause no conflict unless the transaction also reads it.
     /// </summary>
     /// <param name="key">The key.</param>
     /// <param name="delta">The number to add.</param>
-    /// <param name="timeToLive">The life of a counter that has no expiry yet.</param>
+    /// <param name="timeToLive">The time to live that the counter receives if it has no expiry time yet. Null sets no expiry time.</param>
     public void Increment(FlotillaBytes key, long delta = 1, TimeSpan? timeToLive = null)
     {
         var increment = new AtomicStep.Increment(key.ToArray(), delta) { TimeToLive = timeToLive };
@@ -111,9 +126,9 @@ public sealed class FlotillaTransaction
     }
 
     /// <summary>
-    /// Requires that the record has this version at the commit, before the transaction's own writes. <see cref="RecordVersion.None"/>
-    /// requires that there is no record. Otherwise nothing is written, the function does not run again, and <c>TransactAsync</c> throws a
-    /// <see cref="FlotillaException"/> with the code <c>version_mismatch</c>.
+    /// Requires that the record has the specified version at commit time, before this transaction's writes are applied. Pass
+    /// <see cref="RecordVersion.None"/> to require that the key does not exist. If the check fails, nothing is written, the transaction is
+    /// not retried, and <c>TransactAsync</c> throws a <see cref="FlotillaException"/> with the code <c>version_mismatch</c>.
     /// </summary>
     public void Check(FlotillaBytes key, RecordVersion version)
     {
@@ -124,7 +139,10 @@ public sealed class FlotillaTransaction
         }
     }
 
-    /// <summary>Requires that there is no record at the commit. Otherwise like <see cref="Check"/>.</summary>
+    /// <summary>
+    /// Requires that the key does not exist at commit time. If it exists, nothing is written, the transaction is not retried, and
+    /// <c>TransactAsync</c> throws a <c>FlotillaException</c> with the code <c>version_mismatch</c>.
+    /// </summary>
     public void CheckAbsent(FlotillaBytes key) => Check(key, RecordVersion.None);
 
     /// <summary>Refuses further reads and writes, which the commit would miss.</summary>
@@ -172,7 +190,7 @@ public sealed class FlotillaTransaction
         return isNumber && sum >= long.MinValue && sum <= long.MaxValue
             ? sum.ToString(CultureInfo.InvariantCulture)
             : throw new FlotillaException(
-                CallOutcome.Failed, "bad_request", "bad_request: An increment needs a decimal 64-bit integer, and its sum must be one.");
+                CallOutcome.Failed, "bad_request", "bad_request: The value is not a decimal 64-bit integer, or the increment overflows.");
     }
 
     private bool IsKnown(FlotillaBytes key)

@@ -7,23 +7,26 @@ using Flotilla.Contracts;
 
 namespace Flotilla.Client;
 
-/// <summary>Transactions over any keys, for any <see cref="IFlotillaDatabase"/>.</summary>
+/// <summary>
+/// Extension methods that run optimistic transactions in any <see cref="IFlotillaDatabase"/>. The keys can be in any shards.
+/// </summary>
 public static class FlotillaTransactions
 {
     private const double SlowestCommitMs = 10;
     private static readonly FlotillaClientOptions Defaults = new() { Endpoints = [] };
 
     /// <summary>
-    /// Runs a function that reads and writes records, and commits its writes if nothing that it read has changed. Otherwise it runs the
-    /// function again. The transaction is strictly serializable, and takes effect at most once.
+    /// Runs a function as an optimistic transaction. Its writes are committed if no record that it read has changed; otherwise the function
+    /// runs again. The transaction is strictly serializable and takes effect at most once.
     /// </summary>
     /// <param name="database">The database.</param>
-    /// <param name="function">Should have no effect outside its transaction. If it throws, nothing is written; the exception reaches the
-    /// caller unless the reads were out of date. Each run begins in the caller's context.</param>
-    /// <param name="cancel">Cancels the reads and the commit. A commit that is under way may still happen.</param>
-    /// <exception cref="FlotillaException">A read or the commit failed. The code is <c>conflict</c> if other writers were faster for as
-    /// long as <see cref="FlotillaClientOptions.Timeout"/>, <c>version_mismatch</c> if a <see cref="FlotillaTransaction.Check"/> did not
-    /// hold, and <c>wrong_type</c> if the function would turn a hash or collection that it has read into a string.</exception>
+    /// <param name="function">The body of the transaction. It can run several times, always in the caller's context, so it should have no
+    /// side effects. If it throws, nothing is written. The exception is rethrown unless the function had read outdated records, in which
+    /// case it runs again.</param>
+    /// <param name="cancel">Cancels the reads and the commit. A commit that is already in flight may still take effect.</param>
+    /// <exception cref="FlotillaException">A read or the commit failed. The code is <c>conflict</c> if conflicts with other writers
+    /// continued until <see cref="FlotillaClientOptions.Timeout"/>, <c>version_mismatch</c> if a <see cref="FlotillaTransaction.Check"/>
+    /// failed, and <c>wrong_type</c> if the function would overwrite a Redis hash or collection that it has read with a string.</exception>
     public static Task TransactAsync(
         this IFlotillaDatabase database, Func<FlotillaTransaction, Task> function, CancellationToken cancel = default)
     {
@@ -91,8 +94,9 @@ public static class FlotillaTransactions
     }
 
     /// <summary>
-    /// The pause first grows, until few transactions compete: on a key that is never at rest, those of one shard always beat the slower
-    /// ones of several. Then it shrinks, so that the oldest transactions get the most attempts. Its unit is the time of a commit.
+    /// The longest backoff before the next run, as a multiple of the commit time. It first grows until few transactions compete, because on
+    /// a busy key single-shard transactions always beat the slower multi-shard ones. It then shrinks, so that the oldest transactions get
+    /// the most attempts.
     /// </summary>
     private static TimeSpan LongestPause(int runs, TimeSpan commit) =>
         TimeSpan.FromMilliseconds(Math.Min(commit.TotalMilliseconds, SlowestCommitMs) * Math.Min(Math.Pow(8, runs), 256.0 / runs));
@@ -151,7 +155,7 @@ public static class FlotillaTransactions
         }
     }
 
-    /// <summary>Whether all reads held at one moment.</summary>
+    /// <summary>Whether the reads of the transaction were a consistent snapshot.</summary>
     private static async Task<bool> ReadsHoldAsync(IFlotillaDatabase database, FlotillaTransaction transaction, CancellationToken cancel) =>
         transaction.SawOneMoment || await CheckReadsAsync(database, transaction, cancel).ConfigureAwait(false);
 

@@ -7,30 +7,32 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
 
-/// <summary>A change of a record.</summary>
+/// <summary>A change to a record, as reported by a <c>FlotillaWatch</c>.</summary>
 /// <param name="Kind"><c>put</c>, <c>delete</c> or <c>expire</c>.</param>
 /// <param name="Record">The key and the version; for a put also the value.</param>
-/// <param name="Cursor">The position after this change, to continue from.</param>
+/// <param name="Cursor">The position after this change, from which a watch can resume.</param>
 public sealed record WatchedChange(string Kind, RecordDocument Record, string Cursor);
 
-/// <summary>A watch has ended and can't continue.</summary>
+/// <summary>The exception that is thrown when a watch cannot continue.</summary>
 /// <param name="outcome"><see cref="CallOutcome.Failed"/>, or <see cref="CallOutcome.Unavailable"/> if no endpoint served the
 /// watch within the client's timeout.</param>
-/// <param name="error">The reason. <c>compacted</c>: the cursor is too old. <c>unsupported_in_mode</c>: a shard is in mode quorum
-/// or async. The cursor can be used again when the shard has left that mode.</param>
+/// <param name="error">The reason. The code <c>compacted</c> means that the cursor is too old. <c>unsupported_in_mode</c> means that a
+/// shard is in <c>quorum</c> or <c>async</c> mode; the cursor works again once the shard is in another mode.</param>
 public sealed class WatchEndedException(CallOutcome outcome, CallError error) : Exception(error?.Message)
 {
-    /// <summary>How the watch ended.</summary>
+    /// <summary>
+    /// Gets the outcome: <c>Unavailable</c> if no endpoint served the watch within the client's timeout, and otherwise <c>Failed</c>.
+    /// </summary>
     public CallOutcome Outcome => outcome;
 
-    /// <summary>The reason.</summary>
+    /// <summary>Gets the reason why the watch cannot continue.</summary>
     public CallError Error => error;
 }
 
 /// <summary>
-/// Watches records. If the connection breaks, is silent for 15 s, or leads to a node that is cut off from the cluster, the watch
-/// continues at the next endpoint from its cursor. So no change is missed or returned twice. It ends if no endpoint serves it for
-/// <see cref="FlotillaClientOptions.Timeout"/>. Not thread-safe: for one reader at a time.
+/// A stream of the changes to a key or key prefix. If the connection breaks, is silent for 15 seconds, or leads to a node that is
+/// partitioned from the cluster, the watch resumes from its cursor at the next endpoint, so no change is missed or repeated. The watch
+/// fails if no endpoint serves it within <see cref="FlotillaClientOptions.Timeout"/>. Not thread-safe: use one reader at a time.
 /// </summary>
 public sealed class FlotillaWatch : IDisposable
 {
@@ -54,19 +56,21 @@ public sealed class FlotillaWatch : IDisposable
     }
 
     /// <summary>
-    /// The position of the watch, from which another one can continue. Null until the first answer if the watch began without a
-    /// cursor.
+    /// Gets the current position, from which another watch can resume. If the watch started without a cursor, the position is null until
+    /// the first response arrives.
     /// </summary>
     public string? Cursor { get; private set; }
 
     /// <summary>
-    /// Watches all keys with a prefix; an empty prefix for all keys. Continues from the cursor <paramref name="from"/>, or begins
-    /// now.
+    /// Creates a watch for all keys that start with the prefix; an empty prefix matches every key. The watch resumes from the cursor
+    /// <paramref name="from"/>, or reports only new changes if that is null.
     /// </summary>
     public static FlotillaWatch Prefix(FlotillaClientOptions options, ReadOnlySpan<byte> prefix, string? from = null) =>
         new(options, "prefix=" + Escaped(prefix), from);
 
-    /// <summary>Watches one key. Continues from the cursor <paramref name="from"/>, or begins now.</summary>
+    /// <summary>
+    /// Creates a watch for one key. The watch resumes from the cursor <paramref name="from"/>, or reports only new changes if that is null.
+    /// </summary>
     public static FlotillaWatch Key(FlotillaClientOptions options, ReadOnlySpan<byte> key, string? from = null) =>
         new(options, "key=" + Escaped(key), from);
 
@@ -108,7 +112,7 @@ public sealed class FlotillaWatch : IDisposable
         return new FlotillaWatch(options, query, how.From, http, client.Limit);
     }
 
-    /// <summary>As <see cref="ReadAsync"/>. A heartbeat has no change, and says whether all shards have a leader.</summary>
+    /// <summary>Returns changes and heartbeats. A heartbeat has a null change, and says whether all shards have a leader.</summary>
     internal async IAsyncEnumerable<(WatchedChange? Change, bool IsLed)> ReadWithHeartbeatsAsync(
         [EnumeratorCancellation] CancellationToken cancel)
     {
@@ -156,7 +160,7 @@ public sealed class FlotillaWatch : IDisposable
             }
 
             if (retryPolicy.Lost(
-                _time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch broke", 0)) is { } over)
+                _time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch was disconnected", 0)) is { } over)
             {
                 throw over;
             }
@@ -169,12 +173,12 @@ public sealed class FlotillaWatch : IDisposable
     private static WatchEndedException? EndIn((string? Id, string Event, string Data) reported) => reported.Event switch
     {
         "cut" when reported.Data.Contains("\"reason\":\"slow\"", StringComparison.Ordinal) => new WatchEndedException(
-            CallOutcome.Failed, new CallError("compacted", "this reader has fallen behind what the shards keep", 200)),
+            CallOutcome.Failed, new CallError("compacted", "the watch fell behind, and the changes it needs are no longer kept", 200)),
         "mode" => new WatchEndedException(
             CallOutcome.Failed,
             new CallError(
                 "unsupported_in_mode",
-                "a shard was switched to mode quorum or async, which has no events; the cursor continues once it has left that",
+                "a shard was switched to mode quorum or async, which has no watches; resume from the cursor once the mode is changed back",
                 200)),
         _ => null,
     };
@@ -204,7 +208,7 @@ public sealed class FlotillaWatch : IDisposable
         });
     }
 
-    /// <summary>Whether this watch could continue at another endpoint. Meanwhile it goes on where it is.</summary>
+    /// <summary>Tests whether another endpoint could serve this watch, while the current stream stays open.</summary>
     private async Task<bool> ServesAsync(int index, CancellationToken cancel)
     {
         try

@@ -94,7 +94,7 @@ internal sealed class Http1Connection : IDisposable
     /// <summary>The address of the server.</summary>
     public HostPort Endpoint { get; }
 
-    /// <summary>What the connection began with. Once the files are replaced, a new connection takes its place.</summary>
+    /// <summary>The certificates with which the connection was opened. When their files are replaced, so is the connection.</summary>
     public CertificateSet? Certificates { get; private init; }
 
     /// <summary>The next request. The user of the connection clears this buffer and writes headers and body into it.</summary>

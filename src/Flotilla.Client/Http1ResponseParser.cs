@@ -13,9 +13,9 @@ internal sealed class Http1ProtocolException(string message) : IOException(messa
 }
 
 /// <summary>
-/// Parses one HTTP/1.1 response (RFC 9112) that arrives in pieces of any size. Does no I/O: the owner receives bytes into
-/// <see cref="Space"/> and calls <see cref="Received"/>. So tests can cut a response anywhere. Memory grows with the bytes that
-/// have arrived, not with the length that a header claims. Not thread-safe.
+/// Parses one HTTP/1.1 response (RFC 9112) that arrives in chunks of any size. Does no I/O: the owner receives bytes into
+/// <see cref="Space"/> and calls <see cref="Received"/>, so tests can split a response anywhere. Memory grows with the bytes that have
+/// arrived, not with the length that a header claims. Not thread-safe.
 /// </summary>
 internal sealed class Http1ResponseParser
 {
@@ -247,7 +247,7 @@ internal sealed class Http1ResponseParser
             if (value.IsEmpty || value.IndexOfAnyExcept(DigitBytes) >= 0 || !Utf8Parser.TryParse(value, out long length, out _)
                 || length > MaxBodyBytes || (contentLength is { } other && other != length))
             {
-                throw new Http1ProtocolException("the answer's Content-Length makes no sense, or is over 256 MiB");
+                throw new Http1ProtocolException("the answer's Content-Length is invalid, or is over 256 MiB");
             }
 
             contentLength = length;
@@ -315,7 +315,7 @@ internal sealed class Http1ResponseParser
         if (digits.Length is 0 or > 8 || !Utf8Parser.TryParse(digits, out uint size, out var used, 'x') || used != digits.Length
             || size + (long)(_bodyEnd - _bodyStart) > MaxBodyBytes)
         {
-            throw new Http1ProtocolException("the answer has a chunk of no sensible size");
+            throw new Http1ProtocolException("the answer has a chunk with an invalid size");
         }
 
         _remaining = size;
@@ -331,7 +331,7 @@ internal sealed class Http1ResponseParser
             return false;
         }
 
-        // Moves the data over the chunk headers, so that the body is in one piece without another buffer.
+        // Moves the data over the chunk headers, so that the body is contiguous without another buffer.
         _buffer.AsSpan(_next, take).CopyTo(_buffer.AsSpan(_bodyEnd));
         _bodyEnd += take;
         _next += take;

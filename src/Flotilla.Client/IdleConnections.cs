@@ -1,8 +1,8 @@
 namespace Flotilla.Client;
 
 /// <summary>
-/// The idle connections to one endpoint, and which of them may be used again. A load balancer, a firewall or a machine that has died
-/// forgets connections without a word, and then usually all of them. Has no sockets and no clock. Not thread-safe.
+/// Tracks the idle connections to one endpoint, and which of them can be reused. A load balancer, a firewall or a crashed machine drops
+/// connections silently, and usually all of them at once. Has no sockets and no clock. Not thread-safe.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -25,10 +25,10 @@ internal sealed class IdleConnections<T>(int most)
 
     private readonly List<(T Connection, long AnsweredAt)> _all = [];
 
-    /// <summary>How many there are.</summary>
+    /// <summary>The number of idle connections.</summary>
     public int Count => _all.Count;
 
-    /// <summary>Keeps a connection that answered at this time, in milliseconds. False if there are enough.</summary>
+    /// <summary>Keeps a connection whose last response arrived at this time, in milliseconds. Returns false if the pool is full.</summary>
     public bool TryAdd(T connection, long answeredAt)
     {
         if (_all.Count >= most)

@@ -1,18 +1,17 @@
 namespace Flotilla.Client;
 
-/// <summary>
-/// Computes the slot of a key, like <c>Flotilla.Topology.Slot</c> in the server. The code exists twice because the client library
-/// must not reference the server. It follows a published standard (the Redis Cluster specification), and a test compares the two.
-/// </summary>
+/// <summary>Computes the hash slot of a key, as the Redis Cluster specification defines it.</summary>
+/// <remarks>The server has its own implementation, because this library must not reference the server. A test compares the two.</remarks>
 public static class KeySlot
 {
-    /// <summary>The number of slots.</summary>
+    /// <summary>The number of hash slots into which keys are divided.</summary>
     public const int Count = 16384;
 
     private static readonly ushort[] Table = MakeTable();
 
     /// <summary>
-    /// The slot: <c>CRC16(key) mod 16384</c>. If there is text between the first <c>{</c> and the next <c>}</c>, only this text counts.
+    /// Returns the hash slot of a key: <c>CRC16(key) mod 16384</c>. If the key has a hash tag, which is non-empty text between the first
+    /// <c>{</c> and the next <c>}</c>, only the tag is hashed.
     /// </summary>
     public static int Of(ReadOnlySpan<byte> key)
     {

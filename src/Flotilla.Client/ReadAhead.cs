@@ -1,11 +1,11 @@
 namespace Flotilla.Client;
 
 /// <summary>
-/// The keys of a transaction's last run, read again for the next one. That run then waits for no read, so it has a better chance than
-/// a new transaction. If it only reads, and the records are of one moment, it cannot lose.
+/// The keys that a transaction read in its last run, prefetched for the next run. That run then waits for no read, so it is less likely to
+/// conflict than a new transaction. A read-only run cannot conflict at all if the records are a consistent snapshot.
 /// </summary>
 /// <param name="Records">The record of each key; null if there is none.</param>
-/// <param name="IsOneMoment">Whether all were as shown at the same time.</param>
+/// <param name="IsOneMoment">Whether the records are a consistent snapshot.</param>
 internal sealed record ReadAhead(IReadOnlyDictionary<FlotillaBytes, FlotillaRecord?> Records, bool IsOneMoment)
 {
     public static ReadAhead None { get; } = new(new Dictionary<FlotillaBytes, FlotillaRecord?>(), IsOneMoment: false);

@@ -6,9 +6,10 @@ using System.Text.Json.Serialization;
 namespace Flotilla.Client;
 
 /// <summary>
-/// The version of a record, such as <c>1.0.42.0</c>. Each write gives a key a higher version than it ever had, also after a delete.
+/// The version of a record, such as <c>1.0.42.0</c>. Each write gives a key a higher version than it has ever had, even if the key was
+/// deleted in between.
 /// </summary>
-/// <remarks>System.Text.Json and Newtonsoft.Json write a version as its text.</remarks>
+/// <remarks>System.Text.Json and Newtonsoft.Json serialize a version as a string.</remarks>
 [JsonConverter(typeof(RecordVersionJsonConverter)), TypeConverter(typeof(RecordVersionTextConverter))]
 public readonly record struct RecordVersion : IComparable<RecordVersion>
 {
@@ -16,30 +17,32 @@ public readonly record struct RecordVersion : IComparable<RecordVersion>
 
     private RecordVersion((ulong, ulong, ulong, ulong) numbers) => _numbers = numbers;
 
-    /// <summary>Below every version of a record. As a condition it means that there is no record.</summary>
+    /// <summary>
+    /// Gets a value that is lower than the version of any record. In a condition, it requires that the key does not exist.
+    /// </summary>
     public static RecordVersion None => default;
 
     /// <summary>Stands for a version whose numbers were lost. No record has it, and all real versions are higher.</summary>
     internal static RecordVersion Lost => new((0, 0, 0, 1));
 
-    /// <summary>Whether the left version is the earlier one.</summary>
+    /// <summary>Determines whether the left version is older than the right version.</summary>
     public static bool operator <(RecordVersion left, RecordVersion right) => left.CompareTo(right) < 0;
 
-    /// <summary>Whether the left version is the later one.</summary>
+    /// <summary>Determines whether the left version is newer than the right version.</summary>
     public static bool operator >(RecordVersion left, RecordVersion right) => left.CompareTo(right) > 0;
 
-    /// <summary>Whether the left version is not the later one.</summary>
+    /// <summary>Determines whether the left version is older than or equal to the right version.</summary>
     public static bool operator <=(RecordVersion left, RecordVersion right) => left.CompareTo(right) <= 0;
 
-    /// <summary>Whether the left version is not the earlier one.</summary>
+    /// <summary>Determines whether the left version is newer than or equal to the right version.</summary>
     public static bool operator >=(RecordVersion left, RecordVersion right) => left.CompareTo(right) >= 0;
 
-    /// <summary>Reads four numbers with dots between them.</summary>
-    /// <exception cref="FormatException">The text is no version.</exception>
+    /// <summary>Parses a version, which consists of four numbers separated by dots, such as <c>1.0.42.0</c>.</summary>
+    /// <exception cref="FormatException">The text is not a valid version.</exception>
     public static RecordVersion Parse(string text) =>
         TryParse(text, out var version) ? version : throw new FormatException($"'{text}' is not a version, such as 1.0.42.0");
 
-    /// <summary>Reads four numbers with dots between them. Returns false if the text is no version.</summary>
+    /// <summary>Tries to parse a version, such as <c>1.0.42.0</c>. Returns false if the text is null or not a valid version.</summary>
     public static bool TryParse([NotNullWhen(true)] string? text, out RecordVersion version)
     {
         version = None;
@@ -61,13 +64,13 @@ public readonly record struct RecordVersion : IComparable<RecordVersion>
     public int CompareTo(RecordVersion other) => _numbers.CompareTo(other._numbers);
 
     /// <summary>
-    /// The four numbers with leading zeros, always 83 characters. These texts sort as their versions do, so a SQL column can compare
-    /// them. <see cref="Parse"/> reads them.
+    /// Formats the version with leading zeros, as a string of exactly 83 characters. These strings sort in version order, so you can
+    /// compare them in a SQL column. <see cref="Parse"/> accepts this format.
     /// </summary>
     public string ToSortableString() => string.Create(
         CultureInfo.InvariantCulture, $"{_numbers.Item1:D20}.{_numbers.Item2:D20}.{_numbers.Item3:D20}.{_numbers.Item4:D20}");
 
-    /// <summary>The four numbers, as HTTP and the command line show them.</summary>
+    /// <summary>Formats the version as the HTTP API and the command line do, such as <c>1.0.42.0</c>.</summary>
     public override string ToString() =>
         string.Create(CultureInfo.InvariantCulture, $"{_numbers.Item1}.{_numbers.Item2}.{_numbers.Item3}.{_numbers.Item4}");
 }

@@ -4,10 +4,12 @@ using System.Text.Json.Serialization;
 namespace Flotilla.Client;
 
 /// <summary>
-/// Writes a <see cref="RecordVersion"/> as its text. System.Text.Json uses this converter by itself; it is public for generated contexts.
+/// Converts a <see cref="RecordVersion"/> to and from a JSON string. System.Text.Json uses this converter automatically; it is public so
+/// that source-generated contexts can reference it.
 /// </summary>
 /// <remarks>
-/// Releases up to 1.9.0 wrote each version as <c>{}</c>. That is read as 0.0.0.1, which matches no record and is below every fencing token.
+/// Releases up to 1.9.0 serialized every version as <c>{}</c>. The converter reads that as 0.0.0.1, which matches no record and is lower
+/// than every fencing token.
 /// </remarks>
 public sealed class RecordVersionJsonConverter : JsonConverter<RecordVersion>
 {

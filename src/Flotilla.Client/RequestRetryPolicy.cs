@@ -26,7 +26,7 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
     private const int KeysLearnedAtOnce = 3;
 
     private KvRequest _request = keys.WithNew(request);
-    private CallError _last = new("timeout", "the time was over before anything could be sent", 0);
+    private CallError _last = new("timeout", "the call timed out before anything could be sent", 0);
     private bool _requestsKeys = true;
     private bool _anybody;
     private int _hints;
@@ -227,12 +227,12 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
         return _request.IsWrite ? LeastForAnswer(options) : TimeSpan.Zero;
     }
 
-    /// <summary>No more is tried.</summary>
+    /// <summary>Stops retrying, and sets the final outcome.</summary>
     private bool GiveUp() => Doubt is { } doubt ? Ends(CallOutcome.Unknown, WithLastResponse(doubt)) : Ends(CallOutcome.Unavailable, _last);
 
-    // What was answered since says why the doubt has stayed.
+    // The latest response explains why the outcome is still unknown.
     private CallError WithLastResponse(CallError doubt) => _last is { Status: > 0 } answer && answer != doubt
-        ? doubt with { Message = $"{doubt.Message}; asked again since, the answer was {answer.Status}: {answer.Message}" }
+        ? doubt with { Message = $"{doubt.Message}; a later retry was answered with {answer.Status}: {answer.Message}" }
         : doubt;
 
     private bool Ends(CallOutcome outcome, CallError error, string? version = null)

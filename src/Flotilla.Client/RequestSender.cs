@@ -63,7 +63,7 @@ internal sealed class RequestSender : IDisposable
     {
         if (request.IfMatch is { } match && match.AsSpan().ContainsAnyExcept(KvRequest.InVersions))
         {
-            return fail(CallOutcome.Failed, new CallError("bad_request", "a version is text as an answer gave it, like 1.0.42.3", 0), null);
+            return fail(CallOutcome.Failed, new CallError("bad_request", "invalid version: expected a form such as 1.0.42.3", 0), null);
         }
 
         started = started == 0 ? _time.GetTimestamp() : started;
@@ -163,7 +163,7 @@ internal sealed class RequestSender : IDisposable
         JsonSerializer.Deserialize(response.Body.Span, DocumentsJson.Default.PreparedResponse)?.IdempotencyKey;
 
     private static CallError Interrupted(CallError doubt) =>
-        new("interrupted", $"interrupted while the outcome of an earlier attempt was being asked for: {doubt.Message}", 0);
+        new("interrupted", $"interrupted while checking the outcome of an earlier attempt: {doubt.Message}", 0);
 
     /// <summary>The endpoint for the next attempt, and whether it may forward the request. A known leader may not.</summary>
     private (ConnectionPool Pool, bool? Forward) Choose(RequestRetryPolicy retryPolicy, int? slot, uint turn)

@@ -4,48 +4,50 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Client;
 
-/// <summary>How a call ended. All outcomes except <see cref="Unknown"/> are definite.</summary>
+/// <summary>The outcome of a call. Only <see cref="Unknown"/> leaves open whether a write took effect.</summary>
 public enum CallOutcome
 {
-    /// <summary>Success.</summary>
+    /// <summary>The call succeeded.</summary>
     Ok,
 
-    /// <summary>There is no such record.</summary>
+    /// <summary>The key does not exist.</summary>
     NotFound,
 
-    /// <summary>The condition did not hold; nothing was written.</summary>
+    /// <summary>A condition on the version or existence of a record failed. Nothing was written.</summary>
     VersionMismatch,
 
     /// <summary>
-    /// The request was refused, and a retry would be too (for example a key or a value that is too long); nothing was written.
+    /// The request was rejected, for example because a key or value is too long. Nothing was written, and a retry would fail too.
     /// </summary>
     Failed,
 
     /// <summary>No endpoint could execute the request before the timeout; nothing was written. A later call may succeed.</summary>
     Unavailable,
 
-    /// <summary>The write may have taken effect, or may still take effect, but at most once. Reads never end like this.</summary>
+    /// <summary>The write may have taken effect, or may still take effect, but at most once. Reads never have this outcome.</summary>
     Unknown,
 }
 
-/// <summary>Describes a failure.</summary>
-/// <param name="Code">The server's stable code (<c>no_quorum</c> …), or one of the client: <c>unreachable</c>, <c>timeout</c>,
-/// <c>broken_connection</c>, <c>interrupted</c>, <c>bad_answer</c>, <c>tls_failed</c> (a certificate is refused, or one side has no
-/// TLS), <c>wrong_port</c> (the endpoint serves another protocol).</param>
-/// <param name="Message">An explanation for people.</param>
-/// <param name="Status">The HTTP status, or 0 if there was no answer.</param>
+/// <summary>Describes why a call failed.</summary>
+/// <param name="Code">The stable error code. It comes from the server, such as <c>no_quorum</c>, or from the client: <c>unreachable</c>,
+/// <c>timeout</c>, <c>broken_connection</c>, <c>interrupted</c>, <c>bad_answer</c>, <c>tls_failed</c> (a certificate was rejected, or one
+/// side does not use TLS) or <c>wrong_port</c> (the endpoint serves another protocol).</param>
+/// <param name="Message">A human-readable description of the error.</param>
+/// <param name="Status">The HTTP status code, or 0 if there was no response.</param>
 public sealed record CallError(string Code, string Message, int Status)
 {
     /// <summary>
-    /// For a refused change of the cluster: its state in each shard, as far as the server returned it. Changes that are done or
-    /// under way in some shards stay so.
+    /// Gets the state of a rejected cluster change in each shard, if the server returned it; otherwise empty. The change is not rolled back
+    /// in shards where it is done or in progress.
     /// </summary>
     public IReadOnlyList<ShardChangeDocument> Shards { get; init; } = [];
 
-    /// <summary>For an atomic batch: the index of the command that failed, from 0; null if the error is not about one command.</summary>
+    /// <summary>
+    /// Gets the zero-based index of the command that failed in an atomic batch; null if the error is not about one command.
+    /// </summary>
     public int? Command { get; init; }
 
-    /// <summary>True if the endpoint is running, but the client has refused its TLS certificate.</summary>
+    /// <summary>Gets whether the endpoint is running, but the client rejected its TLS certificate.</summary>
     public bool IsCertificateRefused { get; init; }
 
     /// <summary>The server no longer knows whether the write was executed, so a retry is useless.</summary>
@@ -53,16 +55,17 @@ public sealed record CallError(string Code, string Message, int Status)
 }
 
 /// <summary>The result of a write.</summary>
-/// <param name="Outcome">How the write ended.</param>
-/// <param name="Version">The record's new version. For a mismatch the present version, if the server returned it. Else null.</param>
-/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
+/// <param name="Outcome">The outcome of the write.</param>
+/// <param name="Version">The new version of the record. After a version mismatch, its current version if the server returned it; otherwise
+/// null.</param>
+/// <param name="Error">The error, or null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 public readonly record struct WriteResult(CallOutcome Outcome, string? Version, CallError? Error);
 
-/// <summary>The result of a get.</summary>
-/// <param name="Outcome">How the get ended; never <see cref="CallOutcome.Unknown"/>.</param>
-/// <param name="Value">The value if the outcome is <see cref="CallOutcome.Ok"/>, else empty. The memory belongs to the caller.</param>
-/// <param name="Version">The record's version, or null.</param>
-/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
+/// <summary>The result of reading a value.</summary>
+/// <param name="Outcome">The outcome of the read, which is never <see cref="CallOutcome.Unknown"/>.</param>
+/// <param name="Value">The value if the outcome is <see cref="CallOutcome.Ok"/>; otherwise empty. The caller owns the memory.</param>
+/// <param name="Version">The version of the record; null if no record was read.</param>
+/// <param name="Error">The error, or null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 [DataContract]
 public readonly record struct GetResult(
     [property: DataMember] CallOutcome Outcome,
@@ -74,7 +77,7 @@ public readonly record struct GetResult(
     [DataMember]
     public string? Type { get; init; }
 
-    /// <summary>When the record expires, by the cluster's clock; null for never.</summary>
+    /// <summary>Gets the expiry time of the record, by the cluster's clock; null if the record does not expire.</summary>
     [DataMember]
     public DateTimeOffset? ExpiresAt { get; init; }
 
@@ -87,52 +90,56 @@ public readonly record struct GetResult(
     }
 }
 
-/// <summary>The result of a call that returns a document.</summary>
-/// <param name="Outcome">How the call ended; <see cref="CallOutcome.Unknown"/> only for a change of the cluster or its users.</param>
+/// <summary>The result of a call that returns a JSON document.</summary>
+/// <param name="Outcome">The outcome of the call. Only a change to the cluster or its users can be
+/// <see cref="CallOutcome.Unknown"/>.</param>
 /// <param name="Document">The document if the outcome is <see cref="CallOutcome.Ok"/>, else null.</param>
-/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
+/// <param name="Error">The error, or null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 public readonly record struct DocumentResult<T>(CallOutcome Outcome, T? Document, CallError? Error)
     where T : class;
 
 /// <summary>The result of an increment.</summary>
-/// <param name="Outcome">How the increment ended.</param>
-/// <param name="Value">The new number if the outcome is <see cref="CallOutcome.Ok"/>, else 0.</param>
-/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
+/// <param name="Outcome">The outcome of the increment.</param>
+/// <param name="Value">The new value of the counter if the outcome is <see cref="CallOutcome.Ok"/>; otherwise 0.</param>
+/// <param name="Error">The error, or null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 public readonly record struct IncrementResult(CallOutcome Outcome, long Value, CallError? Error);
 
-/// <summary>The result of deleting by prefix.</summary>
-/// <param name="Outcome">How it ended; <see cref="CallOutcome.Unknown"/> for any failure after a record was deleted.</param>
-/// <param name="Deleted">The records that are known to be deleted.</param>
-/// <param name="Error">Null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
+/// <summary>The result of deleting all records with a prefix.</summary>
+/// <param name="Outcome">The outcome of the call. Any failure after the first deleted record is <see cref="CallOutcome.Unknown"/>.</param>
+/// <param name="Deleted">The number of records that are known to have been deleted.</param>
+/// <param name="Error">The error, or null if the outcome is <see cref="CallOutcome.Ok"/>.</param>
 public readonly record struct DeletePrefixResult(CallOutcome Outcome, long Deleted, CallError? Error);
 
-/// <summary>Conditions and lifetime of a write.</summary>
+/// <summary>The conditions and the time to live of a write.</summary>
 public sealed record PutOptions
 {
-    /// <summary>Write only if the record has this version; null for no such condition.</summary>
+    /// <summary>Gets the version that the record must have for the write to succeed. The default is null, for no condition.</summary>
     public string? IfVersion { get; init; }
 
-    /// <summary>Write only if there is no record.</summary>
+    /// <summary>Gets whether the write succeeds only if the key does not exist. The default is false.</summary>
     public bool IfAbsent { get; init; }
 
-    /// <summary>Delete the record after this time; null keeps it.</summary>
+    /// <summary>Gets the time after which the record expires. The default is null, which means that the record does not expire.</summary>
     public TimeSpan? TimeToLive { get; init; }
 
-    /// <summary>A record that has an expiry keeps it, and <see cref="TimeToLive"/> counts only for others.</summary>
+    /// <summary>
+    /// Gets whether the record keeps its existing expiry time. If true, the time to live of the write applies only to a record that has no
+    /// expiry time. The default is false.
+    /// </summary>
     public bool KeepExpiry { get; init; }
 }
 
-/// <summary>Converts keys and values of listings, which are text or base64, to bytes.</summary>
+/// <summary>Converts the keys and values of JSON documents, which are either text or base64, to bytes.</summary>
 public static class RecordBytes
 {
-    /// <summary>The key's bytes.</summary>
+    /// <summary>Returns the key of a record as bytes, whether the document has it as text or as base64.</summary>
     public static byte[] KeyOf(RecordDocument record)
     {
         ArgumentNullException.ThrowIfNull(record);
         return record.KeyBase64 is { } base64 ? Convert.FromBase64String(base64) : Encoding.UTF8.GetBytes(record.Key ?? "");
     }
 
-    /// <summary>The value's bytes.</summary>
+    /// <summary>Returns the value of a record as bytes, whether the document has it as text or as base64.</summary>
     public static byte[] ValueOf(RecordDocument record)
     {
         ArgumentNullException.ThrowIfNull(record);

@@ -32,7 +32,9 @@ internal sealed class ScanRange
     /// <summary>Whether no key can be within the bounds.</summary>
     public bool IsEmpty { get; }
 
-    /// <summary>What all keys of the range begin with. Nodes check the user's right for it, and read nothing outside it.</summary>
+    /// <summary>
+    /// The common prefix of all keys in the range. Nodes check the user's permission for it, and read nothing outside it.
+    /// </summary>
     public FlotillaBytes Prefix { get; }
 
     /// <summary>Whether the key comes before the range.</summary>

@@ -3,9 +3,10 @@ using System.Globalization;
 namespace Flotilla.Client;
 
 /// <summary>
-/// Which idempotency keys each slot's shard accepts, according to its newest answer. A shard with a log accepts keys that the
-/// client generates for a stretch of that log (docs/clients/retries.md). In the modes quorum and async it only accepts keys that it
-/// has issued. Thread-safe. An outdated entry costs one refusal, or one request for a key.
+/// Tracks which idempotency keys the shard of each slot accepts, according to its latest response. A shard with a log accepts
+/// client-generated keys for one stretch: the period in which the slot has had its current shard and mode (docs/internals/registers.md). In
+/// quorum and async mode it accepts only keys that it has issued. An outdated entry costs one refusal, or one request for a key.
+/// Thread-safe.
 /// </summary>
 /// <remarks>
 /// A slot without an answer is assumed to be in its first stretch. No other guess is certain not to lie in the future, and with a

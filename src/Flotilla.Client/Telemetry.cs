@@ -17,10 +17,10 @@ internal static class Telemetry
         Durations("db.client.connection.wait_time", "Time that a request waited because the client's connections were in use.");
 
     public static Histogram<double> Transactions { get; } =
-        Durations("flotilla.transaction.duration", "Duration of TransactAsync, with all its runs.");
+        Durations("flotilla.transaction.duration", "Duration of TransactAsync, including retries.");
 
     public static Counter<long> Conflicts { get; } = Meter.CreateCounter<long>(
-        "flotilla.transaction.conflicts", "{run}", "Runs of transactions that were dropped because a record had changed.");
+        "flotilla.transaction.conflicts", "{run}", "Transaction attempts that were aborted because a record had changed.");
 
     private static Histogram<double> Durations(string name, string description) => Meter.CreateHistogram(
         name,

@@ -39,7 +39,7 @@ internal sealed class WaitingCall(BatchCommand command, long started, Cancellati
             _isInterrupted = true;
             if (_isTaken && Command.Op != BatchOp.Get)
             {
-                var error = new CallError("interrupted", "interrupted while the answer was being waited for", 0);
+                var error = new CallError("interrupted", "interrupted while waiting for the response", 0);
                 _ = _end.TrySetResult(new BatchResult(CallOutcome.Unknown, default, null, error));
             }
             else

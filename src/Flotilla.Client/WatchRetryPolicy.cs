@@ -17,9 +17,9 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
     /// <summary>The pause before the next attempt. It grows from 0.1 to 1 s while all endpoints refuse.</summary>
     public TimeSpan Pause => TimeSpan.FromMilliseconds(100 * Math.Clamp(_tried / options.Endpoints.Count, 1, 10));
 
-    /// <summary>Takes an event.</summary>
+    /// <summary>Records that an event has arrived.</summary>
     /// <param name="now">The time.</param>
-    /// <param name="isLed">Of a heartbeat: whether all shards have a leader. The others have no news. Null for a change.</param>
+    /// <param name="isLed">For a heartbeat, whether all shards have a leader; null for a change.</param>
     public void Heard(TimeSpan now, bool? isLed)
     {
         (_isServed, _unusable) = (true, 0);
@@ -32,8 +32,8 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
     }
 
     /// <summary>
-    /// Whether to try another endpoint while the stream goes on: the node may be cut off from the others, which have a leader. Then asks
-    /// for the next one after the same time.
+    /// Whether to probe another endpoint while the stream stays open, because this node may be partitioned from nodes that have a leader.
+    /// Returns true again after each further interval.
     /// </summary>
     public bool TriesAnother(TimeSpan now)
     {
@@ -47,8 +47,8 @@ internal sealed class WatchRetryPolicy(FlotillaClientOptions options)
     }
 
     /// <summary>
-    /// Takes the end of a stream, or a refusal. Null to continue at the next endpoint. The timeout counts from the loss of the last
-    /// stream, and not from its last event. Every endpoint is tried at least once.
+    /// Handles a broken stream or a refusal. Returns null if the watch should continue at the next endpoint. The timeout counts from the
+    /// loss of the last stream, not from its last event. Every endpoint is tried at least once.
     /// </summary>
     public WatchEndedException? Lost(TimeSpan now, CallError error)
     {

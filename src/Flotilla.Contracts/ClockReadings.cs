@@ -1,6 +1,6 @@
 namespace Flotilla.Contracts;
 
-/// <summary>What clients read from their clock.</summary>
+/// <summary>Helpers that read times and jitter from a <c>TimeProvider</c>.</summary>
 internal static class ClockReadings
 {
     /// <summary>Milliseconds that never go back.</summary>

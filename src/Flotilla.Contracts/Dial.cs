@@ -49,10 +49,10 @@ internal static class Dial
     }
 
     /// <summary>
-    /// The same for a thread that waits. The socket does not block, and has never met the framework's asynchronous calls: after one of
-    /// them it would watch the socket, and wake a thread of its own for each message.
+    /// Connects synchronously. The socket is non-blocking, and has never been used with .NET's asynchronous calls. After such a call, the
+    /// runtime would poll the socket and wake one of its threads for each message.
     /// </summary>
-    /// <exception cref="SocketException">As above.</exception>
+    /// <exception cref="SocketException">No address could be reached, as for <c>ConnectAsync</c>.</exception>
     public static Socket Connect(HostPort to, TimeSpan timeout)
     {
         try
@@ -66,7 +66,9 @@ internal static class Dial
         }
     }
 
-    /// <summary>IPv6 and IPv4 by turns, beginning with the family that the system prefers: one of them may lead nowhere.</summary>
+    /// <summary>
+    /// Interleaves IPv6 and IPv4 addresses, starting with the family that the system prefers, because one family may be unreachable.
+    /// </summary>
     internal static IEnumerable<IPAddress> InTurns(IEnumerable<IPAddress> addresses) =>
         addresses.GroupBy(static address => address.AddressFamily)
             .SelectMany(static family => family.Select(static (address, index) => (address, index)))
@@ -168,7 +170,7 @@ internal static class Dial
 
         public TimeSpan WaitTimeout => timeout;
 
-        /// <summary>Null if it failed, or was cancelled.</summary>
+        /// <summary>Connects to the next address. Returns null if the attempt failed or was cancelled.</summary>
         public async Task<Socket?> TryNextAsync(CancellationToken cancellation)
         {
             var address = _left.Dequeue();
@@ -185,7 +187,9 @@ internal static class Dial
             }
         }
 
-        /// <summary>Begins only: <see cref="Judge"/> the socket once it can be written to. Null if it failed at once.</summary>
+        /// <summary>
+        /// Starts to connect to the next address; null if that fails immediately. Call <see cref="Judge"/> once the socket is writable.
+        /// </summary>
         public Socket? TryNext()
         {
             var address = _left.Dequeue();
@@ -205,16 +209,16 @@ internal static class Dial
             }
         }
 
-        /// <summary>Null if it failed.</summary>
+        /// <summary>Returns the socket if it has connected, and null if the attempt failed.</summary>
         public Socket? Judge(Socket socket) =>
             socket.GetSocketOption(SocketOptionLevel.Socket, SocketOptionName.Error) is int error and not 0
                 ? Fail(socket, _dialled[socket], new SocketException(error).SocketErrorCode)
                 : socket;
 
-        /// <summary>Closes one that has not answered.</summary>
+        /// <summary>Closes a socket whose attempt has timed out.</summary>
         public void GiveUp(Socket socket) => Fail(socket, _dialled[socket], SocketError.TimedOut);
 
-        /// <summary>Why nobody was reached.</summary>
+        /// <summary>Returns the exception that explains why no address could be reached.</summary>
         public SocketException Failure()
         {
             if (_failed.Count == 0)

@@ -5,14 +5,14 @@ using System.Net;
 namespace Flotilla.Contracts;
 
 /// <summary>
-/// An address as flags, documents and messages write it: <c>HOST:PORT</c>. The host is a name, an IPv4 address, or an IPv6
-/// address in square brackets. Names are resolved for each connection, not here.
+/// A network address in the form <c>HOST:PORT</c>. The host is a name, an IPv4 address, or an IPv6 address in square brackets. This type
+/// does not resolve names; they are resolved for each connection.
 /// </summary>
 /// <param name="Host">The name or address, without brackets; never empty.</param>
-/// <param name="Port">0 to 65535; 0 listens on any free port.</param>
+/// <param name="Port">The port, from 0 to 65535. For a listener, 0 selects any free port.</param>
 public readonly record struct HostPort(string Host, int Port)
 {
-    /// <summary>Whether only this machine can reach the address: <c>localhost</c>, 127.0.0.0/8 or <c>::1</c>.</summary>
+    /// <summary>Gets whether the host is a loopback address: <c>localhost</c>, 127.0.0.0/8 or <c>::1</c>.</summary>
     public bool IsLoopback => Host.Equals("localhost", StringComparison.OrdinalIgnoreCase)
         || (IPAddress.TryParse(Host, out var address) && IPAddress.IsLoopback(address));
 
@@ -64,6 +64,6 @@ public readonly record struct HostPort(string Host, int Port)
     public static HostPort Parse(string text) =>
         TryParse(text, out var result, out var problem) ? result : throw new FormatException(problem);
 
-    /// <summary><c>HOST:PORT</c>, with brackets around an IPv6 address.</summary>
+    /// <summary>Formats the address as <c>HOST:PORT</c>, with brackets around an IPv6 address.</summary>
     public override string ToString() => Host.Contains(':', StringComparison.Ordinal) ? $"[{Host}]:{Port}" : $"{Host}:{Port}";
 }

@@ -3,8 +3,8 @@ using System.Net.Sockets;
 namespace Flotilla.Contracts;
 
 /// <summary>
-/// Has the system find connections whose other end is gone without a word, although nothing is sent on them: after 30 s. The probes also
-/// keep firewalls and load balancers from forgetting a connection.
+/// Enables TCP keepalive, so that the system detects a dead peer on an idle connection after 30 s. The probes also keep firewalls and load
+/// balancers from dropping the connection.
 /// </summary>
 internal static class KeepAlive
 {
@@ -17,7 +17,7 @@ internal static class KeepAlive
     private const int BetweenSeconds = 5;
     private const int Probes = 3;
 
-    /// <summary>Sets it for a connection, or for all that a socket will accept.</summary>
+    /// <summary>Enables keepalive on a connection, or on all connections that a listening socket accepts.</summary>
     public static void Set(Socket socket)
     {
         socket.SetSocketOption(SocketOptionLevel.Socket, SocketOptionName.KeepAlive, true);
@@ -29,13 +29,13 @@ internal static class KeepAlive
         }
         catch (SocketException e) when (e.SocketErrorCode == SocketError.ProtocolOption)
         {
-            // Wine and old versions of Windows have only the times of the system.
+            // Wine and old versions of Windows support only the system-wide keepalive times.
         }
     }
 
     /// <summary>
-    /// The same while there is data under way, for which Linux would try for a quarter of an hour. Also ends a connection whose other end
-    /// reads nothing for this long.
+    /// Limits how long sent data may stay unacknowledged; Linux would otherwise retransmit for a quarter of an hour. This also closes a
+    /// connection whose peer reads nothing for that long.
     /// </summary>
     public static void SetForData(Socket socket)
     {

@@ -1,9 +1,11 @@
 namespace Flotilla.Contracts;
 
-/// <summary>Recognizes a server of another protocol by its first bytes, so that whoever gave the wrong port learns which.</summary>
+/// <summary>
+/// Recognizes a server of another protocol by its first bytes, so that the error for a wrong port can name that protocol.
+/// </summary>
 internal static class OtherProtocol
 {
-    /// <summary>What the server speaks, to follow "speaks".</summary>
+    /// <summary>Returns the name of the protocol, worded to follow "speaks" in a message.</summary>
     public static string NameOf(ReadOnlySpan<byte> first) => first switch
     {
         [(byte)'-' or (byte)'+', ..] => "the protocol of Redis",

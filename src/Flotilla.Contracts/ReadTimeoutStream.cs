@@ -1,8 +1,8 @@
 namespace Flotilla.Contracts;
 
 /// <summary>
-/// Reads a long answer, whose end nobody can foresee. If nothing arrives for some time, the read fails: the other machine may be gone
-/// without a word, or its process stopped. For one reader at a time.
+/// A stream for a response of unknown length. A read fails if nothing arrives in time, because the peer may have crashed or stalled without
+/// closing the connection. For one reader at a time.
 /// </summary>
 /// <param name="from">The answer. It is disposed of with this stream.</param>
 /// <param name="timeout">How long one read may wait.</param>

@@ -4,8 +4,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions;
 
 /// <summary>
-/// Watches a prefix without values until it is disposed of, and begins again after any failure. Its owner hears of each change, or
-/// within <see cref="LongestSilence"/> that changes may have been missed.
+/// Watches a prefix without values until it is disposed of, and restarts after any failure. The owner is notified of each change, or within
+/// <see cref="LongestSilence"/> that changes may have been missed.
 /// </summary>
 /// <param name="database">The database.</param>
 /// <param name="prefix">The prefix.</param>
@@ -16,7 +16,7 @@ namespace Flotilla.Extensions;
 internal sealed partial class EndlessWatch(
     IFlotillaDatabase database, string prefix, Action<FlotillaChange> changed, Action missed, Func<ILogger> logger) : IDisposable
 {
-    /// <summary>Three heartbeats.</summary>
+    /// <summary>How long the watch may be silent before changes count as missed: three heartbeat intervals.</summary>
     public static readonly TimeSpan LongestSilence = TimeSpan.FromSeconds(3);
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(500);
@@ -124,7 +124,7 @@ internal sealed partial class EndlessWatch(
         }
     }
 
-    [LoggerMessage(1, LogLevel.Warning, "The watch of {Prefix} has ended, and begins again: {Reason}")]
+    [LoggerMessage(1, LogLevel.Warning, "The watch of {Prefix} was interrupted and is restarting: {Reason}")]
     private static partial void LogEnded(ILogger logger, string prefix, string reason);
 
     [LoggerMessage(2, LogLevel.Warning,

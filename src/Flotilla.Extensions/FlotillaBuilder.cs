@@ -18,8 +18,8 @@ using ZiggyCreatures.Caching.Fusion;
 namespace Flotilla.Extensions;
 
 /// <summary>
-/// Chooses what an application uses Flotilla for. Each use keeps its records under a prefix. Applications that must not share them
-/// call <see cref="WithPrefix"/>.
+/// Configures the features for which an application uses Flotilla, such as caches and locks. Each feature stores its records under its own
+/// key prefix. To keep the records of several applications apart, call <see cref="WithPrefix"/>.
 /// </summary>
 public sealed class FlotillaBuilder
 {
@@ -28,16 +28,21 @@ public sealed class FlotillaBuilder
     internal FlotillaBuilder(IServiceCollection services, Registration registration) =>
         (Services, _registration) = (services, registration);
 
-    /// <summary>The application's services.</summary>
+    /// <summary>Gets the service collection of the application.</summary>
     public IServiceCollection Services { get; }
 
-    /// <summary>What <see cref="WithPrefix"/> has set; empty by default.</summary>
+    /// <summary>Gets the application's key prefix, as set by <see cref="WithPrefix"/>. The default is an empty string.</summary>
     public string Prefix => _registration.Prefix;
 
     /// <summary>
-    /// Puts a prefix such as <c>shop/</c> before those of all uses, also of Orleans and of uses that were added earlier. Keys that the
-    /// application gives to <see cref="IFlotillaDatabase"/> stay as they are. After a last letter or digit, a slash is added.
+    /// Sets a key prefix for the application, such as <c>shop/</c>. It is placed before the prefix of every feature, including Orleans and
+    /// features that were added earlier. It does not apply to keys that you pass to <see cref="IFlotillaDatabase"/> yourself. If the prefix
+    /// ends with a letter or digit, a slash is appended.
     /// </summary>
+    /// <remarks>
+    /// Throws <c>ArgumentException</c> if the prefix contains <c>{</c>. Throws <c>InvalidOperationException</c> if a different prefix is
+    /// already set, or if <c>WithConfiguration</c> has already been called.
+    /// </remarks>
     public FlotillaBuilder WithPrefix(string prefix)
     {
         ArgumentNullException.ThrowIfNull(prefix);
@@ -50,7 +55,10 @@ public sealed class FlotillaBuilder
         return this;
     }
 
-    /// <summary>Signs in with a token that may change.</summary>
+    /// <summary>
+    /// Authenticates with a token from a callback, so that the token can be rotated while the application runs. Call this method before
+    /// <c>WithConfiguration</c>.
+    /// </summary>
     /// <inheritdoc cref="Contracts.Security.Credentials.WithToken(Func{string})" path="/param"/>
     public FlotillaBuilder WithToken(Func<string> token)
     {
@@ -60,10 +68,14 @@ public sealed class FlotillaBuilder
     }
 
     /// <summary>
-    /// Adds live settings as <see cref="FlotillaServices.AddFlotilla(IConfigurationBuilder, string, string, bool)"/> does, with the
-    /// application's connection, token and prefix. It reads them now, and again when the host is built if a later setting has changed the
-    /// connection string.
+    /// Adds the records under <c>prefix</c> as configuration settings that reload when they change, using the application's connection,
+    /// token and prefix. If the settings cannot be read, the application fails to start, unless <c>optional</c> is true.
     /// </summary>
+    /// <remarks>
+    /// This method requires <c>builder.AddFlotilla()</c>, not <c>services.AddFlotilla()</c>. It reads the settings immediately, and again
+    /// when the host is built if the connection string has changed since. See also
+    /// <see cref="FlotillaServices.AddFlotilla(IConfigurationBuilder, string, string, bool)"/>.
+    /// </remarks>
     public FlotillaBuilder WithConfiguration(string prefix = "config/", bool optional = false)
     {
         var configuration = _registration.Configuration
@@ -73,7 +85,10 @@ public sealed class FlotillaBuilder
         return this;
     }
 
-    /// <summary>Adds <see cref="IDistributedCache"/> and <see cref="IBufferDistributedCache"/>, which sessions use too.</summary>
+    /// <summary>
+    /// Registers an <see cref="IDistributedCache"/> and <see cref="IBufferDistributedCache"/> that stores its entries under <c>prefix</c>.
+    /// ASP.NET Core sessions use this cache too.
+    /// </summary>
     public FlotillaBuilder WithDistributedCache(string prefix = "cache/")
     {
         Services.AddSingleton<IBufferDistributedCache>(provider => NewCache(provider, Prefix + prefix));
@@ -82,11 +97,11 @@ public sealed class FlotillaBuilder
     }
 
     /// <summary>
-    /// Adds <c>HybridCache</c> and <see cref="IFusionCache"/>: a shared cache with local copies. Each process drops its copy when the
-    /// record changes.
+    /// Registers <c>HybridCache</c> and <see cref="IFusionCache"/>, with Flotilla as the distributed cache and an in-memory cache in each
+    /// process. When an entry changes, every process invalidates its in-memory copy.
     /// </summary>
-    /// <param name="configure">Sets FusionCache's options, such as the default duration or another serializer.</param>
-    /// <param name="prefix">The prefix of the records.</param>
+    /// <param name="configure">Configures FusionCache, for example its default duration or serializer; null for the defaults.</param>
+    /// <param name="prefix">The key prefix of the cache's records.</param>
     public FlotillaBuilder WithHybridCache(Action<IFusionCacheBuilder>? configure = null, string prefix = "hybrid/")
     {
         // Without fields, a tuple would come back empty.
@@ -109,9 +124,11 @@ public sealed class FlotillaBuilder
         return this;
     }
 
-    /// <summary>Gives a FusionCache, such as a named one, its shared cache and its backplane.</summary>
-    /// <param name="fusion">The cache. It needs a serializer.</param>
-    /// <param name="prefix">The prefix of the records, different for each cache.</param>
+    /// <summary>
+    /// Makes Flotilla the distributed cache and the backplane of a FusionCache that you have registered, such as a named cache.
+    /// </summary>
+    /// <param name="fusion">The builder of the cache. It must have a serializer, and no other distributed cache or backplane.</param>
+    /// <param name="prefix">The key prefix of the cache's records. Use a different prefix for each cache.</param>
     public FlotillaBuilder WithFusionCache(IFusionCacheBuilder fusion, string prefix)
     {
         ArgumentNullException.ThrowIfNull(fusion);
@@ -119,7 +136,10 @@ public sealed class FlotillaBuilder
         return this;
     }
 
-    /// <summary>Adds <see cref="FlotillaLocks"/>, also as the providers of DistributedLock.</summary>
+    /// <summary>
+    /// Registers <see cref="FlotillaLocks"/>, both as itself and as the lock, semaphore and reader-writer lock providers of the
+    /// DistributedLock library. If <c>options</c> is null, the default options apply.
+    /// </summary>
     public FlotillaBuilder WithLocks(FlotillaLockOptions? options = null)
     {
         options ??= new FlotillaLockOptions();
@@ -139,8 +159,8 @@ public sealed class FlotillaBuilder
     }
 
     /// <summary>
-    /// Keeps the keys of ASP.NET's data protection, so that each process can read the cookies of the others. The keys are not encrypted
-    /// unless the application says how, for example by <c>ProtectKeysWithCertificate</c>.
+    /// Stores the ASP.NET Core Data Protection keys under <c>prefix</c>, so that each instance of the application can read the cookies of
+    /// the others. The keys are stored unencrypted unless you configure encryption, for example with <c>ProtectKeysWithCertificate</c>.
     /// </summary>
     public FlotillaBuilder WithDataProtection(string prefix = "data-protection/")
     {
@@ -150,7 +170,10 @@ public sealed class FlotillaBuilder
         return Keeps(prefix);
     }
 
-    /// <summary>Makes ASP.NET's output cache a shared one. The application still calls <c>UseOutputCache</c>.</summary>
+    /// <summary>
+    /// Stores the ASP.NET Core output cache under <c>prefix</c>, so that all instances of the application share it. You still need to call
+    /// <c>UseOutputCache</c>.
+    /// </summary>
     public FlotillaBuilder WithOutputCache(string prefix = "output/")
     {
         Services.AddOutputCache();
@@ -160,10 +183,10 @@ public sealed class FlotillaBuilder
     }
 
     /// <summary>
-    /// Declares that the application uses conditions, increments, atomic batches or watches. The health check then fails if a shard is
-    /// in mode quorum or async.
+    /// Declares that the application uses conditional writes, increments, atomic batches or watches, which need ordered writes. The health
+    /// check then fails if any shard is in <c>quorum</c> or <c>async</c> mode.
     /// </summary>
-    /// <param name="use">What needs them, as the health check names it.</param>
+    /// <param name="use">The name of the feature that needs ordered writes, for the message of the health check.</param>
     public FlotillaBuilder NeedsOrder(string use)
     {
         _registration.Ordered.Enqueue(use);

@@ -296,10 +296,10 @@ internal sealed partial class FlotillaConfigurationProvider : ConfigurationProvi
         }
     }
 
-    [LoggerMessage(10, LogLevel.Warning, "The settings under {Prefix} can't be read. The last ones stay until they can: {Reason}")]
+    [LoggerMessage(10, LogLevel.Warning, "The settings under {Prefix} can't be read. The previous settings stay in effect: {Reason}")]
     private static partial void LogUnread(ILogger logger, string prefix, string reason);
 
-    [LoggerMessage(11, LogLevel.Error, "The new settings under {Prefix} were refused, and the last ones stay. Correct this: {Reason}")]
+    [LoggerMessage(11, LogLevel.Error, "The new settings under {Prefix} are invalid. The previous settings stay in effect: {Reason}")]
     private static partial void LogRefused(ILogger logger, string prefix, string reason, Exception? cause);
 
     [LoggerMessage(12, LogLevel.Information, "The settings under {Prefix} are valid again.")]

@@ -46,7 +46,7 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, Registrati
         return string.Join(", ", leaderless) is { Length: > 0 } text ? text : null;
     }
 
-    // Each user may read the state of the cluster, so that says nothing about the application's rights.
+    // Any user may read the cluster's status, so that read says nothing about the application's permissions.
     private async Task<string?> ReadProblemAsync(CancellationToken cancel)
     {
         try

@@ -10,10 +10,11 @@ using OpenTelemetry.Trace;
 
 namespace Flotilla.Extensions;
 
-/// <summary>
-/// Adds Flotilla to an application. <c>connection</c> is a name under <c>ConnectionStrings</c> in the configuration, or, if it contains a
-/// colon, the connection string itself. Null is the connection that was added before, or else the name <c>flotilla</c>.
-/// </summary>
+/// <summary>Extension methods that add Flotilla to the services and the configuration of an application.</summary>
+/// <remarks>
+/// The <c>connection</c> parameter is either a name under <c>ConnectionStrings</c> in the configuration or, if it contains a colon, the
+/// connection string itself. Null selects the connection of an earlier call, or else the name <c>flotilla</c>.
+/// </remarks>
 public static partial class FlotillaServices
 {
     /// <summary>The name of the health check, and the default name of the connection string.</summary>
@@ -24,9 +25,13 @@ public static partial class FlotillaServices
         builder.Services.AddFlotilla(connection).Beside(builder.Configuration);
 
     /// <summary>
-    /// Adds <see cref="IFlotillaDatabase"/>, a health check, and traces and metrics for OpenTelemetry. An application has one
-    /// database: more calls must name the same connection.
+    /// Registers <see cref="IFlotillaDatabase"/>, a health check, and OpenTelemetry traces and metrics. <c>connection</c> is a connection
+    /// string, or its name under <c>ConnectionStrings</c>. Null selects the connection of an earlier call, or else the name
+    /// <c>flotilla</c>.
     /// </summary>
+    /// <remarks>
+    /// An application has one database. A later call with a different connection throws <c>InvalidOperationException</c>.
+    /// </remarks>
     public static FlotillaBuilder AddFlotilla(this IServiceCollection services, string? connection = null)
     {
         if (services.FirstOrDefault(static added => added.ServiceType == typeof(Registration))?.ImplementationInstance
@@ -50,13 +55,15 @@ public static partial class FlotillaServices
     }
 
     /// <summary>
-    /// Adds the records with a prefix as settings, and reloads them when they change. <c>config/Shop/Title</c> becomes
-    /// <c>Shop:Title</c>.
+    /// Adds the records under a key prefix as configuration settings, and reloads them when they change. For example, the record
+    /// <c>config/Shop/Title</c> becomes the setting <c>Shop:Title</c>.
     /// </summary>
     /// <param name="configuration">The configuration, such as <c>builder.Configuration</c>.</param>
-    /// <param name="connection">The connection string, or its name in the settings that were added before.</param>
-    /// <param name="prefix">The prefix of the records. If it ends with a letter or a digit, a slash is added.</param>
-    /// <param name="optional">Starts without the settings if they can't be read, and adds them later. Default false: throws.</param>
+    /// <param name="connection">The connection string, or its name under <c>ConnectionStrings</c> in the sources that were added
+    /// before.</param>
+    /// <param name="prefix">The key prefix of the records. If it ends with a letter or digit, a slash is appended.</param>
+    /// <param name="optional">True to start without the settings if they cannot be read, and to load them later. If false, which is the
+    /// default, a failed read throws an exception.</param>
     public static IConfigurationBuilder AddFlotilla(
         this IConfigurationBuilder configuration, string connection = Name, string prefix = "config/", bool optional = false)
     {

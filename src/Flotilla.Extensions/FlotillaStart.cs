@@ -6,10 +6,10 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions;
 
-/// <summary>Runs when the application starts.</summary>
+/// <summary>The hosted service that checks the connection and the live settings when the application starts.</summary>
 internal sealed class FlotillaStart(IServiceProvider services, Registration registration) : IHostedLifecycleService
 {
-    /// <summary>Validates live settings before any other service starts.</summary>
+    /// <summary>Validates the live settings before any other service starts.</summary>
     public Task StartingAsync(CancellationToken cancellationToken)
     {
         // The configuration is built before there are loggers and options.
@@ -33,7 +33,7 @@ internal sealed class FlotillaStart(IServiceProvider services, Registration regi
         if (services.GetRequiredService<IFlotillaDatabase>() is FlotillaDatabase { Client.Options.Credentials: null or { Token: null } }
             && registration.Token is not null)
         {
-            throw new InvalidOperationException("WithToken can't reach the application's own FlotillaDatabase. Give the token to Connect.");
+            throw new InvalidOperationException("WithToken does not apply to your own FlotillaDatabase. Pass the token to Connect.");
         }
 
         return Task.CompletedTask;

@@ -13,7 +13,7 @@ internal sealed class Registration(string connection, IServiceCollection service
 
     public IServiceCollection Services => services;
 
-    /// <summary>Stands before the prefix of each use.</summary>
+    /// <summary>The application's prefix, which is placed before the prefix of each feature.</summary>
     public string Prefix { get; set; } = "";
 
     /// <summary>Returns the token; null if the connection string names the user.</summary>
@@ -25,7 +25,7 @@ internal sealed class Registration(string connection, IServiceCollection service
     /// <summary>Settings were read with <see cref="Prefix"/> and <see cref="Token"/>, so these must stay.</summary>
     public bool HasReadSettings { get; set; }
 
-    /// <summary>The uses that need one order of all writes.</summary>
+    /// <summary>The names of the features that need ordered writes.</summary>
     public ConcurrentQueue<string> Ordered { get; } = [];
 
     /// <summary>The prefixes that the application must be able to read.</summary>

@@ -5,8 +5,8 @@ using Flotilla.Contracts;
 namespace Flotilla.Local;
 
 /// <summary>
-/// A real cluster for a test: a process for each node, on loopback addresses of its own, with its data in a temporary folder. Disposing
-/// of it ends the nodes and deletes the data. Change a node from one thread at a time.
+/// A real Flotilla cluster for integration tests. Each node is a separate process on a loopback address, with its data in a temporary
+/// directory. Disposing of the cluster stops the nodes and deletes the data. Do not control the same node from several threads at once.
 /// </summary>
 public sealed class FlotillaCluster : IAsyncDisposable
 {
@@ -23,23 +23,24 @@ public sealed class FlotillaCluster : IAsyncDisposable
         Database = FlotillaDatabase.Connect(ConnectionString);
     }
 
-    /// <summary>The nodes, also those that were killed.</summary>
+    /// <summary>Gets all nodes, including those that have been killed.</summary>
     public IReadOnlyList<FlotillaNode> Nodes { get; }
 
-    /// <summary>The present addresses of all nodes, for the application under test.</summary>
+    /// <summary>Gets a connection string with the current addresses of all nodes, for the application under test.</summary>
     public string ConnectionString => string.Join(',', Nodes.Select(static node => node.Address));
 
-    /// <summary>The Redis addresses of all nodes, for StackExchange.Redis. Each node serves all keys.</summary>
+    /// <summary>Gets a StackExchange.Redis connection string with the Redis addresses of all nodes. Each node serves all keys.</summary>
     public string RedisConnectionString => string.Join(',', Nodes.Select(static node => node.RedisAddress));
 
-    /// <summary>A connection for the test itself. It is closed with the cluster.</summary>
+    /// <summary>Gets a connection that the test itself can use. It is disposed of together with the cluster.</summary>
     public FlotillaDatabase Database { get; }
 
-    /// <summary>Starts a cluster, and waits until it serves.</summary>
-    /// <param name="nodes">The number of nodes, 1 to 9.</param>
-    /// <param name="flags">More flags of <c>flotilla node</c>, such as <c>["--shards", "8"]</c>.</param>
-    /// <param name="cancel">Ends the wait, and the nodes.</param>
-    /// <exception cref="InvalidOperationException">A node has ended, or is not ready in two minutes. The message has its log.</exception>
+    /// <summary>Starts a cluster and waits until it is ready for requests.</summary>
+    /// <param name="nodes">The number of nodes, from 1 to 9. The default is 3.</param>
+    /// <param name="flags">Additional flags for <c>flotilla node</c>, such as <c>["--shards", "8"]</c>; null for none.</param>
+    /// <param name="cancel">Cancels the wait and stops the nodes.</param>
+    /// <exception cref="InvalidOperationException">A node exited, or was not ready within two minutes. The message includes the node's
+    /// log.</exception>
     public static async Task<FlotillaCluster> StartAsync(
         int nodes = 3, IEnumerable<string>? flags = null, CancellationToken cancel = default)
     {
@@ -64,8 +65,8 @@ public sealed class FlotillaCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>Waits until a running node says that it leads the shard of a key, and returns it.</summary>
-    /// <exception cref="TimeoutException">None does within two minutes.</exception>
+    /// <summary>Returns the node that leads the shard of a key, waiting for an election if necessary.</summary>
+    /// <exception cref="TimeoutException">No running node became the leader within two minutes.</exception>
     public async Task<FlotillaNode> LeaderOfAsync(FlotillaBytes key, CancellationToken cancel = default)
     {
         var slot = KeySlot.Of(key.Memory.Span);
@@ -82,19 +83,22 @@ public sealed class FlotillaCluster : IAsyncDisposable
             }
         }
 
-        throw new TimeoutException($"No node leads the shard of '{key}'. Does a majority run?");
+        throw new TimeoutException($"The shard of '{key}' has no leader. Check that a majority of the nodes is running.");
     }
 
-    /// <summary>Ends a node without warning, as <c>kill -9</c> does. Its data stays.</summary>
+    /// <summary>Kills a node abruptly, as <c>kill -9</c> does. Its data is kept, so you can restart it.</summary>
     public Task KillAsync(FlotillaNode node) => Own(node).KillAsync();
 
-    /// <summary>Starts a node again with its data, and waits until it serves. That needs a majority.</summary>
+    /// <summary>
+    /// Restarts a node with its existing data, and waits until it is ready. A running node is killed first. The node can become ready only
+    /// if a majority of the nodes is running.
+    /// </summary>
     public Task RestartAsync(FlotillaNode node, CancellationToken cancel = default) => RestartAsync([node], atNewAddresses: false, cancel);
 
-    /// <summary>Starts several nodes again with their data, and waits until they serve.</summary>
-    /// <param name="nodes">The nodes. Running ones are killed first.</param>
-    /// <param name="atNewAddresses">Gives them other addresses, as containers get.</param>
-    /// <param name="cancel">Ends the wait.</param>
+    /// <summary>Restarts several nodes with their existing data, and waits until they are ready.</summary>
+    /// <param name="nodes">The nodes to restart. Nodes that are running are killed first.</param>
+    /// <param name="atNewAddresses">True to give the nodes new addresses, as happens when containers restart.</param>
+    /// <param name="cancel">Cancels the wait.</param>
     public async Task RestartAsync(IReadOnlyList<FlotillaNode> nodes, bool atNewAddresses = false, CancellationToken cancel = default)
     {
         foreach (var node in nodes)
@@ -115,10 +119,12 @@ public sealed class FlotillaCluster : IAsyncDisposable
         }
     }
 
-    /// <summary>Stops a node without closing its connections, as a hung machine does.</summary>
+    /// <summary>
+    /// Pauses the process of a node without closing its connections, which simulates a hung machine. Call <c>Resume</c> to continue it.
+    /// </summary>
     public void Suspend(FlotillaNode node) => Own(node).SetPaused(true);
 
-    /// <summary>Lets a suspended node continue.</summary>
+    /// <summary>Resumes a node that <c>Suspend</c> has paused.</summary>
     public void Resume(FlotillaNode node) => Own(node).SetPaused(false);
 
     /// <inheritdoc/>
@@ -146,7 +152,7 @@ public sealed class FlotillaCluster : IAsyncDisposable
         {
             if (!node.IsRunning || Stopwatch.GetElapsedTime(began) > WaitTimeout)
             {
-                var state = node.IsRunning ? "is not ready" : "has ended";
+                var state = node.IsRunning ? "is not ready" : "has exited";
                 await node.KillAsync();
                 throw new InvalidOperationException($"Node {node.Name} {state}. Its log:\n{node.Log}");
             }

@@ -7,7 +7,7 @@ using Flotilla.Contracts;
 
 namespace Flotilla.Local;
 
-/// <summary>A node of a <see cref="FlotillaCluster"/>: a process with a data directory.</summary>
+/// <summary>A node of a <see cref="FlotillaCluster"/>, which is a process with its own data directory.</summary>
 public sealed class FlotillaNode
 {
     private const int KeptLines = 200;
@@ -28,30 +28,31 @@ public sealed class FlotillaNode
     /// <param name="givenRedis">The value of <c>--resp</c> in the caller's flags; null if they have none.</param>
     internal FlotillaNode(string name, string? givenRedis) => (Name, Address, _givenRedis) = (name, FreeAddress(), givenRedis);
 
-    /// <summary>The node's name: <c>n1</c>, <c>n2</c> and so on.</summary>
+    /// <summary>Gets the name of the node: <c>n1</c>, <c>n2</c> and so on.</summary>
     public string Name { get; }
 
-    /// <summary>The address for clients, and of the console.</summary>
+    /// <summary>Gets the HTTP address of the node, which serves clients and the web console.</summary>
     public HostPort Address { get; internal set; }
 
-    /// <summary>The address for Redis clients.</summary>
-    /// <exception cref="InvalidOperationException">The flags have <c>--resp off</c>, or leave the port to the system.</exception>
+    /// <summary>Gets the address of the node for Redis clients.</summary>
+    /// <exception cref="InvalidOperationException">The cluster was started with <c>--resp off</c>, or with port 0 in
+    /// <c>--resp</c>.</exception>
     public HostPort RedisAddress => _givenRedis is null ? Address with { Port = Address.Port + 2 }
         : HostPort.TryParse(_givenRedis, out var given, out _) && given.Port != 0 ? given
         : throw new InvalidOperationException($"With --resp {_givenRedis} the node has no known Redis port. Leave that flag out.");
 
-    /// <summary>Whether the process exists. It may be paused.</summary>
+    /// <summary>Gets whether the process of the node is alive. A suspended node counts as running.</summary>
     public bool IsRunning => _process is { HasExited: false };
 
-    /// <summary>The last 200 lines that the node has logged.</summary>
+    /// <summary>Gets the last 200 lines of the node's log.</summary>
     public string Log => string.Join('\n', _log);
 
     /// <summary>The address for other nodes.</summary>
     internal HostPort Rpc => Address with { Port = Address.Port + 1 };
 
     /// <summary>
-    /// Three free ports on a loopback address of their own. They are below those that the system gives to clients, so they stay free while
-    /// the node is down. macOS has only one loopback address.
+    /// Finds three consecutive free ports on a separate loopback address (macOS has only one). They are below the ephemeral range, so they
+    /// stay free while the node is down.
     /// </summary>
     internal static HostPort FreeAddress()
     {
@@ -82,7 +83,7 @@ public sealed class FlotillaNode
         string[] own = ["--node-id", Name, "--http", $"{Address}", "--rpc", $"{Rpc}", "--data-dir", Path.Combine(folder, Name)];
         own = _givenRedis is null ? [.. own, "--resp", $"{RedisAddress}"] : own;
 
-        // The node ends when its input does, so it never outlives a test process that was killed.
+        // The node exits when its input is closed, so it never outlives a test process that was killed.
         var start = new ProcessStartInfo(LocalProgram.Host, [LocalProgram.Assembly, "node", "--exit-with-input", .. own, .. flags])
         {
             RedirectStandardInput = true,
@@ -114,7 +115,7 @@ public sealed class FlotillaNode
     {
         if (_process is not { HasExited: false, Id: var id })
         {
-            throw new InvalidOperationException($"Node {Name} does not run.");
+            throw new InvalidOperationException($"Node {Name} is not running.");
         }
 
         if (isPaused && !_isPaused)

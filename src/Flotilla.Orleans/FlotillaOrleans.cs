@@ -13,34 +13,45 @@ using Orleans.Storage;
 namespace Flotilla.Orleans;
 
 /// <summary>
-/// Puts Orleans on Flotilla. <c>connection</c> is as in <see cref="FlotillaServices"/>. The records are under <c>orleans/</c>, by the
-/// service id and the cluster id.
+/// Extension methods that use Flotilla for Orleans cluster membership, grain storage and reminders. The records are stored under
+/// <c>orleans/</c>, separated by service ID and cluster ID.
 /// </summary>
+/// <remarks>The <c>connection</c> parameter is a connection string or its name, as described for <see cref="FlotillaServices"/>.</remarks>
 public static class FlotillaOrleans
 {
-    /// <summary>Uses Flotilla for membership, the default grain storage, and reminders.</summary>
+    /// <summary>
+    /// Uses Flotilla for cluster membership, the default grain storage and reminders. <c>connection</c> is a connection string or its name;
+    /// null selects the connection that was added earlier, or else the name <c>flotilla</c>.
+    /// </summary>
     public static ISiloBuilder UseFlotilla(this ISiloBuilder silo, string? connection = null) =>
         silo.UseFlotillaClustering(connection).AddFlotillaGrainStorage(connection: connection).UseFlotillaReminders(connection);
 
-    /// <summary>Keeps the membership table in Flotilla.</summary>
+    /// <summary>
+    /// Stores the Orleans membership table in Flotilla. <c>connection</c> is a connection string or its name; null selects the connection
+    /// that was added earlier, or else the name <c>flotilla</c>.
+    /// </summary>
     public static ISiloBuilder UseFlotillaClustering(this ISiloBuilder silo, string? connection = null)
     {
         AddMembership(silo.Services, connection);
         return silo;
     }
 
-    /// <summary>Finds the silos in the membership table.</summary>
+    /// <summary>
+    /// Makes an Orleans client discover silos from the membership table in Flotilla. <c>connection</c> is a connection string or its name;
+    /// null selects the connection that was added earlier, or else the name <c>flotilla</c>.
+    /// </summary>
     public static IClientBuilder UseFlotillaClustering(this IClientBuilder client, string? connection = null)
     {
         AddMembership(client.Services, connection).AddSingleton<IGatewayListProvider, Gateways>();
         return client;
     }
 
-    /// <summary>Keeps the state of grains in Flotilla.</summary>
-    /// <param name="silo">The silo.</param>
-    /// <param name="name">The name by which grains choose this storage.</param>
-    /// <param name="serializer">How to store a state. Default: the silo's, which writes JSON.</param>
-    /// <param name="connection">The connection string or its name.</param>
+    /// <summary>Adds a grain storage provider that stores grain state in Flotilla.</summary>
+    /// <param name="silo">The silo builder.</param>
+    /// <param name="name">The provider name by which grains select this storage.</param>
+    /// <param name="serializer">The serializer for grain state; null for the silo's serializer, which writes JSON by default.</param>
+    /// <param name="connection">A connection string or its name. Null selects the connection that was added earlier, or else the name
+    /// <c>flotilla</c>.</param>
     public static ISiloBuilder AddFlotillaGrainStorage(
         this ISiloBuilder silo,
         string name = ProviderConstants.DEFAULT_STORAGE_PROVIDER_NAME,
@@ -56,7 +67,10 @@ public static class FlotillaOrleans
         return silo;
     }
 
-    /// <summary>Keeps reminders in Flotilla.</summary>
+    /// <summary>
+    /// Stores Orleans reminders in Flotilla. <c>connection</c> is a connection string or its name; null selects the connection that was
+    /// added earlier, or else the name <c>flotilla</c>.
+    /// </summary>
     public static ISiloBuilder UseFlotillaReminders(this ISiloBuilder silo, string? connection = null)
     {
         var flotilla = Connect(silo.AddReminders().Services, connection, "reminders");

@@ -5,8 +5,8 @@ using Orleans.Storage;
 namespace Flotilla.Orleans;
 
 /// <summary>
-/// Keeps each state of a grain in a record, whose version is the ETag. Each write requires the version that was read, or that there is no
-/// record. So of two activations of a grain, only one can write on what both have read.
+/// Stores each grain state in a record, whose version is the ETag. Each write requires the version that was read, or that no record exists.
+/// So if two activations of a grain have read the same state, only one of them can write.
 /// </summary>
 internal sealed class GrainStorage(
     IFlotillaDatabase database, string prefix, IGrainStorageSerializer serializer, IActivatorProvider activators) : IGrainStorage

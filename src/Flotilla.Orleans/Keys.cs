@@ -1,6 +1,6 @@
 namespace Flotilla.Orleans;
 
-/// <summary>Makes keys of names.</summary>
+/// <summary>Builds record keys from Orleans names.</summary>
 internal static class Keys
 {
     /// <summary>A name without slashes and braces, so that it can't be taken for two parts or for a hash tag.</summary>

@@ -21,7 +21,7 @@ internal sealed class ReminderTable(IFlotillaDatabase database, string prefix) :
     /// </summary>
     public async Task<ReminderTableData> ReadRows(uint begin, uint end)
     {
-        // The longest beginnings of hashes, up to four digits, of which the range has at most 17.
+        // Chooses the longest hash prefix, up to four hex digits, for which the range needs at most 17 scans.
         var width = begin == end ? 1L << 32 : unchecked(end - begin);
         var digits = width >> 16 < 16 ? 4 : width >> 20 < 16 ? 3 : width >> 24 < 16 ? 2 : 1;
         var shift = 32 - (4 * digits);

@@ -1,8 +1,8 @@
 namespace Flotilla;
 
 /// <summary>
-/// A timer whose callback can't end the process. .NET ends a process when an exception leaves the callback of a timer, and the process
-/// may be a program that uses the client. A periodic timer continues after a failure.
+/// A timer whose callback cannot crash the process. .NET terminates a process when a timer callback throws, and the process may be an
+/// application that uses the client. A periodic timer continues after a failure.
 /// </summary>
 internal sealed class GuardedTimer : IDisposable
 {

@@ -311,7 +311,7 @@ public sealed class Exactly_once : ClientTest
         using var client = Make(server);
         var unknown = await client.IncrementAsync(Key, 1, Token);
         Assert.Equal((CallOutcome.Unknown, "broken_connection", 2), (unknown.Outcome, unknown.Error!.Code, server.Requests.Count));
-        Assert.EndsWith("asked again since, the answer was 504: forgotten", unknown.Error.Message, StringComparison.Ordinal);
+        Assert.EndsWith("a later retry was answered with 504: forgotten", unknown.Error.Message, StringComparison.Ordinal);
     }
 
     [Fact]

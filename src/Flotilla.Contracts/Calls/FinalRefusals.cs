@@ -3,8 +3,8 @@ using Flotilla.Contracts.Security;
 namespace Flotilla.Contracts.Calls;
 
 /// <summary>
-/// Tells the errors that only a change of credentials, permissions or addresses can fix from those of an outage. A caller that retries
-/// or waits must end at such an error, and must not report it as "unavailable" (hazard 103).
+/// Distinguishes errors that need a change of credentials, permissions or addresses from those of an outage. A caller that retries or waits
+/// must stop at such an error, and must not report it as "unavailable" (hazard 103).
 /// </summary>
 internal static class FinalRefusals
 {

@@ -1,71 +1,89 @@
 namespace Flotilla.Contracts.Calls;
 
-/// <summary>How an attempt is named, so that repeating it takes effect only once.</summary>
+/// <summary>
+/// How an attempt is identified for deduplication, so that a repeated write takes effect only once. Part of the retry rules that the client
+/// and the server share; applications do not need this type.
+/// </summary>
 public enum Naming : byte
 {
-    /// <summary>A read, which may be repeated.</summary>
+    /// <summary>A read, which needs no identifier because it is safe to repeat.</summary>
     Read,
 
-    /// <summary>No name, because the shard has no room for a session. An unclear result is final.</summary>
+    /// <summary>
+    /// A write without an identifier, because the shard has no capacity for another session. It is not retried after an unknown outcome.
+    /// </summary>
     Plain,
 
     /// <summary>
-    /// A name that the sender has chosen and may replace: a number in a node's session, or an idempotency key of the client
-    /// library.
+    /// A write with an identifier that the sender chose and may replace: a sequence number in a node's session, or an idempotency key that
+    /// the client library generated.
     /// </summary>
     Own,
 
-    /// <summary>An idempotency key of the client. Only the client may replace it.</summary>
+    /// <summary>A write with an idempotency key that the client supplied. Only the client may replace the key.</summary>
     Given,
 
-    /// <summary>A register write that stores nothing: it requests a version, or is refused because registers do not support it.</summary>
+    /// <summary>
+    /// A write in <c>quorum</c> or <c>async</c> mode that stores nothing: it only requests a version, or is rejected because the mode does
+    /// not support it.
+    /// </summary>
     Drawing,
 
-    /// <summary>The first attempt of a register write, with a version or with one that the replica issues.</summary>
+    /// <summary>
+    /// The first attempt of a write in <c>quorum</c> or <c>async</c> mode. It carries a version, or the replica issues one.
+    /// </summary>
     Register,
 
-    /// <summary>A retry of a register write, with the same version.</summary>
+    /// <summary>A retry of a write in <c>quorum</c> or <c>async</c> mode, with the same version as the first attempt.</summary>
     SameWrite,
 
-    /// <summary>Opens or closes a session. Repeating it is harmless.</summary>
+    /// <summary>A request that opens or closes a session, which is safe to repeat.</summary>
     Housekeeping,
 }
 
-/// <summary>A shard's reply to an attempt, as far as it matters for the next step.</summary>
+/// <summary>
+/// Classifies a shard's reply to an attempt, for the decision whether to retry. Part of the retry rules that the client and the server
+/// share; applications do not need this type.
+/// </summary>
 public enum Said : byte
 {
-    /// <summary>A result of executing it: done, not found, condition not met, or a bad request.</summary>
+    /// <summary>The attempt was executed. Its result is success, not found, a failed condition or a bad request.</summary>
     Result,
 
-    /// <summary>No reply, or the attempt may be in a log. It was executed once or not at all.</summary>
+    /// <summary>There was no reply, or the attempt may be in a log. It was executed either once or not at all.</summary>
     Nothing,
 
-    /// <summary>This replica cannot execute it now: there is no leader, no majority or no room on its disk.</summary>
+    /// <summary>The replica cannot execute the attempt now, because there is no leader, no majority or no free disk space.</summary>
     NotNow,
 
     /// <summary>The key's slot is being moved, or now belongs to another shard, which the reply names.</summary>
     SlotGone,
 
-    /// <summary>The shard never had the key's slot.</summary>
+    /// <summary>The shard has never owned the key's slot.</summary>
     NeverHadSlot,
 
     /// <summary>The shard uses the other kind of replication (log or registers). The attempt was not and will not be executed.</summary>
     OtherMode,
 
-    /// <summary>The session or the register epoch of the write is over.</summary>
+    /// <summary>The session or the register epoch to which the write belongs has ended.</summary>
     NameExpired,
 
     /// <summary>The idempotency key has expired, and this attempt was not executed.</summary>
     KeyExpired,
 
-    /// <summary>The part of the log for which the key is valid is over. No attempt was or will be executed.</summary>
+    /// <summary>The idempotency key is for a period of the shard's log that has ended. No attempt was or will be executed.</summary>
     KeySettled,
 
-    /// <summary>This attempt was refused: too many requests wait, it is too large, or the mode does not support it.</summary>
+    /// <summary>
+    /// The attempt was rejected because too many requests are waiting, it is too large, or the shard's mode does not support it.
+    /// </summary>
     Refused,
 }
 
-/// <summary>The next step after a reply.</summary>
+/// <summary>
+/// The action to take after a shard has replied to an attempt. Part of the retry rules that the client and the server share; applications
+/// do not need this type.
+/// </summary>
 public enum Verdict : byte
 {
     /// <summary>Return the reply to the client.</summary>
@@ -74,25 +92,25 @@ public enum Verdict : byte
     /// <summary>Repeat the attempt.</summary>
     Again,
 
-    /// <summary>The write is now in doubt. Repeat it as a retry.</summary>
+    /// <summary>The write may have been executed. Send it again, marked as a retry.</summary>
     InDoubt,
 
-    /// <summary>No attempt with this name was or will be executed. Start again under another name.</summary>
+    /// <summary>No attempt with this identifier was or will be executed. Start again with a new identifier.</summary>
     Anew,
 
     /// <summary>
-    /// The write is in doubt at a shard that cannot have executed it. Close its session there first. If the shard then gives the
-    /// same reply, start again.
+    /// The write is in doubt, but the shard that replied cannot have executed it. Close the write's session at that shard first. If the
+    /// shard then gives the same reply, start again.
     /// </summary>
     Close,
 
-    /// <summary>The write remains in doubt: it was executed once or not at all.</summary>
+    /// <summary>Give up with an unknown outcome. The write was executed either once or not at all.</summary>
     Lost,
 }
 
 /// <summary>
-/// What a gateway does after each reply of a shard. With these rules a write takes effect at most once, and its client gets a
-/// correct answer. The table in docs/internals/write-deduplication.md is generated from them.
+/// The retry rules that decide what the sender of a request does after each reply of a shard. They ensure that a write takes effect at most
+/// once, and that its client gets a correct result. The table in docs/internals/write-deduplication.md is generated from them.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -106,10 +124,10 @@ public enum Verdict : byte
 /// </remarks>
 public static class Verdicts
 {
-    /// <summary>The next step after a reply.</summary>
-    /// <param name="naming">How the attempt was named.</param>
+    /// <summary>Returns the action to take after a shard's reply.</summary>
+    /// <param name="naming">How the attempt was identified for deduplication.</param>
     /// <param name="said">The shard's reply.</param>
-    /// <param name="inDoubt">An earlier attempt may have been executed.</param>
+    /// <param name="inDoubt">True if an earlier attempt may have been executed.</param>
     public static Verdict Of(Naming naming, Said said, bool inDoubt) => (naming, said) switch
     {
         (Naming.Housekeeping, Said.OtherMode) => Verdict.Answer, // Without a log there are no sessions to open or close.

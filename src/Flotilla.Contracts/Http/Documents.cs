@@ -2,123 +2,139 @@ using System.Text.Json.Serialization;
 
 namespace Flotilla.Contracts.Http;
 
-/// <summary>Body of <c>PUT /kv/{key}</c>. Exactly one of the two values must be given.</summary>
+/// <summary>
+/// The JSON body of <c>PUT /kv/{key}</c>. Set exactly one of <paramref name="Value"/> and <paramref name="ValueBase64"/>.
+/// </summary>
 /// <param name="Value">The value as text.</param>
 /// <param name="ValueBase64">The value as base64, if it is not UTF-8.</param>
-/// <param name="TtlSeconds">The time to live in seconds of log time; null for no expiry.</param>
+/// <param name="TtlSeconds">The time to live in seconds, measured by the shard's clock; null for no expiry.</param>
 public sealed record PutRequest(string? Value, string? ValueBase64 = null, double? TtlSeconds = null);
 
-/// <summary>Answer to a write.</summary>
+/// <summary>The response to a write, with the key and its new version. A key that is not UTF-8 is in <c>KeyBase64</c>.</summary>
 public sealed record PutResponse(string? Key, string? KeyBase64, string Version);
 
-/// <summary>Answer to a write with <c>?prepare=true</c>, which stores nothing: the <c>Idempotency-Key</c> for the real write.</summary>
+/// <summary>
+/// The response to a write with <c>?prepare=true</c>, which stores nothing. It contains the <c>Idempotency-Key</c> to send with the actual
+/// write.
+/// </summary>
 public sealed record PreparedResponse(string? Key, string? KeyBase64, string IdempotencyKey);
 
-/// <summary>Answer to a get, and one item of a listing. Keys and values that are not UTF-8 are in base64.</summary>
+/// <summary>
+/// A record, as returned by a get or in a listing. A key or value that is not UTF-8 is in <c>KeyBase64</c> or <c>ValueBase64</c> instead.
+/// </summary>
 public sealed record RecordDocument(string? Key, string? KeyBase64, string? Value, string? ValueBase64, string Version)
 {
     /// <summary>
-    /// Null for a string. <c>hash</c>: the value is a JSON object with the fields of a Redis hash. <c>hash-base64</c>: the same with all
-    /// names and values in base64, because one of them is not UTF-8. <c>list</c>, <c>set</c>, <c>zset</c>, <c>stream</c>,
-    /// <c>hash-large</c>: the value is a JSON object with <c>length</c> and <c>bytes</c>. Later releases may add types.
+    /// Gets the Redis type of the record; null for a string. For <c>hash</c>, the value is a JSON object with the fields of the hash. For
+    /// <c>hash-base64</c>, all names and values in that object are in base64, because one of them is not UTF-8. For <c>list</c>,
+    /// <c>set</c>, <c>zset</c>, <c>stream</c> and <c>hash-large</c>, the value is only a JSON summary with <c>length</c> and <c>bytes</c>.
+    /// Later releases may add types.
     /// </summary>
     public string? Type { get; init; }
 
-    /// <summary>When the record expires, in milliseconds since the Unix epoch. Absent for never, and in watches.</summary>
+    /// <summary>
+    /// Gets the expiry time in milliseconds since the Unix epoch. Null if the record does not expire, and in watch events.
+    /// </summary>
     public long? ExpiresAtMs { get; init; }
 
-    /// <summary>In a watch without values: the <see cref="ValueDigest"/> of the value that was put.</summary>
+    /// <summary>Gets the <see cref="ValueDigest"/> of the written value in a watch without values; otherwise null.</summary>
     public string? Digest { get; init; }
 }
 
-/// <summary>Answer to a delete.</summary>
+/// <summary>The response to a delete. <c>Deleted</c> is false if the key did not exist.</summary>
 public sealed record DeleteResponse(string? Key, string? KeyBase64, bool Deleted);
 
-/// <summary>Answer to <c>GET /kv</c>: an ordered page. <paramref name="Cursor"/> is null on the last one.</summary>
+/// <summary>
+/// The response to <c>GET /kv</c>: one page of records in key order. <paramref name="Cursor"/> selects the next page, and is null on the
+/// last page.
+/// </summary>
 public sealed record ListResponse(IReadOnlyList<RecordDocument> Items, string? Cursor);
 
-/// <summary>A key without its record.</summary>
+/// <summary>A key, as text or, if it is not UTF-8, as base64.</summary>
 public sealed record KeyDocument(string? Key, string? KeyBase64);
 
 /// <summary>
-/// Answer to <c>GET /kv?keys=</c>: the existing records, in the order of their keys in the request, and the keys without a
-/// record.
+/// The response to <c>GET /kv?keys=</c>. <c>Items</c> has the existing records in the order of the requested keys, and <c>Missing</c> has
+/// the keys that do not exist.
 /// </summary>
 public sealed record TogetherResponse(IReadOnlyList<RecordDocument> Items, IReadOnlyList<KeyDocument> Missing);
 
 /// <summary>
-/// A problem (RFC 9457) with Flotilla's stable <paramref name="Code"/>.
-/// <list type="bullet">
-/// <item><c>key_expired</c> comes with the shard's <paramref name="LogTimeMs"/>, in milliseconds since the Unix epoch, or with
-/// the <paramref name="Stretch"/> of its log for which new keys are valid.</item>
-/// <item><paramref name="Shards"/>: if one shard refused a change, the state of the change in each shard, because the others
-/// continue.</item>
-/// <item><c>not_joined</c> comes with the <paramref name="Node"/> that has not joined.</item>
-/// </list>
+/// An error response (RFC 9457 problem details) with Flotilla's stable error <paramref name="Code"/>. For <c>key_expired</c>, it has either
+/// the shard's time in <paramref name="LogTimeMs"/> (milliseconds since the Unix epoch), or the <paramref name="Stretch"/> of the log for
+/// which to generate new idempotency keys. For <c>not_joined</c>, <paramref name="Node"/> is the node that has not joined. If one shard
+/// rejected a cluster change, <paramref name="Shards"/> has the state of the change in each shard, because the other shards continue with
+/// it.
 /// </summary>
 public sealed record Problem(
     string Type, string Title, int Status, string? Detail, string Code, LeaderHint? Leader = null, string? Version = null,
     long? LogTimeMs = null, IReadOnlyList<ShardChangeDocument>? Shards = null, WaitingDocument? Node = null, string? Stretch = null)
 {
     /// <summary>
-    /// In an atomic batch: the index of the command that failed, from 0; absent if the batch was refused for another reason.
+    /// Gets the zero-based index of the command that failed in an atomic batch; null if the error is not about one command.
     /// </summary>
     public int? Command { get; init; }
 
-    /// <summary>With the code <c>not_joined</c> from a node that is starting: the node's name. Absent before release 1.10.0.</summary>
+    /// <summary>
+    /// Gets the name of the node if the code is <c>not_joined</c> and the node is still starting; otherwise null, as always before release
+    /// 1.10.0.
+    /// </summary>
     public string? StartingNode { get; init; }
 
-    /// <summary>With <c>indeterminate</c>: true if no retry can find out the result any more; otherwise absent.</summary>
+    /// <summary>Gets true if the code is <c>indeterminate</c> and a retry can no longer determine the outcome; otherwise null.</summary>
     public bool? Forgotten { get; init; }
 
-    /// <summary>With <c>overloaded</c>: true if the request needs more memory than even an idle node has; otherwise absent.</summary>
+    /// <summary>
+    /// Gets true if the code is <c>overloaded</c> and the request needs more memory than even an idle node has; otherwise null.
+    /// </summary>
     public bool? Permanent { get; init; }
 }
 
 /// <summary>
-/// A node that has not joined a cluster yet: its name, the RPC address at which it can be added, and the shard that it is for;
-/// null for any.
+/// A node that is waiting to join a cluster. <c>Id</c> is its name, and <c>Rpc</c> is the address at which it can be added. <c>Shard</c> is
+/// the shard that it wants to join, or null for any shard.
 /// </summary>
 public sealed record WaitingDocument(string Id, string Rpc, int? Shard);
 
-/// <summary>The leader, as far as known.</summary>
+/// <summary>The name and HTTP address of a shard's leader. Each is null if it is unknown.</summary>
 public sealed record LeaderHint(string? Node, string? Http);
 
-/// <summary>Answer to <c>GET /config</c>.</summary>
+/// <summary>The response to <c>GET /config</c>: the nodes and shards of the cluster.</summary>
 public sealed record ConfigDocument(IReadOnlyList<NodeDocument> Nodes, IReadOnlyList<ShardDocument> Shards)
 {
-    /// <summary>The prefixes of the keys that the asking user may write; absent if that user may write all keys.</summary>
+    /// <summary>Gets the key prefixes that the requesting user may write; null if the user may write all keys.</summary>
     public IReadOnlyList<string>? WritablePrefixes { get; init; }
 }
 
 /// <summary>A node of the cluster. Addresses are <c>HOST:PORT</c>.</summary>
 public sealed record NodeDocument(string Id, string? Http, string? Rpc, string? Resp, bool Alive)
 {
-    /// <summary>The address for clients of a Redis Cluster; absent if there is none.</summary>
+    /// <summary>Gets the address for Redis Cluster clients; null if the node has none.</summary>
     public string? RespCluster { get; init; }
 
-    /// <summary>The address for clients of Redis Sentinel; absent if there is none.</summary>
+    /// <summary>Gets the address for Redis Sentinel clients; null if the node has none.</summary>
     public string? RespSentinel { get; init; }
 
-    /// <summary>The node's zone; absent if it has none.</summary>
+    /// <summary>Gets the zone of the node; null if it has none.</summary>
     public string? Zone { get; init; }
 
-    /// <summary>The node's release; absent while it is not connected.</summary>
+    /// <summary>Gets the Flotilla release that the node runs; null while the node is not connected.</summary>
     public string? Release { get; init; }
 
-    /// <summary>The lowest and the highest format level that this release reads; absent while the node is not connected.</summary>
+    /// <summary>Gets the lowest and the highest format level that the node can read; null while the node is not connected.</summary>
     public IReadOnlyList<int>? FormatLevels { get; init; }
 
     /// <summary>
-    /// How far the node's clock is ahead of that of the answering process, in milliseconds, below 0 if it is behind; absent if unknown.
+    /// Gets how many milliseconds the node's clock is ahead of the responding process's clock. Negative if it is behind, and null if
+    /// unknown.
     /// </summary>
     public long? ClockAheadMs { get; init; }
 }
 
 /// <summary>
-/// A shard of the cluster. <paramref name="Moves"/> are the slot moves from and to it; absent if there are none. They are current
-/// if its leader answers, and otherwise some seconds old. <paramref name="Open"/>: in the modes quorum and async, whether a
-/// register epoch is open; if not, the shard replicates as in raft. Absent in other modes.
+/// A shard of the cluster. <paramref name="Moves"/> lists the slot moves from and to the shard, and is null if there are none. The list is
+/// current if the shard's leader responds, and otherwise a few seconds old. In <c>quorum</c> and <c>async</c> mode, <paramref name="Open"/>
+/// is false while the shard temporarily replicates as in <c>raft</c> mode. In other modes it is null.
 /// </summary>
 public sealed record ShardDocument(
     int Id,
@@ -135,30 +151,29 @@ public sealed record ShardDocument(
     IReadOnlyList<MoveDocument>? Moves = null,
     bool? Open = null)
 {
-    /// <summary>The format level of its log; absent for the first one.</summary>
+    /// <summary>Gets the format level of the shard's log; null for the first level.</summary>
     public int? FormatLevel { get; init; }
 
-    /// <summary>The version of its ring; absent for the first one.</summary>
+    /// <summary>Gets the version of the hash ring that the shard uses; null for the first version.</summary>
     public int? Ring { get; init; }
 
-    /// <summary>True if an operator has paused its moves; otherwise absent.</summary>
+    /// <summary>Gets true if an operator has paused the shard's slot moves; otherwise null.</summary>
     public bool? Paused { get; init; }
 
-    /// <summary>What its leader is sending, some seconds ago; absent for nothing.</summary>
+    /// <summary>Gets the data transfers that the shard's leader was sending a few seconds ago; null if there were none.</summary>
     public IReadOnlyList<TransferDocument>? Transfers { get; init; }
 }
 
 /// <summary>
-/// A slot move, as one of its shards sees it.
-/// <list type="bullet">
-/// <item><paramref name="Direction"/> is <c>out</c> or <c>in</c>, and <paramref name="Shard"/> is the other shard.</item>
-/// <item><paramref name="Stage"/> is offering, comparing, staging, catching-up, prepared, frozen or ending.</item>
-/// <item><paramref name="Slots"/> is 0 once the move is decided.</item>
-/// <item><paramref name="Records"/> and <paramref name="Bytes"/> were sent by the current leader, or stored.
-/// <paramref name="RecordsTotal"/> is the approximate total, if known.</item>
-/// <item><paramref name="BeganMs"/> is the shard's log time at the start, in milliseconds since the Unix epoch.</item>
-/// </list>
+/// A slot move, as seen by one of its two shards. <paramref name="Direction"/> is <c>out</c> or <c>in</c>, and <paramref name="Shard"/> is
+/// the other shard. <paramref name="Stage"/> is offering, comparing, staging, catching-up, prepared, frozen or ending.
+/// <paramref name="Slots"/> is the number of slots, or 0 once the move is decided.
 /// </summary>
+/// <remarks>
+/// <paramref name="Records"/> and <paramref name="Bytes"/> count what the current leader has sent, or what the receiving shard has stored.
+/// <paramref name="RecordsTotal"/> is the approximate total, if known. <paramref name="BeganMs"/> is the start time by the shard's clock,
+/// in milliseconds since the Unix epoch.
+/// </remarks>
 public sealed record MoveDocument(
     int Shard,
     string Direction,
@@ -169,86 +184,92 @@ public sealed record MoveDocument(
     long? Bytes,
     long? BeganMs);
 
-/// <summary>A problem that an operator should know.</summary>
+/// <summary>A problem in the cluster that needs an operator's attention.</summary>
 /// <param name="Level"><see cref="Bad"/> if requests fail or a node is down, and otherwise <see cref="Warning"/>.</param>
-/// <param name="Text">What is the matter, and what to do.</param>
-/// <param name="Command">A command line that mends it; absent if there is none.</param>
+/// <param name="Text">What is wrong, and what to do about it.</param>
+/// <param name="Command">A command line that fixes the problem; null if there is none.</param>
 public sealed record StatusProblem(string Level, string Text, string? Command = null)
 {
     /// <summary>The <see cref="Level"/> of an outage.</summary>
     public const string Bad = "bad";
 
-    /// <summary>The <see cref="Level"/> of all that may become one.</summary>
+    /// <summary>The <see cref="Level"/> of a problem that may lead to an outage.</summary>
     public const string Warning = "warning";
 
-    /// <summary>A command line that only looks, and comes first because <see cref="Command"/> can't be undone; else absent.</summary>
+    /// <summary>Gets a read-only diagnostic command to run first, because <see cref="Command"/> cannot be undone; otherwise null.</summary>
     public string? Check { get; init; }
 
     /// <summary>
-    /// One of <see cref="StatusKinds"/>. Programs decide by the kind, because <see cref="Text"/> may be reworded in any release.
-    /// Absent before release 1.10.0.
+    /// Gets the kind of the problem, which is one of <see cref="StatusKinds"/>; null before release 1.10.0. Programs should test the kind,
+    /// because <see cref="Text"/> can change in any release.
     /// </summary>
     public string? Kind { get; init; }
 
-    /// <summary>The node or router that has the problem; absent unless the problem is about exactly one.</summary>
+    /// <summary>Gets the affected node or router; null unless the problem affects exactly one.</summary>
     public string? Node { get; init; }
 
-    /// <summary>The shard that has the problem; may be absent, and always is if the problem is about several shards.</summary>
+    /// <summary>Gets the affected shard. Can be null, and is always null if the problem affects several shards.</summary>
     public int? Shard { get; init; }
 
-    /// <summary>Text and commands in one line.</summary>
+    /// <summary>Returns the text and the commands on one line.</summary>
     public override string ToString() => Command is null ? Text
         : Check is null ? $"{Text.TrimEnd('.')}: {Command}"
         : $"{Text} Look first: {Check}  Last resort: {Command}";
 }
 
 /// <summary>
-/// Answer to <c>GET /raft/status</c>. <paramref name="Warnings"/> describes problems of the answering process; absent if there
-/// are none.
+/// The response to <c>GET /raft/status</c>: the replicas of one node. <paramref name="Warnings"/> describes the problems of the responding
+/// process, and is null if there are none.
 /// </summary>
 public sealed record RaftStatusDocument(string Node, IReadOnlyList<ReplicaDocument> Shards, IReadOnlyList<string>? Warnings = null)
 {
-    /// <summary>The same problems with their commands; absent if there are none.</summary>
+    /// <summary>Gets the problems in <c>Warnings</c> with their levels and suggested commands; null if there are none.</summary>
     public IReadOnlyList<StatusProblem>? Problems { get; init; }
 
-    /// <summary>The nodes that do not answer this one; absent if there are none.</summary>
+    /// <summary>Gets the nodes that do not respond to this node; null if there are none.</summary>
     public IReadOnlyList<string>? Silent { get; init; }
 
-    /// <summary>True if the answering node makes no progress; otherwise absent, as before release 1.10.0.</summary>
+    /// <summary>Gets true if the responding node is stalled; otherwise null, as always before release 1.10.0.</summary>
     public bool? Stalled { get; init; }
 
-    /// <summary>True if the answering node's disk is too full to store writes; otherwise absent, as before release 1.10.0.</summary>
+    /// <summary>
+    /// Gets true if the responding node's disk is too full to store writes; otherwise null, as always before release 1.10.0.
+    /// </summary>
     public bool? DiskFull { get; init; }
 
-    /// <summary>The longest key that the answering process takes; absent before release 1.9.0.</summary>
+    /// <summary>Gets the maximum key length that the responding process accepts, in bytes; null before release 1.9.0.</summary>
     public int? MaxKeyBytes { get; init; }
 
-    /// <summary>The longest value that the answering process takes; absent before release 1.9.0.</summary>
+    /// <summary>Gets the maximum value length that the responding process accepts, in bytes; null before release 1.9.0.</summary>
     public int? MaxValueBytes { get; init; }
 
-    /// <summary>The answering node's memory for data.</summary>
+    /// <summary>Gets the working memory of the responding node.</summary>
     public MemoryDocument? Memory { get; init; }
 }
 
-/// <summary>The memory that a node's data uses beside its cache, and its limit, in bytes (docs/operate/plan.md).</summary>
+/// <summary>
+/// The usage and the limit of a node's working memory, in bytes. Working memory is what the node needs in addition to its cache
+/// (docs/operate/plan.md).
+/// </summary>
 public sealed record MemoryDocument(long Used, long Budget)
 {
-    /// <summary>The node's records on disk; null from releases that keep all in memory.</summary>
+    /// <summary>Gets the node's disk and cache usage; null for older releases that keep all records in memory.</summary>
     public StorageDocument? Storage { get; init; }
 }
 
-/// <summary>A node's records on disk, and their cache. Sizes are in bytes.</summary>
-/// <param name="OnDisk">The size of their files.</param>
-/// <param name="Room">By how much they may grow.</param>
-/// <param name="Cache">The memory that caches them.</param>
-/// <param name="Unwritten">The memory of changes that wait for a checkpoint.</param>
-/// <param name="Hits">Reads since the start that found all in memory.</param>
-/// <param name="Misses">Those that waited for the disk.</param>
+/// <summary>The disk and cache usage of a node's records. Sizes are in bytes.</summary>
+/// <param name="OnDisk">The size of the record files.</param>
+/// <param name="Room">The free space by which the files can still grow.</param>
+/// <param name="Cache">The memory used to cache records.</param>
+/// <param name="Unwritten">The memory used by changes that are waiting for a checkpoint.</param>
+/// <param name="Hits">The number of reads since the node started that were served entirely from memory.</param>
+/// <param name="Misses">The number of reads since the node started that had to wait for the disk.</param>
 public sealed record StorageDocument(long OnDisk, long Room, long Cache, long Unwritten, long Hits, long Misses);
 
 /// <summary>
-/// A replica on the answering node. <paramref name="Role"/> is leader, follower, candidate, learner, or removed if it is no
-/// member any more. <paramref name="Epoch"/> is the current register epoch; absent if there is none.
+/// A replica on the responding node. <paramref name="Role"/> is leader, follower, candidate, learner, or removed if the replica is no
+/// longer a member of its shard. <paramref name="Epoch"/> is the current register epoch in <c>quorum</c> and <c>async</c> mode, and null if
+/// there is none.
 /// </summary>
 public sealed record ReplicaDocument(
     int Shard,
@@ -266,36 +287,43 @@ public sealed record ReplicaDocument(
     long Bytes,
     EpochDocument? Epoch = null)
 {
-    /// <summary>The shard's Redis databases with records: the numbered ones and the largest others, up to 64. Absent for none.</summary>
+    /// <summary>
+    /// Gets the non-empty Redis databases in the shard: the numbered ones and the largest named ones, up to 64. Null if there are none.
+    /// </summary>
     public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
 
-    /// <summary>Its transactions of several shards. Absent if it has seen none.</summary>
+    /// <summary>Gets statistics about the cross-shard transactions of this replica; null if it has seen none.</summary>
     public TransactionsDocument? Transactions { get; init; }
 
-    /// <summary>True while the shard needs a majority of both its old and its new voters; otherwise absent.</summary>
+    /// <summary>
+    /// Gets true during a membership change, while the shard needs a majority of both its old and its new voters; otherwise null.
+    /// </summary>
     public bool? JointConsensus { get; init; }
 }
 
-/// <summary>The transactions of several shards at one shard (docs/operate/monitor.md).</summary>
-/// <param name="Committed">Those that it has decided to commit, while this process led it.</param>
-/// <param name="Conflicts">Attempts that it has turned away in that time.</param>
-/// <param name="Open">Those that have keys locked here.</param>
-/// <param name="OldestMs">The age of the oldest open one; absent for none.</param>
-/// <param name="WaitsFor">The shard that decides that one.</param>
+/// <summary>Statistics about the cross-shard transactions at one shard (docs/operate/monitor.md).</summary>
+/// <param name="Committed">The number of transactions that the shard decided to commit while this process was its leader.</param>
+/// <param name="Conflicts">The number of attempts that the shard rejected while this process was its leader.</param>
+/// <param name="Open">The number of transactions that currently hold locks on keys of this shard.</param>
+/// <param name="OldestMs">The age of the oldest open transaction in milliseconds; null if none is open.</param>
+/// <param name="WaitsFor">The shard that decides the outcome of the oldest open transaction.</param>
 public sealed record TransactionsDocument(long Committed, long Conflicts, int Open, long? OldestMs = null, int? WaitsFor = null);
 
 /// <summary>A Redis database. <paramref name="Bytes"/> is the size of its keys and values.</summary>
 public sealed record DatabaseDocument(string Name, long Keys, long Bytes);
 
 /// <summary>
-/// A register epoch (docs/internals/registers.md), as one replica sees it. <paramref name="Index"/> is the log entry that began it.
-/// <paramref name="Phase"/> is opening, open, sealing or merging. <paramref name="Keys"/> and <paramref name="Bytes"/> are the
-/// size of the replica's overlay. <paramref name="Missing"/> lists the voters for which the leader waits; absent if there are
-/// none, and at other replicas.
+/// A register epoch, as seen by one replica: a period in which a shard in <c>quorum</c> or <c>async</c> mode stores writes outside its log
+/// (docs/internals/registers.md). <paramref name="Index"/> is the log entry that started the epoch. <paramref name="Phase"/> is opening,
+/// open, sealing or merging. <paramref name="Keys"/> and <paramref name="Bytes"/> measure the writes that the replica holds outside the
+/// log. <paramref name="Missing"/> lists the voters for which the leader is waiting; it is null if there are none, and on other replicas.
 /// </summary>
 public sealed record EpochDocument(ulong Index, string Phase, long Keys, long Bytes, IReadOnlyList<string>? Missing);
 
-/// <summary>Answer to <c>GET /status</c>. <paramref name="Warnings"/> as in <see cref="RaftStatusDocument"/>.</summary>
+/// <summary>
+/// The response to <c>GET /status</c>. <paramref name="Warnings"/> describes the problems of the responding process, as in
+/// <see cref="RaftStatusDocument"/>, and is null if there are none.
+/// </summary>
 public sealed record StatusDocument(
     string Node,
     bool Router,
@@ -305,75 +333,84 @@ public sealed record StatusDocument(
     long TopologyAgeMs,
     IReadOnlyList<string>? Warnings = null)
 {
-    /// <summary>The problems of the answering process and, as far as it knows, of the cluster; absent if there are none.</summary>
+    /// <summary>
+    /// Gets the problems of the responding process, and the problems of the cluster that it knows of; null if there are none.
+    /// </summary>
     public IReadOnlyList<StatusProblem>? Problems { get; init; }
 
-    /// <summary>How many voters a shard should have; absent if that is not known or not fixed.</summary>
+    /// <summary>Gets the number of voters that each shard should have; null if the number is unknown or not fixed.</summary>
     public int? Replicas { get; init; }
 
-    /// <summary>The answering node's memory for data; absent for a router.</summary>
+    /// <summary>Gets the working memory of the responding node; null for a router.</summary>
     public MemoryDocument? Memory { get; init; }
 
-    /// <summary>The upgrade that can still be finished; absent if there is none.</summary>
+    /// <summary>Gets the upgrade that has not been finished yet; null if there is none.</summary>
     public UpgradeDocument? Upgrade { get; init; }
 
-    /// <summary>The last backup; absent if the answering process can't tell.</summary>
+    /// <summary>Gets the last complete backup; null if the responding process cannot determine it.</summary>
     public LastBackupDocument? LastBackup { get; init; }
 
-    /// <summary>Where the replicas are going; absent if no node has a zone, and none is being removed.</summary>
+    /// <summary>Gets the state of healing and rebalancing; null if no node has a zone and no node is being removed.</summary>
     public PlacementDocument? Placement { get; init; }
 
-    /// <summary>How many quotas <c>GET /quotas</c> lists; absent for none.</summary>
+    /// <summary>Gets the number of quotas, which <c>GET /quotas</c> lists; null if there are none.</summary>
     public int? Quotas { get; init; }
 }
 
 /// <summary>
-/// An unfinished upgrade. Shards are at format level <paramref name="Level"/>, and can reach <paramref name="Newest"/>.
-/// <paramref name="InTheWay"/> has a sentence for each process that prevents this; empty if there is none.
+/// An unfinished upgrade. The shards are at format level <paramref name="Level"/>, and can be raised to <paramref name="Newest"/>.
+/// <paramref name="InTheWay"/> has one sentence for each process that blocks the upgrade, and is empty if none does.
 /// </summary>
 public sealed record UpgradeDocument(int Level, int Newest, IReadOnlyList<string> InTheWay);
 
 /// <summary>
-/// Body of <c>PUT /config/mode</c>: the mode and the shards; null for all. <paramref name="Force"/> leaves async without the
-/// voters that do not answer.
+/// The body of <c>PUT /config/mode</c>: the new replication mode, and the shards to change, or null for all shards. If
+/// <paramref name="Force"/> is true, a shard leaves <c>async</c> mode without waiting for unreachable voters, and writes that only they
+/// have are lost.
 /// </summary>
 public sealed record ModeRequest(string Mode, IReadOnlyList<int>? Shards, bool? Force = null);
 
 /// <summary>
-/// Body of <c>PUT /config/ring</c>: the version of the ring, and whether slot moves are paused. Null leaves a setting as it is.
+/// The body of <c>PUT /config/ring</c>: the version of the hash ring, and whether slot moves are paused. Null leaves a setting unchanged.
 /// </summary>
 public sealed record RingRequest(int? Version = null, bool? Paused = null);
 
 /// <summary>
-/// Answer to a change of the cluster. If <paramref name="Done"/> is false, the change continues by itself. Repeat the request to
-/// see its progress.
+/// The response to a cluster change. If <paramref name="Done"/> is false, the change continues in the background; repeat the request to get
+/// its progress.
 /// </summary>
 public sealed record ChangeDocument(string? Node, bool Done, IReadOnlyList<ShardChangeDocument> Shards)
 {
-    /// <summary>The certificates of a removed node are refused; absent if they are not, or if that was not asked for.</summary>
+    /// <summary>
+    /// Gets true if the certificates of the removed node have been revoked; null if they have not, or revocation was not requested.
+    /// </summary>
     public bool? Revoked { get; init; }
 
-    /// <summary>The added node has a zone, and so gets its share of the replicas by itself; otherwise absent.</summary>
+    /// <summary>
+    /// Gets true if the added node has a zone, and therefore receives its share of the replicas automatically; otherwise null.
+    /// </summary>
     public bool? Admitted { get; init; }
 
-    /// <summary>Sentences about the copies or the zone tolerance that the removal of a node costs; absent if there are none.</summary>
+    /// <summary>
+    /// Gets warnings about the replicas or the zone fault tolerance that removing the node costs; null if there are none.
+    /// </summary>
     public IReadOnlyList<string>? Warnings { get; init; }
 }
 
-/// <summary>The progress of a change in one shard, which <paramref name="Detail"/> describes.</summary>
+/// <summary>The progress of a cluster change in one shard. <paramref name="Detail"/> describes it in words.</summary>
 public sealed record ShardChangeDocument(int Shard, bool Done, string? Detail)
 {
-    /// <summary>After the dry run of a recovery: stands for what it has shown. Send it with the confirmation.</summary>
+    /// <summary>Gets the ID of the plan that the dry run of a recovery has produced. Send it with the confirmation.</summary>
     public string? Plan { get; init; }
 }
 
 /// <summary>
-/// Answer to <c>/addshard</c> and <c>/removeshard</c>. <paramref name="State"/> is the shard's current state; the change
-/// continues by itself. <paramref name="Node"/> is the node on which a new shard is created.
+/// The response to <c>/addshard</c> and <c>/removeshard</c>. <paramref name="State"/> is the current state of the shard; the change
+/// continues in the background. <paramref name="Node"/> is the node on which a new shard is created.
 /// </summary>
 public sealed record ShardLifeDocument(int Shard, string State, string? Node, string? Detail);
 
-/// <summary>Source-generated JSON for all documents: camelCase, nulls left out.</summary>
+/// <summary>The source-generated JSON context for the HTTP documents. Property names are camelCase, and null values are omitted.</summary>
 [JsonSourceGenerationOptions(
     PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase,
     DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]

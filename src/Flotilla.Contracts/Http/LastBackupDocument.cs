@@ -1,30 +1,39 @@
 namespace Flotilla.Contracts.Http;
 
-/// <summary>The last complete backup of a cluster. Time and size are absent if none is recorded.</summary>
-/// <param name="AtMs">When it was recorded, by the clock of a node, in milliseconds since the Unix epoch.</param>
-/// <param name="AgeMs">The time since then, by the clock of the answering process.</param>
-/// <param name="Bytes">Its size.</param>
+/// <summary>The last complete backup of a cluster. The times and the size are null if no backup has been recorded.</summary>
+/// <param name="AtMs">The time at which the backup was recorded, by a node's clock, in milliseconds since the Unix epoch.</param>
+/// <param name="AgeMs">The age of the backup in milliseconds, by the clock of the responding process.</param>
+/// <param name="Bytes">The size of the backup in bytes.</param>
 public sealed record LastBackupDocument(long? AtMs, long? AgeMs, long? Bytes)
 {
-    /// <summary>No backup is recorded.</summary>
+    /// <summary>Gets the document for a cluster that has no recorded backup.</summary>
     public static LastBackupDocument None { get; } = new(null, null, null);
 
-    /// <summary>A random name of this cluster's backups in folders. Unlike its id, a successor does not inherit it.</summary>
+    /// <summary>
+    /// Gets the random ID that marks this cluster's files in a backup folder. Unlike the cluster ID, it is not inherited by a cluster that
+    /// replaces this one.
+    /// </summary>
     public string? Series { get; init; }
 
-    /// <summary>The backups that this cluster has begun; absent if it was told of none.</summary>
+    /// <summary>Gets the most recent backups that were started on this cluster; null if none has been recorded.</summary>
     public BegunBackupsDocument? Begun { get; init; }
 }
 
-/// <summary>The newest backups that a cluster has begun. A copy of its disks has the same series, but lacks the later ids.</summary>
-/// <param name="Backups">The oldest first.</param>
+/// <summary>
+/// The most recent backups that were started on a cluster. A cluster cloned from disk images has the same backup series, but lacks the IDs
+/// of later backups, which tells the two apart.
+/// </summary>
+/// <param name="Backups">The backups, oldest first.</param>
 /// <param name="SinceMs">When the last backup without an id was recorded, in milliseconds since the Unix epoch; 0 for never.</param>
 public sealed record BegunBackupsDocument(IReadOnlyList<BegunBackupDocument> Backups, long SinceMs)
 {
-    /// <summary>The most backups that a cluster remembers.</summary>
+    /// <summary>The maximum number of backups that a cluster remembers.</summary>
     public const int MaxBackups = 50;
 
-    /// <summary>Adds a backup, or gives it its folder. If there are too many then, the folder with the most loses its oldest.</summary>
+    /// <summary>
+    /// Returns a copy in which a backup has been added, or has been assigned its folder. If the list then exceeds <c>MaxBackups</c>, the
+    /// oldest backup of the folder with the most backups is dropped.
+    /// </summary>
     public BegunBackupsDocument With(string id, string? folder)
     {
         var backups = Backups.ToList();
@@ -48,7 +57,8 @@ public sealed record BegunBackupsDocument(IReadOnlyList<BegunBackupDocument> Bac
     }
 }
 
-/// <summary>A backup that a cluster has begun.</summary>
-/// <param name="Id">16 hexadecimal digits that no other backup has.</param>
-/// <param name="Folder">16 hexadecimal digits that stand for its folder; absent for a single file, and until it is complete.</param>
+/// <summary>A backup that was started on a cluster.</summary>
+/// <param name="Id">The unique ID of the backup: 16 hexadecimal digits.</param>
+/// <param name="Folder">The ID of the backup's folder: 16 hexadecimal digits. Null for a backup to a single file, and until the backup is
+/// complete.</param>
 public sealed record BegunBackupDocument(string Id, string? Folder);

@@ -1,15 +1,15 @@
 namespace Flotilla.Contracts.Http;
 
-/// <summary>Where the replicas are going, as far as the answering process knows.</summary>
-/// <param name="Paused">An operator has paused healing and balancing.</param>
-/// <param name="SurvivesNodes">How many more nodes may fail, whichever they are, while each shard keeps a majority.</param>
-/// <param name="SurvivesZone">Each shard keeps a majority if any one zone fails too.</param>
-/// <param name="Next">Sentences about the copies that are being made, and those that follow.</param>
-/// <param name="Obstacles">Sentences about what the cluster can't mend by itself, and what it needs.</param>
+/// <summary>The fault tolerance of the cluster and the state of healing and rebalancing, as known to the responding process.</summary>
+/// <param name="Paused">True if an operator has paused healing and rebalancing.</param>
+/// <param name="SurvivesNodes">The number of additional node failures, of any nodes, after which every shard still has a majority.</param>
+/// <param name="SurvivesZone">True if every shard still has a majority after any one zone fails.</param>
+/// <param name="Next">Descriptions of the replica copies that are in progress or planned.</param>
+/// <param name="Obstacles">Descriptions of the problems that the cluster cannot repair by itself, and of what it needs.</param>
 public sealed record PlacementDocument(
     bool Paused, int SurvivesNodes, bool SurvivesZone, IReadOnlyList<string> Next, IReadOnlyList<string> Obstacles)
 {
-    /// <summary>The loss that all shards would survive, in words.</summary>
+    /// <summary>Gets a description of the failures that all shards would survive, such as "the loss of any zone".</summary>
     public string Survives => (SurvivesZone, SurvivesNodes) switch
     {
         (_, <= 0) => "no further loss",

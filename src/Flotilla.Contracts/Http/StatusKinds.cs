@@ -18,7 +18,7 @@ public static class StatusKinds
     /// <summary>A shard has no known leader.</summary>
     public const string NoLeader = "no_leader";
 
-    /// <summary>A shard in mode sync or chain takes no writes, because an in-sync replica does not answer.</summary>
+    /// <summary>A shard in <c>sync</c> or <c>chain</c> mode accepts no writes, because an in-sync replica does not respond.</summary>
     public const string InSyncReplicaDown = "in_sync_replica_down";
 
     /// <summary>A shard cannot leave mode async until a missing node answers.</summary>

@@ -2,72 +2,81 @@ using System.Text.Json.Serialization;
 
 namespace Flotilla.Contracts.Http;
 
-/// <summary>Answer to <c>GET /users</c>. <paramref name="Version"/> grows with each change of a user.</summary>
+/// <summary>The response to <c>GET /users</c>. <paramref name="Version"/> increases with every change to a user.</summary>
 public sealed record UsersDocument(long Version, IReadOnlyList<UserDocument> Users);
 
 /// <summary>
-/// A user: its rights as in <see cref="RightsDocument"/>, and how many tokens are valid for it. The tokens themselves are never
-/// shown again.
+/// A user, with its permissions (see <see cref="RightsDocument"/>) and the number of its valid tokens. The tokens themselves cannot be
+/// retrieved.
 /// </summary>
 public sealed record UserDocument(string Name, IReadOnlyList<string> Rights, int Tokens)
 {
-    /// <summary>When each valid token ends by itself, as ISO 8601 in UTC, in the order of their making; null for one that never does.
-    /// Absent if none does.</summary>
+    /// <summary>
+    /// Gets the expiry time of each valid token in order of creation, as ISO 8601 in UTC, with null for a token that never expires. The
+    /// list itself is null if no token expires.
+    /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public IReadOnlyList<string?>? Ends { get; init; }
 
-    /// <summary>Database 0 of the user's Redis connections; absent for that of the port.</summary>
+    /// <summary>
+    /// Gets the Redis database that this user's connections use as database 0; null for the default database of the port.
+    /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? RedisDatabase { get; init; }
 }
 
 /// <summary>
-/// Body of <c>PUT /users/{name}</c>: all rights that the user has from now on. A right is <c>read PREFIX</c>, <c>write PREFIX</c>
-/// (which includes reading), <c>channels PREFIX</c>, <c>no-channels</c>, <c>backup</c>, <c>operate</c> or <c>admin</c>. Without a prefix
-/// it is for all keys or channels.
+/// The body of <c>PUT /users/{name}</c>: the complete list of the user's permissions. A permission is <c>read PREFIX</c>, <c>write
+/// PREFIX</c> (which includes reading), <c>channels PREFIX</c>, <c>no-channels</c>, <c>backup</c>, <c>operate</c> or <c>admin</c>. Without
+/// a prefix, a permission applies to all keys or pub/sub channels.
 /// </summary>
 public sealed record RightsDocument(IReadOnlyList<string> Rights)
 {
-    /// <summary>Database 0 of the user's new Redis connections; <c>0</c> for that of the port. If absent, it stays as it is.</summary>
+    /// <summary>
+    /// Gets the Redis database that the user's new connections use as database 0. The value <c>0</c> selects the default database of the
+    /// port, and null leaves the setting unchanged.
+    /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? RedisDatabase { get; init; }
 }
 
-/// <summary>Body of <c>POST /users/{name}/token</c>; it may be missing.</summary>
-/// <param name="TtlSeconds">After this time the token ends by itself; null for never.</param>
+/// <summary>The optional body of <c>POST /users/{name}/token</c>.</summary>
+/// <param name="TtlSeconds">The number of seconds after which the token expires; null for a token that never expires.</param>
 [JsonUnmappedMemberHandling(JsonUnmappedMemberHandling.Disallow)]
 public sealed record TokenWishDocument(double? TtlSeconds);
 
-/// <summary>Answer to <c>POST /users/{name}/token</c>: a new token. It is a secret.</summary>
+/// <summary>The response to <c>POST /users/{name}/token</c>: a new token, which must be kept secret.</summary>
 public sealed record TokenDocument(string Token)
 {
-    /// <summary>When it ends by itself, as ISO 8601 in UTC; absent for never.</summary>
+    /// <summary>Gets the expiry time of the token as ISO 8601 in UTC; null if the token never expires.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? Ends { get; init; }
 
-    /// <summary>Leaves out the token, so that no log and no exception shows it.</summary>
+    /// <summary>Returns only the name of the type, so that the token never appears in logs or exceptions.</summary>
     public override string ToString() => nameof(TokenDocument);
 }
 
-/// <summary>Body of <c>PUT /users</c>, and a page of users in a backup: users come back with their rights and tokens.</summary>
+/// <summary>Users with their permissions and tokens, as stored in a backup and restored by <c>PUT /users</c>.</summary>
 /// <param name="Users">The users.</param>
-/// <param name="Revoked">
-/// For a certificate's name, such as <c>node:n3</c>: those made up to this moment are refused, in milliseconds since the Unix epoch.
-/// </param>
+/// <param name="Revoked">Maps a certificate name, such as <c>node:n3</c>, to a time in milliseconds since the Unix epoch. Certificates
+/// issued for that name up to that time are revoked.</param>
 public sealed record StoredUsersDocument(IReadOnlyList<StoredUserDocument>? Users, IReadOnlyDictionary<string, long>? Revoked);
 
-/// <summary>A user as a backup has it.</summary>
-/// <param name="Name">The name.</param>
-/// <param name="Rights">The rights, as in <see cref="RightsDocument"/>.</param>
-/// <param name="Tokens">The SHA-256 of each token in base64, or <c>HASH MADE ENDS</c> in seconds since the Unix epoch, 0 for never.</param>
+/// <summary>A user, as stored in a backup.</summary>
+/// <param name="Name">The name of the user.</param>
+/// <param name="Rights">The permissions of the user, in the syntax of <see cref="RightsDocument"/>.</param>
+/// <param name="Tokens">For each token, its SHA-256 in base64, or <c>HASH MADE ENDS</c>: that hash, the creation time and the expiry time.
+/// Times are in seconds since the Unix epoch, and 0 means never.</param>
 public sealed record StoredUserDocument(string Name, IReadOnlyList<string> Rights, IReadOnlyList<string>? Tokens)
 {
-    /// <summary>As in <see cref="UserDocument"/>.</summary>
+    /// <summary>
+    /// Gets the Redis database that this user's connections use as database 0; null for the default database of the port.
+    /// </summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? RedisDatabase { get; init; }
 }
 
-/// <summary>Source-generated JSON for the documents of users: camelCase.</summary>
+/// <summary>The source-generated JSON context for the user documents. Property names are camelCase.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
 [JsonSerializable(typeof(UsersDocument))]
 [JsonSerializable(typeof(UserDocument))]

@@ -14,10 +14,10 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     /// <summary>Completes when other files have replaced these.</summary>
     public Task Superseded => _superseded.Task;
 
-    /// <summary>Tells the own certificate from others; null without one.</summary>
+    /// <summary>The thumbprint of this process's certificate; null without one.</summary>
     public string? Thumbprint { get; } = Own?.TargetCertificate.Thumbprint;
 
-    /// <summary>Whom the own certificate names; null for nobody.</summary>
+    /// <summary>The identity in this process's certificate; null if there is none.</summary>
     public Identity? Identity { get; } = Own is null ? null : Security.Identity.Of(Own.TargetCertificate);
 
     /// <summary>When the own certificate expires; null without one.</summary>
@@ -55,7 +55,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
         return RefusalOf(own, null);
     }
 
-    /// <summary>Other files have replaced these.</summary>
+    /// <summary>Signals that newer files have replaced these certificates.</summary>
     public void Supersede() => _superseded.TrySetResult();
 
     /// <summary>Whether a client may still show a certificate that was trusted when its connection began.</summary>
@@ -81,7 +81,7 @@ internal sealed record CertificateSet(X509Certificate2Collection? Authorities, S
     public string RefusalOf(X509Certificate2 certificate, X509Chain? chain) =>
         certificate.NotAfter < DateTime.Now ? $"it expired on {certificate.NotAfter:yyyy-MM-dd HH:mm}"
         : certificate.NotBefore > DateTime.Now ? $"it is valid from {certificate.NotBefore:yyyy-MM-dd HH:mm} on; check both clocks"
-        : Authorities is null ? "this machine does not know the CA that signed it; name the cluster's own, ca.crt"
+        : Authorities is null ? "this machine does not know the CA that signed it; specify the cluster's CA file, ca.crt"
         : "it is not from the CA that is trusted here"
             + (chain?.ChainStatus is [var status, ..] ? $" ({status.StatusInformation.TrimEnd('.', ' ')})" : "");
 

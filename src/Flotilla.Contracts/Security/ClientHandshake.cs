@@ -4,7 +4,7 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace Flotilla.Contracts.Security;
 
-/// <summary>The beginning of one TLS connection as its client, and why it failed. For one connection.</summary>
+/// <summary>The client side of one TLS handshake, which can explain why the handshake failed.</summary>
 /// <param name="to">Whom to reach.</param>
 /// <param name="credentials">What this side shows and trusts.</param>
 /// <param name="protocols">The protocols to offer, the best one first.</param>
@@ -17,7 +17,7 @@ internal sealed class ClientHandshake(HostPort to, Credentials credentials, para
     /// <summary>The other side has shown no certificate: perhaps it has no TLS.</summary>
     public bool MayBePlain => !_hasCertificate;
 
-    /// <summary>How to begin.</summary>
+    /// <summary>The options for the handshake.</summary>
     public SslClientAuthenticationOptions Options => new()
     {
         TargetHost = to.Host,

@@ -3,8 +3,8 @@ using System.Net;
 namespace Flotilla.Contracts.Security;
 
 /// <summary>
-/// What a process shows to others, and whom it trusts: certificates and a token, from files. Replaced files count from the next
-/// connection or request. Thread-safe.
+/// The certificates and the token with which a process authenticates, and the CAs that it trusts. When a file is replaced, the new content
+/// is used from the next connection or request, without a restart. Thread-safe.
 /// </summary>
 public sealed class Credentials
 {
@@ -37,36 +37,41 @@ public sealed class Credentials
     }
 
     /// <summary>
-    /// This process also speaks with others that have no TLS yet (<c>--tls both</c>): it accepts plain connections, and makes one where
-    /// nobody answers with TLS. That protects from listeners only, not from somebody who changes the traffic.
+    /// Gets whether this process also communicates without TLS (<c>--tls both</c>). If true, it accepts plain connections, and falls back
+    /// to one if the peer does not support TLS. This protects against passive eavesdropping, but not against an attacker who can modify
+    /// traffic.
     /// </summary>
     public bool AlsoPlain { get; private init; }
 
-    /// <summary>Called once for each new reason why replaced files can't be used. The earlier ones then stay in use.</summary>
+    /// <summary>
+    /// Gets or sets a callback that is told why replaced files cannot be used, once for each new reason. The previous certificates and
+    /// token stay in use.
+    /// </summary>
     public Action<string>? Complain { get; set; }
 
     /// <summary>Called for each TLS connection that a listener refuses or ends: who, from where, what, and why.</summary>
     internal Action<Identity?, IPAddress?, string, string>? Refused { get; set; }
 
     /// <summary>
-    /// Why a trusted certificate is refused all the same, by whom it names and when it was made; null if it is not. Asked again for each
-    /// request, since certificates are revoked while connections are open.
+    /// Gets or sets a callback that checks whether a trusted certificate has been revoked. It receives the certificate's identity and issue
+    /// time, and returns the reason for rejecting it, or null to accept it. It is called for every request, because a certificate can be
+    /// revoked while a connection is open.
     /// </summary>
     public Func<Identity, DateTimeOffset, string?>? Revocations { get; set; }
 
-    /// <summary>Why the present files can't be used, with the remedy; null if they are in use.</summary>
+    /// <summary>Gets the reason why the current files cannot be used, and how to fix it; null if they are in use.</summary>
     public string? Problem => _problem;
 
-    /// <summary>The token; null without one. A replaced file counts after a second at most.</summary>
+    /// <summary>Gets the current token; null if there is none. A replaced token file takes effect within a second.</summary>
     public string? Token => _token?.Read(Complain);
 
     /// <summary>
-    /// There is a token but no TLS. <see cref="TlsDial"/> then connects only to this machine, since others could read the token on its
-    /// way.
+    /// Whether there is a token but no TLS. <see cref="TlsDial"/> then connects only to this machine, because others could read the token
+    /// in transit.
     /// </summary>
     internal bool IsPlain { get; private init; }
 
-    /// <summary>When the certificate in use expires; null without one.</summary>
+    /// <summary>Gets the expiry time of the certificate in use; null if there is no certificate.</summary>
     public DateTimeOffset? Expires => Volatile.Read(ref _set).Expires;
 
     /// <summary>The certificates of a second ago at most. Costs nothing, so that each request can ask.</summary>
@@ -87,23 +92,23 @@ public sealed class Credentials
         }
     }
 
-    /// <summary>The credentials of a client.</summary>
+    /// <summary>Loads the credentials of a client from files.</summary>
     /// <param name="authorities">
     /// A PEM file with the CAs of the cluster (<c>ca.crt</c>); null for the CAs that this machine trusts.
     /// </param>
-    /// <param name="certificate">A PEM file with the client's certificate; null for none. Its key is in the same file, or in the
-    /// one beside it that ends in <c>.key</c>.</param>
+    /// <param name="certificate">A PEM file with the client's certificate; null for none. The private key must be in the same file, or in
+    /// the file next to it that has the extension <c>.key</c>.</param>
     /// <param name="token">A file with a token; null for none.</param>
-    /// <exception cref="CredentialsException">A file can't be used.</exception>
+    /// <exception cref="CredentialsException">A file is missing, unreadable or invalid.</exception>
     public static Credentials FromFiles(string? authorities, string? certificate = null, string? token = null)
     {
         var key = certificate is null ? null : Path.ChangeExtension(certificate, ".key");
         return new Credentials(authorities, certificate, File.Exists(key) ? key : null, token is null ? null : TokenSource.OfFile(token));
     }
 
-    /// <summary>The same certificates, with a token that is in no file.</summary>
-    /// <param name="token">Returns the token quickly. It is called now, and then by one request a second at most. If it throws later,
-    /// the earlier token stays in use.</param>
+    /// <summary>Returns credentials with the same certificates, and a token that comes from a callback instead of a file.</summary>
+    /// <param name="token">Returns the current token, and must return quickly. It is called immediately, and then at most once a second. If
+    /// a later call throws, the previous token stays in use.</param>
     /// <exception cref="CredentialsException">The function throws, or returns no token.</exception>
     public Credentials WithToken(Func<string> token)
     {
@@ -115,7 +120,7 @@ public sealed class Credentials
     /// <exception cref="CredentialsException">The file can't be used.</exception>
     internal static Credentials FromToken(string token) => new(null, null, null, TokenSource.OfFile(token)) { IsPlain = true };
 
-    /// <summary>The same with a token. A token is sent only with TLS, or to this machine.</summary>
+    /// <summary>Adds a token file to the credentials. A token is sent only over TLS, or to this machine.</summary>
     /// <param name="credentials">The certificates; null for none.</param>
     /// <param name="token">A file with a token.</param>
     /// <exception cref="CredentialsException">A file can't be used.</exception>
@@ -123,9 +128,11 @@ public sealed class Credentials
         credentials is null ? FromToken(token)
             : new(credentials._authorities, credentials._certificate, credentials._key, TokenSource.OfFile(token));
 
-    /// <summary>The credentials of a node or router: <c>ca.crt</c>, <c>node.crt</c> and <c>node.key</c> in a folder.</summary>
-    /// <param name="folder">The folder.</param>
-    /// <param name="alsoPlain">See <see cref="AlsoPlain"/>.</param>
+    /// <summary>
+    /// Loads the credentials of a node or router from a directory that contains <c>ca.crt</c>, <c>node.crt</c> and <c>node.key</c>.
+    /// </summary>
+    /// <param name="folder">The path of the directory.</param>
+    /// <param name="alsoPlain">True to also allow connections without TLS. See <see cref="AlsoPlain"/>.</param>
     /// <exception cref="CredentialsException">A file is missing or can't be used.</exception>
     public static Credentials FromFolder(string folder, bool alsoPlain) =>
         new(Path.Combine(folder, AuthorityFile), Path.Combine(folder, NodeFile), Path.Combine(folder, NodeKeyFile), token: null)
@@ -133,7 +140,7 @@ public sealed class Credentials
             AlsoPlain = alsoPlain,
         };
 
-    /// <summary>Nodes and routers keep their names.</summary>
+    /// <summary>Describes the problem if a new certificate would change the identity of a node or router; otherwise null.</summary>
     private static string? OtherName(CertificateSet before, CertificateSet next) =>
         before.Identity is { Kind: not IdentityKind.User } own && next.Identity != own
             ? $"it names {next.Identity?.ToString() ?? "nobody"}, and this is {own}"

@@ -1,4 +1,6 @@
 namespace Flotilla.Contracts.Security;
 
-/// <summary>A certificate, key or token file can't be used. The message says which, why, and what to do.</summary>
+/// <summary>
+/// The exception that is thrown when a certificate, private key or token cannot be used. The message names the file and the cause.
+/// </summary>
 public sealed class CredentialsException(string message, Exception? cause = null) : Exception(message, cause);

@@ -3,10 +3,10 @@ using System.Security.Cryptography.X509Certificates;
 
 namespace Flotilla.Contracts.Security;
 
-/// <summary>What an <see cref="Identity"/> is.</summary>
+/// <summary>The kinds of <see cref="Identity"/>.</summary>
 public enum IdentityKind
 {
-    /// <summary>A person or a program.</summary>
+    /// <summary>A user, which is a person or an application.</summary>
     User,
 
     /// <summary>A node of the cluster.</summary>
@@ -17,17 +17,17 @@ public enum IdentityKind
 }
 
 /// <summary>
-/// Whom a certificate or a token names. Certificates carry it as a URI among the subject's alternative names: <c>user:ann</c>,
-/// <c>node:n1</c>, <c>router:r1</c>.
+/// The user, node or router that a certificate or token authenticates. A certificate contains the identity as a URI in its subject
+/// alternative names, such as <c>user:ann</c>, <c>node:n1</c> or <c>router:r1</c>.
 /// </summary>
-/// <param name="Kind">What it is.</param>
-/// <param name="Name">Its name.</param>
+/// <param name="Kind">Whether the identity is a user, a node or a router.</param>
+/// <param name="Name">The name of the user, node or router.</param>
 public readonly record struct Identity(IdentityKind Kind, string Name)
 {
     private const string AlternativeNames = "2.5.29.17";
     private static readonly Asn1Tag Uri = new(TagClass.ContextSpecific, 6); // RFC 5280, section 4.2.1.6
 
-    /// <summary>The name in a certificate; null if there is none. The caller checks the certificate.</summary>
+    /// <summary>Returns the identity in a certificate, or null if it has none. This method does not validate the certificate.</summary>
     public static Identity? Of(X509Certificate2 certificate)
     {
         ArgumentNullException.ThrowIfNull(certificate);
@@ -52,7 +52,9 @@ public readonly record struct Identity(IdentityKind Kind, string Name)
         return null;
     }
 
-    /// <summary>Parses <c>user:ann</c>, <c>node:n1</c> or <c>router:r1</c>.</summary>
+    /// <summary>
+    /// Tries to parse an identity such as <c>user:ann</c>, <c>node:n1</c> or <c>router:r1</c>. Returns false if the text is not valid.
+    /// </summary>
     public static bool TryParse(string text, out Identity identity)
     {
         ArgumentNullException.ThrowIfNull(text);
@@ -68,7 +70,7 @@ public readonly record struct Identity(IdentityKind Kind, string Name)
         return kind is not null;
     }
 
-    /// <summary>The URI.</summary>
+    /// <summary>Returns the identity as a URI, such as <c>user:ann</c>.</summary>
     public override string ToString() => $"{Kind switch
     {
         IdentityKind.Node => "node",

@@ -7,8 +7,8 @@ using System.Security.Cryptography.X509Certificates;
 namespace Flotilla.Contracts.Security;
 
 /// <summary>
-/// The beginning of one TLS connection as its server. The client may show a certificate. One that is not trusted does not end the
-/// connection: the client then counts as nobody, and the answer to its request says why. For one connection.
+/// The server side of one TLS handshake. The client may present a certificate. An untrusted certificate does not close the connection: the
+/// client is then unauthenticated, and the response to its request says why.
 /// </summary>
 /// <param name="set">What this side shows and trusts.</param>
 /// <param name="protocols">The protocols to accept, the best one first.</param>
@@ -26,7 +26,7 @@ internal sealed class ServerHandshake(CertificateSet set, params IEnumerable<Ssl
     /// <summary>Why the client's certificate is not trusted; null if it is, or if there is none.</summary>
     public string? Refusal { get; private set; }
 
-    /// <summary>How to begin.</summary>
+    /// <summary>The options for the handshake.</summary>
     public SslServerAuthenticationOptions Options => new()
     {
         ServerCertificateContext = set.Own,

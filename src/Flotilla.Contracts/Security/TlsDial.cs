@@ -48,8 +48,10 @@ internal static class TlsDial
         }
     }
 
-    /// <summary>The same for an HTTP client: its <see cref="SocketsHttpHandler.ConnectCallback"/>. Its URLs begin with <c>http://</c>
-    /// all the same.</summary>
+    /// <summary>
+    /// Returns a <see cref="SocketsHttpHandler.ConnectCallback"/> that connects with TLS if there are credentials. The URLs of the HTTP
+    /// client still start with <c>http://</c>.
+    /// </summary>
     public static Func<SocketsHttpConnectionContext, CancellationToken, ValueTask<Stream>> ForHttp(
         Credentials? credentials, SslApplicationProtocol protocol, TimeSpan timeout, TimeProvider? time = null) =>
         async (context, cancellation) =>
@@ -64,7 +66,7 @@ internal static class TlsDial
     {
         if (credentials is { IsPlain: true } && !to.IsLoopback)
         {
-            throw new HandshakeException($"a token is sent to other machines only with TLS, and not to {to}", isFinal: true);
+            throw new HandshakeException($"a token is sent to other machines only with TLS, so {to} needs TLS", isFinal: true);
         }
     }
 

@@ -10,7 +10,7 @@ internal sealed class CacheMetrics(string prefix)
         Instruments.Meter.CreateCounter<long>("flotilla.cache.reads", "{read}", "Reads of a cache, as hits and misses.");
 
     private static readonly Counter<long> Outages = Instruments.Meter.CreateCounter<long>(
-        "flotilla.cache.outages", "{outage}", "Times that a cache began to work without the cluster.");
+        "flotilla.cache.outages", "{outage}", "Times that a cache started to bypass the cluster because of an outage.");
 
     private static readonly Counter<long> Skipped = Instruments.Meter.CreateCounter<long>(
         "flotilla.cache.skipped", "{call}", "Reads and writes that a cache did not send during an outage.");

@@ -4,8 +4,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions.Caching;
 
 /// <summary>
-/// After one read of a cache that the cluster has not served in time, all calls fail at once. After such a write only writes do, since a
-/// full node still serves reads. That lasts until the key's shard answers a read in time. Thread-safe.
+/// The circuit breaker of a cache. After a read times out, all calls fail immediately. After a write times out, only writes do, because a
+/// full node still serves reads. The circuit closes when the key's shard responds to a read in time. Thread-safe.
 /// </summary>
 internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string prefix, ILogger logger, CancellationToken closed)
 {
@@ -21,10 +21,10 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     private readonly Circuit _reads = new("reads and writes");
     private readonly Circuit _writes = new("writes");
 
-    /// <summary>The least time for which calls fail at once.</summary>
+    /// <summary>The minimum time for which the circuit stays open.</summary>
     public TimeSpan MinDuration { get; init; }
 
-    /// <summary>Returns the application's limit for a call, which counts if it is positive.</summary>
+    /// <summary>Returns the application's timeout for a call, which applies only if it is positive.</summary>
     public Func<TimeSpan>? OwnTimeout { get; init; }
 
     /// <summary>Counts outages and skipped calls.</summary>
@@ -105,7 +105,7 @@ internal sealed partial class CircuitBreaker(IFlotillaDatabase database, string 
     {
         try
         {
-            // A missing record of the same slot: a large value might never come in time.
+            // Probes a missing key in the same slot, because a large value might never arrive in time.
             var whole = prefix + key;
             await database.GetAsync(whole.Contains('}', StringComparison.Ordinal) ? whole + "?" : $"{prefix}{{{whole}}}", closed);
             return true;

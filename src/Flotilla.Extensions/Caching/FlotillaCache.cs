@@ -6,7 +6,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Extensions.Caching;
 
-/// <summary>A cache with one record for each entry. The record's time to live ends the entry. Thread-safe.</summary>
+/// <summary>A distributed cache with one record for each entry. An entry expires with its record. Thread-safe.</summary>
 internal sealed partial class FlotillaCache(IFlotillaDatabase database, string prefix, TimeProvider time, ILogger logger)
     : IBufferDistributedCache
 {
@@ -122,7 +122,7 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
         await database.PutAsync(KeyOf(key), stored, Life(header.LifeMs), cancel);
     }
 
-    /// <summary>Gives the record a new life, unless somebody has changed or removed it meanwhile.</summary>
+    /// <summary>Extends the record's time to live, unless the record has been changed or deleted since it was read.</summary>
     private async Task SlideAsync(string key, FlotillaRecord record, SlidingHeader header)
     {
         try
@@ -144,6 +144,6 @@ internal sealed partial class FlotillaCache(IFlotillaDatabase database, string p
         }
     }
 
-    [LoggerMessage(20, LogLevel.Warning, "The life of a cache entry was not extended. The next read tries again: {Reason}")]
+    [LoggerMessage(20, LogLevel.Warning, "The sliding expiration of a cache entry was not extended. The next read retries: {Reason}")]
     private static partial void LogNotExtended(ILogger logger, string reason);
 }

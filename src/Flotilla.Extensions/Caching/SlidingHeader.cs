@@ -16,7 +16,7 @@ internal readonly record struct SlidingHeader(long WindowMs, long EndsAtMs, long
     /// <summary>No text begins with 0xFF. The last byte is the version of this format.</summary>
     public static ReadOnlySpan<byte> Mark => [0xFF, (byte)'F', (byte)'S', 1];
 
-    /// <summary>The record's life: a quarter more than the window, so that reads in the first quarter need not write.</summary>
+    /// <summary>The record's time to live: a quarter longer than the window, so that reads in the first quarter need no write.</summary>
     public long LifeMs => Math.Min(WindowMs == 0 ? long.MaxValue : WindowMs + (WindowMs / 4), EndsAtMs - WrittenAtMs);
 
     /// <summary>Reads the header of a record; null if it has none.</summary>
@@ -28,7 +28,8 @@ internal readonly record struct SlidingHeader(long WindowMs, long EndsAtMs, long
         : null;
 
     /// <summary>
-    /// Whether a read must give the record a new life. A time before the last write counts too, since that writer's clock is then ahead.
+    /// Whether a read must extend the record's time to live. This includes a time before the last write, which means that the writer's
+    /// clock is ahead.
     /// </summary>
     public bool IsDue(long nowMs) =>
         WindowMs > 0 && Math.Abs(nowMs - WrittenAtMs) > WindowMs / 4 && WrittenAtMs + LifeMs < EndsAtMs && nowMs < EndsAtMs;

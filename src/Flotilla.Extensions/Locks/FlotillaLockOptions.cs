@@ -1,13 +1,14 @@
 namespace Flotilla.Extensions.Locks;
 
-/// <summary>Where locks are kept, and how long they outlive their holder.</summary>
+/// <summary>The key prefix and the lease duration of distributed locks.</summary>
 public sealed record FlotillaLockOptions
 {
-    /// <summary>The prefix of the records. Default <c>locks/</c>.</summary>
+    /// <summary>Gets the key prefix of the lock records. The default is <c>locks/</c>.</summary>
     public string Prefix { get; init; } = "locks/";
 
     /// <summary>
-    /// How long a lock stays taken after its holder's last renewal: 1 s to 1 day, default 15 s. The holder renews it after each third.
+    /// Gets how long a lock stays held after its last renewal, for example when its holder has crashed. The range is 1 second to 1 day, and
+    /// the default is 15 seconds. The holder renews the lease whenever a third of this time has passed.
     /// </summary>
     public TimeSpan Lease
     {

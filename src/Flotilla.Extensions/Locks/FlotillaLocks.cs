@@ -6,8 +6,8 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace Flotilla.Extensions.Locks;
 
 /// <summary>
-/// Locks, semaphores, reader-writer locks and elections between processes. Each handle is a <see cref="FlotillaLockHandle"/>. They are
-/// not reentrant, and serve their waiters in order. Thread-safe; create one for each process.
+/// Provides distributed locks, semaphores, reader-writer locks and leader election. Every handle is a <see cref="FlotillaLockHandle"/>.
+/// Locks are not reentrant, and waiters acquire them in order of arrival. Thread-safe; create one instance for each process.
 /// </summary>
 public sealed partial class FlotillaLocks
     : IDistributedLockProvider, IDistributedSemaphoreProvider, IDistributedReaderWriterLockProvider, IDisposable
@@ -20,13 +20,16 @@ public sealed partial class FlotillaLocks
     private readonly LockStore _store;
     private readonly Waiters _waiters;
 
-    /// <summary>Creates the locks of a database.</summary>
+    /// <summary>
+    /// Creates a lock provider that stores its locks in the specified database. Null options select the defaults, and a null logger
+    /// disables logging.
+    /// </summary>
     public FlotillaLocks(IFlotillaDatabase database, FlotillaLockOptions? options = null, ILogger<FlotillaLocks>? logger = null)
         : this(database, options ?? new FlotillaLockOptions(), logger, database.Clock())
     {
     }
 
-    /// <summary>With another clock than the database's, and another life of tickets.</summary>
+    /// <summary>Creates a provider with its own clock, and its own time to live for tickets.</summary>
     internal FlotillaLocks(
         IFlotillaDatabase database, FlotillaLockOptions options, ILogger<FlotillaLocks>? logger, TimeProvider time,
         TimeSpan? ticketLife = null)
@@ -38,30 +41,39 @@ public sealed partial class FlotillaLocks
 
     internal EndlessWatch Watch => _waiters.Watch;
 
-    /// <summary>For the locks of an application, which are disposed of when it has stopped.</summary>
+    /// <summary>Whether disposal releases all held locks. Set for the application's service, which is disposed of at shutdown.</summary>
     internal bool ReleasesOnDispose { get; init; }
 
-    /// <summary>Waits for a lock, without a limit by default.</summary>
-    /// <exception cref="TimeoutException">The lock was not free in time.</exception>
-    /// <exception cref="FlotillaException">The cluster can't serve.</exception>
+    /// <summary>
+    /// Acquires the lock with the specified name, waiting until it is free. If <c>timeout</c> is null, the method waits indefinitely.
+    /// Dispose of the returned handle to release the lock.
+    /// </summary>
+    /// <exception cref="TimeoutException">The lock did not become free within the timeout.</exception>
+    /// <exception cref="FlotillaException">The cluster is unavailable or rejected the request.</exception>
     public Task<FlotillaLockHandle> AcquireAsync(string name, TimeSpan? timeout = null, CancellationToken cancel = default) =>
         Lock(name).TakeAsync(timeout, cancel);
 
-    /// <summary>Acquires a lock, without waiting by default. Returns null if it was not free in time.</summary>
-    /// <exception cref="FlotillaException">The cluster can't serve.</exception>
+    /// <summary>
+    /// Tries to acquire the lock with the specified name. Returns null if the lock does not become free within <c>timeout</c>. The default
+    /// timeout is zero, which does not wait. Dispose of the returned handle to release the lock.
+    /// </summary>
+    /// <exception cref="FlotillaException">The cluster is unavailable or rejected the request.</exception>
     public Task<FlotillaLockHandle?> TryAcquireAsync(string name, TimeSpan timeout = default, CancellationToken cancel = default) =>
         Lock(name).TryTakeAsync(timeout, cancel);
 
-    /// <summary>The machine and process that hold a lock or lead an election, for people to read; null if there is none.</summary>
+    /// <summary>
+    /// Returns a human-readable description of the machine and process that hold a lock or lead an election; null if the lock is free.
+    /// </summary>
     public ValueTask<string?> HolderOfAsync(string name, CancellationToken cancel = default) =>
         _store.Database.GetStringAsync(_store.FolderOf(name, LockFence) + "lock", cancel);
 
     /// <summary>
-    /// Runs work in one process at a time: the one that holds the lock. A leader that loses the lock has its work cancelled, and
-    /// waits for the lock again. So does a leader whose work throws because the cluster can't serve, or its fence has failed.
+    /// Takes part in a leader election: waits for the lock, and runs <paramref name="work"/> while this process holds it. If the lock is
+    /// lost, the work is cancelled and the method waits for the lock again. It also waits again if the work throws because the cluster is
+    /// unavailable or a fenced write failed.
     /// </summary>
     /// <param name="name">The name of the lock.</param>
-    /// <param name="work">The leader's work. If it ends, or throws anything else, this method does too.</param>
+    /// <param name="work">The work of the leader. If it completes or throws any other exception, this method does the same.</param>
     /// <param name="cancel">Cancels the wait or the work.</param>
     public async Task LeadAsync(string name, Func<FlotillaLockHandle, CancellationToken, Task> work, CancellationToken cancel = default)
     {
@@ -103,7 +115,10 @@ public sealed partial class FlotillaLocks
         Named(name, int.MaxValue, Claim.Read, Reader, _store.TryReadAsync),
         Measured(name, 1, Claim.Write, (timeout, cancel) => WriteAsync(_store.FolderOf(name, Reader), timeout, cancel)));
 
-    /// <summary>Ends all waits. Locks that are held stay so, unless this is the service of <c>WithLocks</c>.</summary>
+    /// <summary>
+    /// Cancels all pending acquisitions. Locks that are held stay held, except in the instance that <c>WithLocks</c> registers, which
+    /// releases them.
+    /// </summary>
     public void Dispose()
     {
         _waiters.Dispose();

@@ -15,7 +15,7 @@ internal sealed class HeldLeases(TimeSpan duration)
     private bool _isWatched;
     private volatile bool _isExiting;
 
-    /// <summary>The leases were given up, and no more must be taken.</summary>
+    /// <summary>Whether the process is exiting: its leases have been given up, and no more may be acquired.</summary>
     public bool IsExiting => _isExiting;
 
     /// <summary>The leases that are held now.</summary>

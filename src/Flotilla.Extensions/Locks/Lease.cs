@@ -14,7 +14,7 @@ internal sealed partial class Lease : IAsyncDisposable
     private static readonly TimeSpan ExitTime = TimeSpan.FromSeconds(1);
 
     private static readonly Counter<long> Losses =
-        Instruments.Meter.CreateCounter<long>("flotilla.lock.losses", "{lock}", "Locks that ended before their holder released them.");
+        Instruments.Meter.CreateCounter<long>("flotilla.lock.losses", "{lock}", "Locks that were lost before their holder released them.");
 
     private readonly LockStore _store;
     private readonly Seat _seat;
@@ -54,10 +54,10 @@ internal sealed partial class Lease : IAsyncDisposable
     public AtomicStep.Check Fence => new(
         _seat.Fence ?? throw new InvalidOperationException("A read lock has no fence. Acquire the write lock to write."), FencingToken);
 
-    /// <summary>The thread pool has not renewed the lease by its middle.</summary>
+    /// <summary>Whether half of the lease has passed without a renewal by the thread pool.</summary>
     public bool IsOverdue => Age >= _store.Lease / 2;
 
-    /// <summary>The holder must stop.</summary>
+    /// <summary>Whether the lease has run out while the lock is still in use, so that the holder must stop.</summary>
     public bool HasRunOut => Left <= TimeSpan.Zero && Volatile.Read(ref _isDisposed) == 0;
 
     private TimeSpan Age => _store.Time.GetElapsedTime(Volatile.Read(ref _renewedAt));
@@ -110,7 +110,7 @@ internal sealed partial class Lease : IAsyncDisposable
         }
     }
 
-    /// <summary>Renews on this thread.</summary>
+    /// <summary>Renews the lease synchronously, on the calling thread.</summary>
     public void RenewHere()
     {
         var sentAt = _store.Time.GetTimestamp();
@@ -121,7 +121,7 @@ internal sealed partial class Lease : IAsyncDisposable
         }
     }
 
-    /// <summary>For the exit of the process, when the database may be disposed of already.</summary>
+    /// <summary>Makes the lease expire soon. Used at process exit, when the database may already be disposed of.</summary>
     public bool TryEndSoon()
     {
         _isAbandoned = true;
@@ -221,10 +221,10 @@ internal sealed partial class Lease : IAsyncDisposable
     [LoggerMessage(30, LogLevel.Warning, "The lock {Key} is lost: {Reason}. If this repeats, choose a longer lease.")]
     private static partial void LogLost(ILogger logger, string key, string reason);
 
-    [LoggerMessage(31, LogLevel.Warning, "The lock {Key} was not released. It is free when its lease ends: {Reason}")]
+    [LoggerMessage(31, LogLevel.Warning, "The lock {Key} was not released. It becomes free when its lease expires: {Reason}")]
     private static partial void LogNotReleased(ILogger logger, string key, string reason);
 
-    [LoggerMessage(33, LogLevel.Warning, "The lock {Key} is released, since nobody refers to its handle. Keep a handle until Dispose.")]
+    [LoggerMessage(33, LogLevel.Warning, "The lock {Key} was released: its handle was garbage collected. Keep the handle until Dispose.")]
     private static partial void LogForgotten(ILogger logger, string key);
 
     [LoggerMessage(34, LogLevel.Warning, "The lock {Key} was not renewed: {Reason}")]

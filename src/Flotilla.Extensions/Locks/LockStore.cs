@@ -26,15 +26,15 @@ internal sealed record LockStore(IFlotillaDatabase Database, string Prefix, Time
     /// <summary>One outage can end thousands of locks.</summary>
     public LogThrottle Throttle { get; } = new(Time, perMinute: 10);
 
-    /// <summary>How long a waiter that has died keeps its place.</summary>
+    /// <summary>How long a waiter that has crashed keeps its place in the queue.</summary>
     public TimeSpan TicketLife { get; init; } = TimeSpan.FromSeconds(Math.Min(Lease.TotalSeconds, 6));
 
     /// <summary>The folder of a record.</summary>
     public static string FolderOfKey(string key) => key[..(key.LastIndexOf('/') + 1)];
 
     /// <summary>
-    /// The folder of a name. Its hash tag is that of the name, or the whole name if it has none. A digest stands for a tag that can't be
-    /// one, and for what makes the key of <paramref name="longestPart"/> too long.
+    /// Returns the key prefix of a lock's records. Its hash tag is the name's hash tag, or the whole name if it has none. A digest replaces
+    /// a tag that is not valid, and any text that would make the key of <paramref name="longestPart"/> too long.
     /// </summary>
     public string FolderOf(string name, string longestPart)
     {

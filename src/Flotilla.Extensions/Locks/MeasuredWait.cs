@@ -10,7 +10,7 @@ internal static class MeasuredWait
     private static readonly Histogram<double> Durations = Instruments.Meter.CreateHistogram(
         "flotilla.lock.wait.duration",
         "s",
-        "Time from asking for a lock to the result.",
+        "Duration of attempts to acquire a lock, including waiting.",
         tags: null,
         new InstrumentAdvice<double> { HistogramBucketBoundaries = [0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 60] });
 

@@ -5,8 +5,8 @@ namespace Flotilla.Extensions.Locks;
 
 /// <summary>What a caller waits for.</summary>
 /// <param name="Kind">The kind of lock, as metrics name it.</param>
-/// <param name="Tickets">How the names of its tickets begin.</param>
-/// <param name="Rivals">The same for the tickets that it must not overtake.</param>
+/// <param name="Tickets">The name prefix of this caller's tickets.</param>
+/// <param name="Rivals">The name prefix of the tickets that this caller must not overtake.</param>
 internal sealed record Claim(string Kind, string Tickets, string Rivals)
 {
     public static Claim Lock { get; } = new("lock", "wait-l", "wait-l");
@@ -17,7 +17,9 @@ internal sealed record Claim(string Kind, string Tickets, string Rivals)
 
     public static Claim Read { get; } = new("read", "wait-rr", "wait-rw");
 
-    /// <summary>Whether a record of the folder may stand in a caller's way: any but the ticket of somebody who is no rival.</summary>
+    /// <summary>
+    /// Whether a record in the lock's folder can block a caller. All records can, except the tickets of waiters that are not its rivals.
+    /// </summary>
     public static bool MayHinder(Claim? claim, string part) =>
         !part.StartsWith("wait-", StringComparison.Ordinal)
         || (claim is not null && part.StartsWith(claim.Rivals, StringComparison.Ordinal));
@@ -42,7 +44,7 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
     private long _shownAt;
     private Task _writing = Task.CompletedTask;
 
-    /// <summary>The time until the ticket must be shown again.</summary>
+    /// <summary>The time until the ticket must be renewed.</summary>
     public TimeSpan UntilRenewal => TimeSpan.FromTicks(Math.Max(0, ((store.TicketLife / 3) - store.Time.GetElapsedTime(_shownAt)).Ticks));
 
     /// <summary>Returns a place behind all earlier ones. Leaves no record. Thread-safe.</summary>
@@ -56,7 +58,9 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
                 && RecordVersion.TryParse(other.Value.ToString(), out var its) && (place is not { } own || its < own),
             cancel);
 
-    /// <summary>Writes the ticket if it has another place or is due. Only the wait is cancelled, so that no write comes late.</summary>
+    /// <summary>
+    /// Writes the ticket if its place has changed or a renewal is due. Cancellation ends only the wait, so that no write arrives late.
+    /// </summary>
     public async Task ShowAsync(RecordVersion place, CancellationToken cancel)
     {
         await _writing.WaitAsync(cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -66,7 +70,7 @@ internal sealed class Ticket(LockStore store, string folder, Claim claim)
         {
             batch = _key is null ? batch : batch.Delete(_key);
 
-            // No longer than the name of a fence, for which the folder has room.
+            // No longer than the name of a fence, so the key stays within the length limit.
             _key = $"{folder}{claim.Tickets}-{RandomNumberGenerator.GetHexString(6, lowercase: true)}";
         }
         else if (UntilRenewal > TimeSpan.Zero)

@@ -168,7 +168,9 @@ internal sealed class Waiters : IDisposable
         }
     }
 
-    /// <summary>Callers of whom only the first makes attempts and shows the ticket, since a release lets one in.</summary>
+    /// <summary>
+    /// A queue of local waiters. Only the first one makes attempts and writes the ticket, because a release admits only one.
+    /// </summary>
     private sealed class Queue(Claim? claim, Ticket? ticket)
     {
         private TaskCompletionSource _freed = new(TaskCreationOptions.RunContinuationsAsynchronously);

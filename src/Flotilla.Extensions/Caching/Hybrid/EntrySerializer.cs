@@ -6,14 +6,14 @@ using ZiggyCreatures.Caching.Fusion.Serialization;
 namespace Flotilla.Extensions.Caching.Hybrid;
 
 /// <summary>
-/// Writes entries with the cache's serializer. The value stands apart only if its type has a serializer of its own, or if it is text or
-/// bytes that would else not fit a record. Thread-safe.
+/// Serializes entries with the cache's serializer. The value is stored separately, after the entry's metadata, only if its type has its own
+/// serializer, or if it is text or bytes that would otherwise not fit into a record. Thread-safe.
 /// </summary>
 /// <remarks>
 /// <code>apart = FF 'F' 'H' 1  length:u32 LE  the entry with the value 0, in so many bytes  the value</code>
 /// </remarks>
 /// <param name="inner">The cache's serializer.</param>
-/// <param name="services">Has the serializers of <c>HybridCache</c>; null for a cache that is none.</param>
+/// <param name="services">Provides the serializers of <c>HybridCache</c>; null for a plain FusionCache.</param>
 internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProvider? services) : IFusionCacheSerializer
 {
     private const int HeadAt = 8;
@@ -40,7 +40,9 @@ internal sealed class EntrySerializer(IFusionCacheSerializer inner, IServiceProv
         ? HeadOf(inner, data, out _).Timestamp
         : inner.Deserialize<FusionCacheDistributedEntry<object>>(data)?.Timestamp);
 
-    /// <summary>The same for the times at which a tag was removed. FusionCache may write an old time in a new entry.</summary>
+    /// <summary>
+    /// Whether one entry of a tag has an earlier removal time than another. FusionCache may write an old time in a new entry.
+    /// </summary>
     public bool IsOlderTag(byte[]? one, byte[]? other) =>
         IsLess(one, other, data => inner.Deserialize<FusionCacheDistributedEntry<long>>(data)?.Value);
 

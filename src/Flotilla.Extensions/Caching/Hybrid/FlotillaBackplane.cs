@@ -324,6 +324,6 @@ internal sealed partial class FlotillaBackplane : IFusionCacheBackplane, IDispos
     [LoggerMessage(21, LogLevel.Error, "Internal error in the hybrid cache: local copies may be stale. Please report it with this line.")]
     private static partial void LogDefect(ILogger logger, Exception failure);
 
-    [LoggerMessage(26, LogLevel.Debug, "Other processes may not hear why an entry was deleted, and then drop their copies: {Reason}")]
+    [LoggerMessage(26, LogLevel.Debug, "A deletion's reason was not published, so other processes may drop fail-safe copies: {Reason}")]
     private static partial void LogUnexplained(ILogger logger, string reason);
 }

@@ -20,7 +20,7 @@ internal sealed class FusionSetup(IFusionCacheBuilder fusion, bool isHybrid)
         if (((object?)fusion.DistributedCache ?? fusion.DistributedCacheFactory ?? (object?)fusion.Backplane ?? fusion.BackplaneFactory)
             is not null || fusion.ThrowIfMissingDistributedCache || fusion.ThrowIfMissingBackplane)
         {
-            throw new NotSupportedException($"Flotilla is distributed cache and backplane of {fusion.CacheName}. Give it no other.");
+            throw new NotSupportedException($"{fusion.CacheName} uses Flotilla. Remove its other distributed cache or backplane.");
         }
 
         var memory = Chosen(fusion.UseRegisteredMemoryCache, fusion.MemoryCacheServiceKey, fusion.MemoryCacheFactory, fusion.MemoryCache);

@@ -29,7 +29,7 @@ internal sealed class FusionTags(IFusionCache cache, FusionCacheOptions options)
     /// <summary>Whether this is the key of a time of <c>Clear</c>.</summary>
     public bool IsClear(string key) => _keys.Any(own => key == options.CacheKeyPrefix + own);
 
-    /// <summary>Reads the times of <c>Clear</c>, as the messages that FusionCache expects.</summary>
+    /// <summary>Reads the times of the last <c>Clear</c>, and passes them on as the backplane messages that FusionCache expects.</summary>
     public async Task TellClearsAsync(string sender, Action<BackplaneMessage> tell, CancellationToken cancel)
     {
         foreach (var key in _keys)

@@ -17,7 +17,7 @@ namespace Flotilla.Extensions.Caching.Hybrid;
 /// <param name="drop">Makes the next read pass over the copy of a key.</param>
 internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<string> drop) : IMemoryCache
 {
-    /// <summary>The longest time that a thread is assumed to take between a read and storing the copy.</summary>
+    /// <summary>The longest time that a thread is assumed to take between reading a value and storing its local copy.</summary>
     public const int DoubtMs = 1000;
 
     private readonly Lock _gate = new();
@@ -47,7 +47,9 @@ internal sealed class LocalCopies(Func<long> nowMs, MemoryCache memory, Action<s
         }
     }
 
-    /// <summary>Doubts all copies, because changes may have been missed. If that goes on, sweeps visit only the new ones.</summary>
+    /// <summary>
+    /// Marks all copies as possibly stale, because changes may have been missed. If that continues, sweeps visit only new copies.
+    /// </summary>
     public void DoubtAll()
     {
         lock (_gate)

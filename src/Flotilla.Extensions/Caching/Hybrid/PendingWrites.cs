@@ -36,7 +36,7 @@ internal sealed partial class PendingWrites(
     /// <summary>The most keys, and as many more for tags; null if failed writes are not repeated.</summary>
     public int? MaxKeys { get; init; }
 
-    /// <summary>Some writes had no room, and all entries are yet to be removed.</summary>
+    /// <summary>Whether some writes did not fit into the buffer, so that the whole cache still has to be cleared.</summary>
     public bool HasOverflowed => Volatile.Read(ref _dropped) > 0;
 
     /// <summary>Whether a write of this key is pending. Its value is null for a removal.</summary>
@@ -233,7 +233,7 @@ internal sealed partial class PendingWrites(
         }
     }
 
-    [LoggerMessage(24, LogLevel.Error, "A write of the hybrid cache from an outage was refused, so its old entry may stay: {Reason}")]
+    [LoggerMessage(24, LogLevel.Error, "A hybrid cache write was refused when retried after an outage. The entry may be stale: {Reason}")]
     private static partial void LogRefused(ILogger logger, string reason);
 
     private sealed record Write(byte[]? Value, double? EndsAtMs, Task Attempts, WriteOrigin Origin)

@@ -31,7 +31,7 @@ internal sealed class UnexplainedDeletions(Func<long> nowMs)
         }
     }
 
-    /// <summary>Returns the keys whose deletion has waited in vain, and forgets them.</summary>
+    /// <summary>Returns and forgets the keys for whose deletion no reason has arrived in time.</summary>
     public List<string> TakeOverdue()
     {
         var now = nowMs();
@@ -64,6 +64,6 @@ internal sealed class UnexplainedDeletions(Func<long> nowMs)
         }
     }
 
-    /// <summary>The deletions of a key less its reasons, and when they stop waiting.</summary>
+    /// <summary>The number of deletions of a key minus the number of reasons, and the deadline for the missing ones.</summary>
     private readonly record struct Balance(int MissingReasons, long UntilMs);
 }

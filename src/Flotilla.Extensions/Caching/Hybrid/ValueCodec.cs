@@ -28,7 +28,7 @@ internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvid
     /// <summary>The application has registered a serializer for this type.</summary>
     public bool IsOwn => _own is not null;
 
-    /// <summary>Returns bytes that nobody else refers to.</summary>
+    /// <summary>Serializes a value into a new array.</summary>
     public byte[] Write(T value)
     {
         if (_own is null)
@@ -41,13 +41,13 @@ internal sealed class ValueCodec<T>(IFusionCacheSerializer usual, IServiceProvid
         return to.WrittenSpan.ToArray();
     }
 
-    /// <summary>The value may keep these bytes.</summary>
+    /// <summary>Deserializes a value, which may keep a reference to the bytes.</summary>
     public T Read(byte[] bytes) => _own is not null ? _own.Deserialize(new ReadOnlySequence<byte>(bytes))
         : !IsRaw ? usual.Deserialize<T>(bytes)!
         : bytes is T same ? same
         : (T)(object)Encoding.UTF8.GetString(bytes);
 
-    /// <summary>A value that later changes of the given one do not reach.</summary>
+    /// <summary>Returns a copy that is unaffected by later changes to the original.</summary>
     public T Copy(T value) => IsImmutable || value is null ? value : Read(Write(value));
 
     /// <summary>As <see cref="Copy"/>, for the value of a local copy. That never changes, so it is written only once.</summary>

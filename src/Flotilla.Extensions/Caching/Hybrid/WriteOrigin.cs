@@ -18,7 +18,9 @@ internal static class FillScope
 {
     private static readonly AsyncLocal<bool> Current = new();
 
-    /// <summary>Set it in an asynchronous method. It then holds for all that this method calls, and ends with the method.</summary>
+    /// <summary>
+    /// Whether a fill is running. Set it in an async method; it then applies to all that the method calls, until the method returns.
+    /// </summary>
     public static bool IsActive
     {
         get => Current.Value;

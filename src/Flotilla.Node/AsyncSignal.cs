@@ -23,7 +23,7 @@ internal sealed class AsyncSignal : IValueTaskSource
             return default;
         }
 
-        // No thread completes the core before the state is Waiting.
+        // No thread completes _core before the state is Waiting.
         _core.Reset();
         var task = new ValueTask(this, _core.Version);
         if (Interlocked.CompareExchange(ref _state, Waiting, Idle) == Idle)

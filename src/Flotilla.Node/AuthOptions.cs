@@ -1,21 +1,21 @@
 namespace Flotilla.Node;
 
 /// <summary>The settings of <see cref="Access.Authorizer"/>.</summary>
-/// <param name="Mode">What to do about rights.</param>
+/// <param name="Mode">Whether permissions are ignored, only logged, or enforced.</param>
 /// <param name="MaxAge">
-/// The longest time for which this process may rely on rights that the cluster has not confirmed; null for ever.
+/// How long this process may rely on permissions that the cluster has not confirmed; null for no limit.
 /// </param>
 public sealed record AuthOptions(AuthMode Mode, TimeSpan? MaxAge = null);
 
-/// <summary>What a process does about rights (<c>--auth</c>).</summary>
+/// <summary>Whether a process enforces permissions (<c>--auth</c>).</summary>
 public enum AuthMode
 {
     /// <summary>Everybody may do everything.</summary>
     Off,
 
-    /// <summary>Writes down what would be refused, and refuses nothing.</summary>
+    /// <summary>Records in the audit log what would be refused, but allows it. Changes of users still need the admin permission.</summary>
     Log,
 
-    /// <summary>Refuses what nobody has allowed.</summary>
+    /// <summary>Refuses whatever no permission allows.</summary>
     On,
 }

@@ -4,8 +4,8 @@ using Flotilla.Topology.Access;
 namespace Flotilla.Node;
 
 /// <summary>
-/// The users of the cluster and their rights: one document with a version, which the log of one shard keeps for all. This interface
-/// does not read the document's pages. Thread-safe.
+/// The users of the cluster and their permissions: one versioned document, which the log of one shard stores for the whole cluster. This
+/// interface does not parse the document's pages. Thread-safe.
 /// </summary>
 public interface IAccess
 {
@@ -22,8 +22,8 @@ public interface IAccess
     void MeasureAge();
 
     /// <summary>
-    /// The log that keeps the document takes pages. Before <see cref="FormatLevel.ManyUsers"/> the document is page 0
-    /// alone, and a change is its new content.
+    /// Whether the log that stores the document supports pages. Before <see cref="FormatLevel.ManyUsers"/> the document is page 0 alone,
+    /// and a change is its new content.
     /// </summary>
     bool HasPages { get; }
 
@@ -42,7 +42,7 @@ public interface IAccess
     Task<ChangeAnswer> ReplaceAsync(ulong version, ReadOnlyMemory<byte> change, TimeSpan timeout);
 }
 
-/// <summary>A version of the document of users and rights. Immutable.</summary>
+/// <summary>A version of the document of users and permissions. Immutable.</summary>
 /// <param name="Pages">Its pages; none before the first change.</param>
 /// <param name="IsKnown">
 /// False while this process has neither heard from the shard that keeps the document nor stored an earlier answer. Then nobody may
@@ -51,6 +51,6 @@ public interface IAccess
 /// <param name="Superseded">Cancelled when this process learns of a newer version.</param>
 public sealed record AccessState(AccessPages Pages, bool IsKnown, CancellationToken Superseded)
 {
-    /// <summary>0 before the first change. It grows with each one.</summary>
+    /// <summary>The version of the document: 0 before the first change, and higher after each change.</summary>
     public ulong Version => Pages.Version;
 }

@@ -16,10 +16,10 @@ public interface IBackups
     /// <param name="awaitsTransactions">If false, the state may lack the writes of transactions that are still open here.</param>
     ValueTask<BackupAnswer> TakeAsync(ShardId shard, bool awaitsTransactions);
 
-    /// <summary>Returns the state of a shard in a view of <see cref="IBackupSnapshots"/>; NotFound if this node does not keep it.</summary>
+    /// <summary>Returns a shard's state in a snapshot of <see cref="IBackupSnapshots"/>; NotFound if this node does not keep it.</summary>
     BackupAnswer Open(ShardId shard, ulong snapshotId);
 
-    /// <summary>After so many bytes of a state were sent: waits for the pace of the node's bulk work.</summary>
+    /// <summary>Call after sending this many bytes of a state. Waits as long as the node's throttle for bulk work requires.</summary>
     Task ThrottleAsync(int bytes);
 }
 

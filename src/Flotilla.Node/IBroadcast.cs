@@ -10,7 +10,9 @@ public interface IBroadcast
     /// <returns>For each message, how many times subscribers here got it.</returns>
     int[] Publish(IReadOnlyList<ChannelMessage> messages);
 
-    /// <summary>Likewise, but waits until all nodes that answer have the messages. No later message overtakes them.</summary>
+    /// <summary>
+    /// Publishes messages, and waits until all nodes that answer have them, so that no later message is delivered before them.
+    /// </summary>
     /// <returns>For each message, how many times subscribers at these nodes got it.</returns>
     ValueTask<int[]> PublishInOrderAsync(IReadOnlyList<ChannelMessage> messages);
 
@@ -18,29 +20,31 @@ public interface IBroadcast
     /// <param name="question">At least one byte.</param>
     ValueTask<List<ReadOnlyMemory<byte>>> RequestAsync(ReadOnlyMemory<byte> question);
 
-    /// <summary>Sends a short note to the listeners of the other nodes. It may be lost, and nobody is told.</summary>
+    /// <summary>Sends a short note to the listeners of the other nodes. The note may be lost without notice.</summary>
     void Tell(ReadOnlyMemory<byte> note);
 
-    /// <summary>Sets who gets the messages, and who the notes, without blocking. Earlier messages are reported as missing.</summary>
+    /// <summary>Sets the receivers of messages and of notes; neither may block. Earlier messages are reported as missing.</summary>
     void Serve(ISubscribers subscribers, Action<ReadOnlyMemory<byte>> hear);
 }
 
 /// <summary>Gets the messages of <see cref="IBroadcast"/>. Several threads may call it at once; it must not block.</summary>
 public interface ISubscribers
 {
-    /// <summary>The release of a message that is not held.</summary>
+    /// <summary>The completed <c>release</c> task for a message that may be delivered at once.</summary>
     static Task<string?> Released { get; } = Task.FromResult<string?>(null);
 
-    /// <summary>A message was published. Those of one node come one after the other, in the order in which it published them.</summary>
-    /// <param name="message">It takes its place in the queue of each subscriber now.</param>
+    /// <summary>Receives a published message. The messages of one node arrive one at a time, in the order of publication.</summary>
+    /// <param name="message">The message, which takes its place in the queue of each subscriber now.</param>
     /// <param name="release">
-    /// No subscriber may see it before this completes. A result other than null says why the message is missed, as a clause: then its
-    /// subscribers get neither it nor a later one.
+    /// No subscriber may see the message before this completes. A result other than null says why the message is missed, as a clause: then
+    /// its subscribers get neither it nor a later one.
     /// </param>
-    /// <returns>How many times subscribers got it.</returns>
+    /// <returns>How many times subscribers got the message.</returns>
     int Take(ChannelMessage message, Task<string?> release);
 
-    /// <summary>Releases have said that messages are missed. Their subscribers get no further one, wherever it is queued.</summary>
+    /// <summary>
+    /// Called when release tasks have reported missed messages. Their subscribers get no more messages, even queued ones.
+    /// </summary>
     void CloseMissed();
 
     /// <summary>Answers a question of <see cref="IBroadcast.RequestAsync"/> from another node.</summary>

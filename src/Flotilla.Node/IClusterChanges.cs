@@ -9,10 +9,9 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node;
 
 /// <summary>
-/// Operators' commands: changes of nodes, shards, modes and the ring. Each method asks the leaders of the shards, repeats the
-/// request if a leader changes, and waits until the change is done or <c>patience</c> is over. A change that was begun then
-/// continues by itself. All methods are idempotent: call one again to see how its change stands. Thread-safe. Expected failures are
-/// results, not exceptions.
+/// Operators' commands: changes of nodes, shards, modes and the ring. Each method asks the leaders of the shards, repeats the request if a
+/// leader changes, and waits until the change is done or <c>timeout</c> has passed. A change that was begun then continues by itself. All
+/// methods are idempotent: call one again to get the status of its change. Thread-safe. Expected failures are results, not exceptions.
 /// </summary>
 public interface IClusterChanges
 {
@@ -121,7 +120,7 @@ public readonly record struct ShardChoice(ShardId? Only, bool HostedOnly)
     public static ShardChoice One(ShardId shard) => new(shard, false);
 }
 
-/// <summary>How a change of one shard stands.</summary>
+/// <summary>The status of a change in one shard.</summary>
 /// <param name="Shard">The shard.</param>
 /// <param name="Code">The outcome so far.</param>
 /// <param name="Detail">An explanation, or null.</param>
@@ -134,7 +133,7 @@ public sealed record ShardProgress(ShardId Shard, ChangeCode Code, string? Detai
     public bool IsInDoubt { get; init; }
 }
 
-/// <summary>How the creation or removal of a shard stands.</summary>
+/// <summary>The status of the creation or removal of a shard.</summary>
 /// <param name="Code">Done if it has begun; else why not.</param>
 /// <param name="Shard">The shard.</param>
 /// <param name="State">Its state now: joining, leaving or retired; null if nothing was changed.</param>
@@ -146,8 +145,8 @@ public sealed record ShardAnswer(ChangeCode Code, ShardId Shard, string? State, 
     public bool IsInDoubt { get; init; }
 }
 
-/// <summary>How a change stands.</summary>
-/// <param name="Code">Done if every shard has it; else the first refusal, or that it is under way.</param>
+/// <summary>The status of a cluster change.</summary>
+/// <param name="Code">Done if every shard has the change; else the first refusal, or that the change is under way.</param>
 /// <param name="Shards">Each shard, in order.</param>
 /// <param name="Detail">For a refusal: why, and what to do.</param>
 public sealed record ChangeAnswer(ChangeCode Code, IReadOnlyList<ShardProgress> Shards, string? Detail)
@@ -161,6 +160,6 @@ public sealed record ChangeAnswer(ChangeCode Code, IReadOnlyList<ShardProgress> 
     /// <summary>Sentences about the copies or the zone tolerance that a removal costs.</summary>
     public IReadOnlyList<string> Warnings { get; init; } = [];
 
-    /// <summary>The code is that of a shard in which the change may have begun all the same.</summary>
+    /// <summary>Whether the code comes from a shard in which the change may have begun despite the refusal.</summary>
     public bool IsInDoubt => Shards.Any(shard => shard.IsInDoubt && shard.Code == Code);
 }

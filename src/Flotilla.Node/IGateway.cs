@@ -80,10 +80,10 @@ public readonly record struct CallOptions(bool Forward, bool Stale, int TimeoutM
     /// </summary>
     public bool MustBeLinearizable { get; init; }
 
-    /// <summary>Who sends the request. If rights are checked (<see cref="Access.Authorizer"/>), a request of nobody is refused.</summary>
+    /// <summary>The sender. If permissions are checked (<see cref="Access.Authorizer"/>), a request without one is refused.</summary>
     public Access.Caller? Caller { get; init; }
 
-    /// <summary>Is told the request's keys, for the slow log and the hot keys; null for none.</summary>
+    /// <summary>Receives the request's keys, for the slow log and the hot keys; null for none.</summary>
     public IRequestTrace? Trace { get; init; }
 
     /// <summary>Scans only: the slots whose records are listed; null for all.</summary>
@@ -133,7 +133,7 @@ public sealed record ScanAnswer(
     /// </summary>
     public IReadOnlyList<ShardMode> Modes { get; init; } = [];
 
-    /// <summary>The <see cref="ScanPage.Moment"/> of each shard that has told one.</summary>
+    /// <summary>The <see cref="ScanPage.Moment"/> of each shard that has reported one.</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> Moments { get; init; } = [];
 
     /// <summary>Some records are the state of some replica, and may be stale. Otherwise all are linearizable.</summary>
@@ -168,7 +168,7 @@ public sealed record ClusterStatus(
     /// <summary>The HTTP addresses (<c>HOST:PORT</c>) of the routers connected to this process.</summary>
     public IReadOnlyList<string> Routers { get; init; } = [];
 
-    /// <summary>This process's memory for data; null for a process without replicas.</summary>
+    /// <summary>This process's memory use, including its working memory; null for a process without replicas.</summary>
     public MemoryStatus? Memory { get; init; }
 
     /// <summary>The highest number that any shard ever had. A new shard needs a higher one.</summary>
@@ -184,7 +184,7 @@ public sealed record ClusterStatus(
     public bool IsDrained { get; init; }
 
     /// <summary>
-    /// Finds out where the replicas are going, which takes a while for many shards. Returns null if there is nothing to say.
+    /// Computes the planned moves of replicas, which takes a while for many shards. Returns null if there is nothing to report.
     /// </summary>
     public Func<PlacementDocument?> Placement { get; init; } = static () => null;
 
@@ -205,8 +205,8 @@ public sealed record ClusterStatus(
 }
 
 /// <summary>The memory of a node, in bytes (docs/operate/plan.md).</summary>
-/// <param name="Used">The data that can make it full: all but the cache and the unwritten changes.</param>
-/// <param name="Budget">The limit of that data.</param>
+/// <param name="Used">The working memory in use: all data in memory except the cache and the unwritten changes.</param>
+/// <param name="Budget">The limit of the working memory.</param>
 public sealed record MemoryStatus(long Used, long Budget)
 {
     /// <summary>What each part of the process may take.</summary>
@@ -229,7 +229,7 @@ public sealed record MemoryStatus(long Used, long Budget)
         }
     }
 
-    /// <summary>The cached records, which give way to anything else.</summary>
+    /// <summary>The cached records, which are evicted when anything else needs the memory.</summary>
     public long Cache { get; init; }
 
     /// <summary>The changes that wait for their checkpoint.</summary>
@@ -248,7 +248,7 @@ public sealed record MemoryStatus(long Used, long Budget)
 /// <summary>A node. Addresses are <c>HOST:PORT</c>; null if not known yet, or off.</summary>
 public sealed record NodeStatus(NodeId Node, string? Http, string Rpc, string? Resp, bool Alive)
 {
-    /// <summary>Its address for clients of a Redis Cluster.</summary>
+    /// <summary>The node's address for clients of a Redis Cluster.</summary>
     public string? RespCluster { get; init; }
 
     /// <summary>The node's address for clients of Redis Sentinel.</summary>
@@ -263,7 +263,7 @@ public sealed record NodeStatus(NodeId Node, string? Http, string Rpc, string? R
     /// <summary>The node's zone; null if it has none.</summary>
     public string? Zone { get; init; }
 
-    /// <summary>Its release; null while it is not connected.</summary>
+    /// <summary>The release that the node runs; null while it is not connected.</summary>
     public Release? Release { get; init; }
 
     /// <summary>How far its clock is ahead of this process's, in milliseconds; null if unknown.</summary>
@@ -295,7 +295,7 @@ public sealed record ShardStatus(
     string Version,
     IReadOnlyList<MoveSummary>? Moves = null)
 {
-    /// <summary>What its leader is sending, some seconds ago.</summary>
+    /// <summary>The transfers that the shard's leader is sending, as of a few seconds ago.</summary>
     public IReadOnlyList<TransferDocument> Transfers { get; init; } = [];
 
     /// <summary>The voter that leads it when leaders are spread over the nodes; none if it has no voters.</summary>
@@ -310,17 +310,17 @@ public sealed record ShardStatus(
     /// <summary>The version of the ring that it uses.</summary>
     public int Ring { get; init; } = Topology.Ring.First;
 
-    /// <summary>It begins no moves.</summary>
+    /// <summary>Slot moves are paused, so the shard starts no new ones.</summary>
     public bool IsPaused { get; init; }
 }
 
 /// <summary>A replica's role in its group's configuration.</summary>
 public enum Standing
 {
-    /// <summary>It votes.</summary>
+    /// <summary>The replica votes.</summary>
     Voter = 0,
 
-    /// <summary>It receives the log, or is about to, and does not vote yet.</summary>
+    /// <summary>The replica receives the log, or is about to, and does not vote yet.</summary>
     Learner = 1,
 
     /// <summary>The replica was removed, and is deleted soon, unless it stays for the operator.</summary>
@@ -382,13 +382,13 @@ public sealed record ReplicaStatus(
     /// <summary>The check for a rollback is over for good.</summary>
     public bool IsChecked { get; init; }
 
-    /// <summary>The voters for whose answer that check waits. The replica takes no part meanwhile.</summary>
+    /// <summary>The voters whose answers the rollback check is waiting for. The replica takes no part in its group meanwhile.</summary>
     public IReadOnlyList<NodeId> AwaitedWitnesses { get; init; } = [];
 
-    /// <summary>Those of its records that belong to Redis databases.</summary>
+    /// <summary>How many of the replica's records belong to Redis databases.</summary>
     public long DatabaseKeys { get; init; }
 
-    /// <summary>Its transactions of several shards; null if it has seen none.</summary>
+    /// <summary>The replica's cross-shard transactions; null if it has seen none.</summary>
     public TransactionsStatus? Transactions { get; init; }
 
     /// <summary>How many requests wait here, by <see cref="WaitReason"/>; null if none does.</summary>
@@ -409,7 +409,7 @@ public sealed record ReplicaStatus(
     /// <summary>This replica sends a snapshot, or slots of a large shard. A new leader would repeat some of that work.</summary>
     public bool RunsTransfer { get; init; }
 
-    /// <summary>Its group is idle: heartbeats between nodes replace its own.</summary>
+    /// <summary>The replica's group is idle: heartbeats between nodes replace the group's own.</summary>
     public bool IsQuiet { get; init; }
 
     /// <summary>The open register epoch as this replica sees it, or null.</summary>

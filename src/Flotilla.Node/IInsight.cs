@@ -21,8 +21,8 @@ public interface IInquiries
 public interface IBulkReads
 {
     /// <summary>
-    /// Gives the applied records and the slots of a shard to a function that may block. One runs at a time, and a pause as long follows.
-    /// Null if no replica here serves the shard, if too many wait, if the disk fails, or if time runs out.
+    /// Passes the applied records and the slots of a shard to a function that may block. One read runs at a time, followed by a pause of
+    /// the same length. Returns null if no local replica serves the shard, too many reads wait, the disk fails, or time runs out.
     /// </summary>
     Task<T?> ReadAsync<T>(ShardId shard, Func<IRecordView, SlotSet, T> read, int timeoutMs)
         where T : class;
@@ -31,9 +31,9 @@ public interface IBulkReads
 /// <summary>Learns which keys a client's request names.</summary>
 public interface IRequestTrace
 {
-    /// <summary>It reads or writes this key.</summary>
+    /// <summary>Notes that the request reads or writes this key.</summary>
     void Note(ReadOnlyMemory<byte> key, bool isWrite);
 
-    /// <summary>It lists the keys with this prefix.</summary>
+    /// <summary>Notes that the request lists the keys with this prefix.</summary>
     void NoteListing(ReadOnlyMemory<byte> prefix);
 }

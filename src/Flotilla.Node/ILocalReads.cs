@@ -5,9 +5,9 @@ using Flotilla.Topology;
 namespace Flotilla.Node;
 
 /// <summary>
-/// The Redis commands that one client has waiting, if all only read: one <see cref="RedisRead"/> for each replica of this node. It is used
-/// again and again, so a read needs no call and allocates nothing. It is only a first try: a command that it does not answer becomes a
-/// call. Of each slot it answers the first commands, so they keep their order. One task uses it.
+/// One client's pipelined Redis commands, if all of them only read: one <see cref="RedisRead"/> for each local replica. Instances are
+/// reused, so a read needs no call and allocates nothing. This is only a first try: an unanswered command becomes a normal call. For each
+/// slot the first commands are the ones answered, so they keep their order. Only one task may use an instance.
 /// </summary>
 public interface ILocalReads
 {
@@ -20,12 +20,12 @@ public interface ILocalReads
     RedisRead For(Slot slot, out int number);
 
     /// <summary>Runs the commands. Await it once; the result means nothing.</summary>
-    /// <param name="head">What holds for all, but with the room for each reply, on average.</param>
+    /// <param name="head">The settings common to all commands, except that its size limit is the average for each reply.</param>
     ValueTask<bool> RunAsync(BatchHead head);
 
     /// <summary>Takes the next reply of a replica, and how many records its command has found. False if there is none.</summary>
     bool TryTakeReply(int number, out ReadOnlyMemory<byte> reply, out int found);
 
-    /// <summary>Ends its use, after it has run. Its replies become invalid.</summary>
+    /// <summary>Releases this instance after it has run. Its replies become invalid.</summary>
     void Return();
 }

@@ -10,7 +10,7 @@ public interface IShardProbes
     /// <summary>False once no shard has answered this node for 3 s, which is longer than a failover takes.</summary>
     bool CanServe { get; }
 
-    /// <summary>Whether a node answers this one, and is not shutting down. Asking costs much less than a view.</summary>
+    /// <summary>Whether a node answers this one, and is not shutting down. Much cheaper than building the cluster status.</summary>
     bool TakesClients(NodeId node);
 
     /// <summary>The key's shard lacks a leader or a majority, and does not answer. So a request may wait for long.</summary>
@@ -19,7 +19,7 @@ public interface IShardProbes
     /// <summary>The format level of the log that has a slot, as far as this node knows; 0 in a register mode.</summary>
     int LevelOf(Slot slot);
 
-    /// <summary>Begins reads at the replicas of this node; null while a shard does not answer. The caller checks the rights.</summary>
+    /// <summary>Begins reads at the local replicas; null while a shard does not answer. The caller must check permissions.</summary>
     ILocalReads? BeginReads();
 
     /// <summary>A shard's records outside Redis databases, and those with an expiry; null if no replica here votes.</summary>

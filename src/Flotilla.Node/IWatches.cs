@@ -31,10 +31,10 @@ public enum WatchOutcome
     /// <summary>The watch is open.</summary>
     Open = 0,
 
-    /// <summary>The cursor is none that a watch gave.</summary>
+    /// <summary>The cursor was not issued by a watch.</summary>
     BadCursor,
 
-    /// <summary>No replica that can be reached still has the events after the cursor, or it is of other data.</summary>
+    /// <summary>No reachable replica still has the events after the cursor, or the cursor belongs to different data.</summary>
     Compacted,
 
     /// <summary>No replica of some shard answered in time.</summary>
@@ -49,7 +49,7 @@ public enum WatchOutcome
     /// <summary>Some shard is in a register mode, which has no events.</summary>
     UnsupportedInMode,
 
-    /// <summary>The caller has no right to read these records.</summary>
+    /// <summary>The caller has no permission to read these records.</summary>
     Forbidden,
 }
 
@@ -77,7 +77,7 @@ public sealed record WatchEvent(ShardEventKind Kind, ReadOnlyMemory<byte> Key, R
 /// <summary>Why a stream has ended.</summary>
 public enum WatchEnd
 {
-    /// <summary>It has not.</summary>
+    /// <summary>The stream has not ended.</summary>
     None = 0,
 
     /// <summary>The reader was too slow: the shards no longer keep the events after its cursor.</summary>
@@ -91,7 +91,7 @@ public enum WatchEnd
     /// </summary>
     Mode,
 
-    /// <summary>The caller has no right to read these records any more.</summary>
+    /// <summary>The caller no longer has permission to read these records.</summary>
     Forbidden,
 }
 

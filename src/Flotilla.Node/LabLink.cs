@@ -1,18 +1,18 @@
 namespace Flotilla.Node;
 
 /// <summary>
-/// Reads what the lab of <c>flotilla dev</c> tells a process that it has started, line by line on standard input: the lab's
-/// address, and whether to cut the process off from all others. Other processes never get such lines. Thread-safe.
+/// Reads what the lab of <c>flotilla dev</c> sends to a process that it has started, line by line on standard input: the lab's address, and
+/// whether to partition the process from all others. Other processes never get such lines. Thread-safe.
 /// </summary>
 public sealed class LabLink
 {
     /// <summary>The beginning of the line with the lab's address, and with its key if it has one.</summary>
     public const string AddressWord = "lab ";
 
-    /// <summary>The line that cuts the process off.</summary>
+    /// <summary>The input line that partitions the process from all others.</summary>
     public const string CutWord = "cut";
 
-    /// <summary>The line that connects the process again.</summary>
+    /// <summary>The input line that heals the partition.</summary>
     public const string HealWord = "heal";
 
     private volatile string[] _addressAndKey = [];
@@ -21,7 +21,7 @@ public sealed class LabLink
     /// <summary>The lab's address, <c>HOST:PORT</c>; null if there is none.</summary>
     public string? Address => _addressAndKey.FirstOrDefault();
 
-    /// <summary>What the lab wants to see from those who use it: a secret; null if it asks for nothing.</summary>
+    /// <summary>The secret that users of the lab must present; null if the lab requires none.</summary>
     public string? Key => _addressAndKey.ElementAtOrDefault(1);
 
     /// <summary>The process must not be connected to any other.</summary>

@@ -3,8 +3,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node;
 
 /// <summary>
-/// Logs defects of this program in tasks that nobody awaits, until it is disposed of. .NET would drop these exceptions. Failures that
-/// may pass are not logged here, because whoever started the task tries again, or its caller has a deadline.
+/// Logs bugs in tasks that nobody awaits, until it is disposed of. .NET would drop these exceptions. Transient failures are not logged
+/// here, because whoever started the task retries, or its caller has a deadline.
 /// </summary>
 public sealed class LostWork : IDisposable
 {
@@ -24,7 +24,7 @@ public sealed class LostWork : IDisposable
     {
         if (e.Exception.InnerExceptions.Any(static one =>
             !Obstacles.MayPass(one)
-            && one is not ObjectDisposedException // The process, or a connection, is ending.
+            && one is not ObjectDisposedException // The process is exiting, or a connection is closing.
             && one.StackTrace?.Contains($"at {nameof(Flotilla)}.", StringComparison.Ordinal) == true))
         {
             _log.WorkIsLost(e.Exception);

@@ -3,12 +3,12 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Node;
 
-/// <summary>The clocks of the <see cref="Machine"/>, as the deciding projects take them.</summary>
+/// <summary>The clocks of the <see cref="Machine"/>, in the types that the projects with the deterministic logic take.</summary>
 internal static class NodeClock
 {
     /// <summary>The monotonic clock.</summary>
     public static Instant Now => new(1 + (Machine.Current.GetTimestamp() / 1000));
 
-    /// <summary>Both clocks.</summary>
+    /// <summary>Reads the monotonic clock and the wall clock.</summary>
     public static ClockReading Read() => new(Now, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
 }

@@ -44,19 +44,19 @@ public sealed record NodeOptions
     /// <summary>The address that Sentinels list as a replica, beside <see cref="RespSentinel"/>; null, the default, for none.</summary>
     public HostPort? RespReplica { get; init; }
 
-    /// <summary>If another process uses one of these ports, the node runs without it. Default false: it does not start.</summary>
+    /// <summary>Run without a Redis port if another process uses it. Default false: the node then does not start.</summary>
     public bool RespIfFree { get; init; }
 
     /// <summary>Database 0 of the clients of <see cref="Resp"/>. Null, the default, for the sharded key space.</summary>
     public RedisDatabase? RespDatabase { get; init; }
 
-    /// <summary>How many loops step the replicas, and serve other nodes and Redis clients. Default one for four processors.</summary>
+    /// <summary>How many event loops step the replicas, and serve other nodes and Redis clients. Default one per four cores.</summary>
     public int Loops { get; init; } = Machines.Sockets.EventLoops.UsualCount;
 
     /// <summary>The flag that sets <see cref="Http"/>, with its value, for messages. Default <c>--http HOST:PORT</c>.</summary>
     public string HttpFlag { get; init; } = "--http HOST:PORT";
 
-    /// <summary>The same for <see cref="Rpc"/>. Default <c>--rpc HOST:PORT</c>.</summary>
+    /// <summary>The flag that sets <see cref="Rpc"/>, with its value, for messages. Default <c>--rpc HOST:PORT</c>.</summary>
     public string RpcFlag { get; init; } = "--rpc HOST:PORT";
 
     /// <summary>
@@ -92,7 +92,7 @@ public sealed record NodeOptions
     /// <summary>The connection to the lab of <c>flotilla dev</c>. Default: none.</summary>
     public LabLink Lab { get; init; } = new();
 
-    /// <summary>HTTP addresses of other nodes (<c>--http-peers</c>), for leader hints until a node has told its own address.</summary>
+    /// <summary>HTTP addresses of other nodes (<c>--http-peers</c>), for leader hints until a node has reported its own address.</summary>
     public IReadOnlyDictionary<NodeId, HostPort> PeerHttp { get; init; } = new Dictionary<NodeId, HostPort>();
 
     /// <summary>The number of shards of a new cluster, 1 to 1000. Default 3. Read only at the first start.</summary>
@@ -112,7 +112,7 @@ public sealed record NodeOptions
     /// <summary>The ring version of a new cluster. Only tests of upgrades use an older one. Read only at the first start.</summary>
     public int Ring { get; init; } = Topology.Ring.Newest;
 
-    /// <summary>The format level of a new cluster, likewise (<see cref="Genesis.LevelOf"/>).</summary>
+    /// <summary>The format level of a new cluster (<see cref="Genesis.LevelOf"/>). Only tests of upgrades use an older one.</summary>
     public int Level { get; init; } = FormatLevel.Newest;
 
     /// <summary>
@@ -151,7 +151,10 @@ public sealed record NodeOptions
     /// </summary>
     public TimeSpan? HealAfter { get; init; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>The node's zone, which hands its replicas to the cluster. Null, the default, for none: they move only on request.</summary>
+    /// <summary>
+    /// The node's zone. With a zone, the cluster places the node's replicas automatically. Null, the default, for none: replicas then move
+    /// only on request.
+    /// </summary>
     public string? Zone { get; init; }
 
     /// <summary>
@@ -162,10 +165,10 @@ public sealed record NodeOptions
     /// <summary>Leaders are always spread over the nodes. Default false: they are together until their node is busy.</summary>
     public bool SpreadsLeaders { get; init; }
 
-    /// <summary>What the node shows and trusts (<c>--certs</c>, <c>--tls</c>); null, the default, for no TLS.</summary>
+    /// <summary>The node's certificate and trusted CAs (<c>--certs</c>, <c>--tls</c>); null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>Whether and how rights are checked. Default: they are not.</summary>
+    /// <summary>Whether and how permissions are checked. Default: they are not.</summary>
     public AuthOptions Auth { get; init; } = new(AuthMode.Off);
 
     /// <summary>The audit log's file; null for <c>audit.log</c> in <see cref="DataDir"/>.</summary>

@@ -37,7 +37,7 @@ public sealed partial class NodeShell : IPeerEvents
         else if (request.Change is { } change)
         {
             var requested = request;
-            // It may wait for a lock or a file.
+            // Runs on the pool, because a change may wait for a lock or a file.
             _ = Machine.Current.Pool.Run(() => _operations.Changes.ServeAsync(session, requested, change));
         }
         else if (request.Kind == CallKind.Inquiry)

@@ -63,7 +63,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     private readonly TaskCompletionSource<Exception> _failed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private int _ended;
 
-    /// <summary>Builds a node; nothing runs before <see cref="Start"/>. The loops must run until it has ended.</summary>
+    /// <summary>Builds a node; nothing runs before <see cref="Start"/>. The event loops must run until the node has stopped.</summary>
     public NodeShell(NodeOptions options, NodeState state, EventLoops loops, ILoggerFactory loggers)
     {
         ArgumentNullException.ThrowIfNull(options);
@@ -161,16 +161,16 @@ public sealed partial class NodeShell : IAsyncDisposable
     /// <summary>Carries out the requests of clients.</summary>
     public IGateway Gateway => _gateway;
 
-    /// <summary>Finds out about the shards without a client's request.</summary>
+    /// <summary>Probes the shards independently of client requests.</summary>
     public IShardProbes Probes => _gateway.Probes;
 
     /// <summary>Backs up shards.</summary>
     public IBackups Backups { get; }
 
-    /// <summary>Makes views for backups.</summary>
+    /// <summary>Creates backup snapshots.</summary>
     public IBackupSnapshots BackupSnapshots { get; }
 
-    /// <summary>Asks the other processes.</summary>
+    /// <summary>Sends queries to the other nodes and routers.</summary>
     public IInquiries Inquiries => _inquiries;
 
     /// <summary>Reads many records of the replicas here.</summary>
@@ -185,24 +185,24 @@ public sealed partial class NodeShell : IAsyncDisposable
     /// <summary>Carries out the commands of operators.</summary>
     public IClusterChanges Changes => _operations.ClusterChanges;
 
-    /// <summary>The users of the cluster and their rights.</summary>
+    /// <summary>The users of the cluster and their permissions.</summary>
     public IAccess Access => _operations.Access;
 
     /// <summary>The reports of all nodes, for the console.</summary>
     public IReports Reports => _operations.Reports;
 
-    /// <summary>The replicas here. They belong to their loops, so only the simulator may look at them, between two events.</summary>
+    /// <summary>The local replicas. They belong to their loops, so only the simulator may inspect them, between two events.</summary>
     public IEnumerable<Shards.Replica> Replicas => _replicas.Host.Replicas.Select(static hosted => hosted.Replica);
 
     /// <summary>
-    /// Completes, with the reason, when the node can't continue. Its host must then end the process without any further answer.
+    /// Completes, with the reason, when the node can't continue. Its host must then exit without answering any further request.
     /// </summary>
     public Task<Exception> Failed => _failed.Task;
 
     /// <summary>Starts the loops, the log writer and the streams. The listeners should be open already.</summary>
-    /// <param name="http">This node's HTTP address, which other nodes are told.</param>
+    /// <param name="http">This node's HTTP address, which is advertised to other nodes.</param>
     /// <param name="rpc">This node's RPC address.</param>
-    /// <param name="redis">Its addresses for Redis clients.</param>
+    /// <param name="redis">This node's addresses for Redis clients.</param>
     public void Start(HostPort http, HostPort rpc, RedisAddresses redis)
     {
         ArgumentNullException.ThrowIfNull(redis);
@@ -248,7 +248,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     public RpcReply<Wire.Protos.JoinReply> Join(Wire.Protos.JoinRequest request) => _operations.JoinResponder.Answer(request);
 
     /// <summary>
-    /// The first step of a clean stop. Hands the leadership of all shards to other voters, and returns when the new leaders are
+    /// The first step of a graceful shutdown. Hands the leadership of all shards to other voters, and returns when the new leaders are
     /// known, or after two seconds. The node continues to serve by forwarding, and avoids leading again.
     /// </summary>
     public Task HandOverAsync()
@@ -263,8 +263,8 @@ public sealed partial class NodeShell : IAsyncDisposable
     }
 
     /// <summary>
-    /// The second step, when this node's own clients send no new requests. Waits, for a second at most, until every request is
-    /// answered and the answers are sent. Then it closes its sessions at the shards.
+    /// The second step of a graceful shutdown, once this node's own clients send no new requests. Waits, for a second at most, until every
+    /// request is answered and the answers are sent. Then it closes its sessions at the shards.
     /// </summary>
     public async Task SettleAsync()
     {
@@ -274,7 +274,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     }
 
     /// <summary>
-    /// The last step of a clean stop, after <see cref="HandOverAsync"/> and <see cref="SettleAsync"/>. Ends the loops, syncs the
+    /// The last step of a graceful shutdown, after <see cref="HandOverAsync"/> and <see cref="SettleAsync"/>. Stops the loops, syncs the
     /// log and closes the streams. Requests without an answer get indeterminate or not_leader. The log may be closed afterwards.
     /// </summary>
     public async Task StopAsync()

@@ -13,8 +13,8 @@ namespace Flotilla.Node;
 /// <summary>What a node has read from its data directory.</summary>
 /// <param name="Genesis">The cluster's beginning, with the members' present addresses.</param>
 /// <param name="Flags">The flags of the first start.</param>
-/// <param name="Known">Nodes that this one was told about when it joined.</param>
-/// <param name="HasEntered">It joined an existing cluster, so it begins no group by itself.</param>
+/// <param name="Known">The nodes that this one learned of when it joined.</param>
+/// <param name="HasEntered">The node joined an existing cluster, so it begins no group by itself.</param>
 /// <param name="Incarnation">The id of this data directory.</param>
 /// <param name="BootNumber">How often the node was started.</param>
 /// <param name="Wal">The open log. Only the shell uses it until it has stopped.</param>
@@ -28,7 +28,7 @@ namespace Flotilla.Node;
 /// throws <see cref="IOException"/>, nothing has changed.
 /// </param>
 /// <param name="Retired">The retired shards that the node hosted once.</param>
-/// <param name="KeepRetired">Stores durably that the node never hosts a shard again; likewise.</param>
+/// <param name="KeepRetired">Stores durably that the node never hosts a shard again, with the same rules as <c>KeepShard</c>.</param>
 public sealed record NodeState(
     Genesis Genesis, GenesisFlags Flags, IReadOnlyList<ClusterMember> Known, bool HasEntered, Incarnation Incarnation,
     ulong BootNumber, Wal Wal, SnapshotStore Snapshots, CheckpointStore Checkpoints, Func<long> FreeBytes, HintFile Topology,
@@ -47,7 +47,7 @@ public sealed record NodeState(
     /// <summary>The removed replicas that the node has deleted.</summary>
     public IReadOnlyList<DeletedReplica> Deleted { get; init; } = [];
 
-    /// <summary>Stores durably that it deletes one, or has, with the same rules as <see cref="KeepShard"/>.</summary>
+    /// <summary>Stores durably that the node is deleting a replica, or has, with the same rules as <see cref="KeepShard"/>.</summary>
     public required Action<DeletedReplica> KeepDeleted { get; init; }
 
     /// <summary>Whether the data directory is still where the node opened it.</summary>
@@ -59,7 +59,7 @@ public sealed record NodeState(
     /// <summary>Returns the size of the data directory's file system.</summary>
     public Func<long> TotalBytes { get; init; } = static () => 0;
 
-    /// <summary>What fails at present in the node's process.</summary>
+    /// <summary>The operations that currently fail in the node's process, and are being retried.</summary>
     public Obstacles Obstacles { get; init; } = new(NullLogger.Instance);
 
     /// <summary>Collects the problems that the node reports about itself.</summary>
@@ -68,12 +68,12 @@ public sealed record NodeState(
     /// <inheritdoc cref="NodeIdentity.AssignedBootstrapId"/>
     public ulong AssignedBootstrapId { get; init; }
 
-    /// <summary>Stores that id durably, with the same rules as <see cref="KeepShard"/>.</summary>
+    /// <summary>Stores the assigned bootstrap id durably, with the same rules as <see cref="KeepShard"/>.</summary>
     public Action<ulong> KeepBootstrapId { get; init; } = static _ => { };
 
     /// <summary>The highest format level that any of its data has reached.</summary>
     public int Level { get; init; } = FormatLevel.First;
 
-    /// <summary>Stores this level durably, with the same rules as <see cref="KeepShard"/>.</summary>
+    /// <summary>Stores a format level durably, with the same rules as <see cref="KeepShard"/>.</summary>
     public Action<int> KeepLevel { get; init; } = static _ => { };
 }

@@ -12,8 +12,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node;
 
 /// <summary>
-/// What fails in this process at present and is tried again. Each obstacle is logged once when it begins and once when it ends, and
-/// meanwhile <see cref="ProblemsOf"/> returns a warning for the <see cref="ProblemRegistry"/>. Thread-safe.
+/// Tracks the operations that currently fail in this process and are being retried. Each such obstacle is logged once when it begins and
+/// once when it ends, and meanwhile <see cref="ProblemsOf"/> returns a warning for the <see cref="ProblemRegistry"/>. Thread-safe.
 /// </summary>
 /// <param name="log">The process's log.</param>
 public sealed class Obstacles(ILogger log)
@@ -34,8 +34,8 @@ public sealed class Obstacles(ILogger log)
         process => reason() is { } why ? [ProblemOf(process, Words(what, why))] : [];
 
     /// <summary>
-    /// Whether a failure comes from outside of the program, such as from files, the network or a limit of the machine, so that another
-    /// try may succeed. Any other failure is a defect.
+    /// Whether a failure may be transient: it comes from outside the program, such as from files, the network or a limit of the machine, so
+    /// a retry may succeed. Any other failure is a bug.
     /// </summary>
     public static bool MayPass(Exception failure) => failure switch
     {
@@ -46,8 +46,8 @@ public sealed class Obstacles(ILogger log)
         _ => false,
     };
 
-    /// <summary>Does something that the caller tries again later if it fails.</summary>
-    /// <returns>False after a failure that may pass. Other exceptions are thrown.</returns>
+    /// <summary>Runs work that the caller retries later if it fails.</summary>
+    /// <returns>False after a transient failure. Other exceptions are thrown.</returns>
     /// <inheritdoc cref="Note(string, Exception)"/>
     public bool Try(string what, Action work)
     {
@@ -89,7 +89,7 @@ public sealed class Obstacles(ILogger log)
         }
     }
 
-    /// <summary>Notes that something works, perhaps again.</summary>
+    /// <summary>Notes that an operation has succeeded, which clears its obstacle if it had one.</summary>
     public void End(string what)
     {
         if (!_present.IsEmpty && _present.TryRemove(what, out _) && log.IsEnabled(LogLevel.Information))
@@ -98,7 +98,7 @@ public sealed class Obstacles(ILogger log)
         }
     }
 
-    /// <summary>Notes that something is not tried any more.</summary>
+    /// <summary>Removes the obstacle of an operation that is no longer retried.</summary>
     public void Forget(string what) => _present.TryRemove(what, out _);
 
     private static StatusProblem ProblemOf(ReportingProcess process, string text) =>

@@ -3,9 +3,9 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace Flotilla.Node;
 
 /// <summary>
-/// Repeats a background task on the thread pool, one run at a time, from <see cref="Start"/> until it is disposed of. All periodic
-/// work of nodes and routers is done by this class. So none of it ends the process, or ends itself, because of a failure that may
-/// pass: the task notes it as an obstacle and tries again (<see cref="Obstacles"/>).
+/// Repeats a background task on the thread pool, one run at a time, from <see cref="Start"/> until it is disposed of. All periodic work of
+/// nodes and routers uses this class. So a transient failure never stops the process or the task: the task notes it as an obstacle and
+/// retries (<see cref="Obstacles"/>).
 /// </summary>
 /// <param name="what">What the task does, to begin a sentence with: "the check of the memory".</param>
 internal abstract class PeriodicTask(string what) : IAsyncDisposable
@@ -16,7 +16,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
     private readonly AsyncSignal _wake = new();
     private Task _ticking = Task.CompletedTask;
 
-    /// <summary>Whether a defect in this task ends the node. If not, it is tried again after a defect, too.</summary>
+    /// <summary>Whether a bug in this task stops the node. If not, the task is retried after a bug, too.</summary>
     protected virtual bool IsVital => true;
 
     /// <summary>Gets the failures.</summary>
@@ -24,7 +24,7 @@ internal abstract class PeriodicTask(string what) : IAsyncDisposable
 
     /// <summary>Starts the first run at once.</summary>
     /// <param name="obstacles">Gets the failures.</param>
-    /// <param name="fatal">Ends the node after a defect; null in a process that always tries again.</param>
+    /// <param name="fatal">Stops the node after a bug; null in a process that always retries.</param>
     /// <param name="here">Makes the first run on this thread, until it first waits.</param>
     public void Start(Obstacles obstacles, Action<Exception>? fatal, bool here = false)
     {

@@ -113,7 +113,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _discovery = new Discovery(this);
     }
 
-    /// <summary>What fails at present in this process.</summary>
+    /// <summary>The operations that currently fail in this process, and are being retried.</summary>
     public Obstacles Obstacles { get; }
 
     /// <summary>Collects the problems that the router reports about itself.</summary>
@@ -122,7 +122,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     /// <summary>Carries out the requests of clients. It answers <c>no_quorum</c> until the cluster is known.</summary>
     public IGateway Gateway => _gateway;
 
-    /// <summary>Asks the other processes.</summary>
+    /// <summary>Sends queries to the nodes.</summary>
     public IInquiries Inquiries => _inquiries;
 
     /// <summary>Watches records.</summary>
@@ -131,10 +131,10 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     /// <summary>Carries out the commands of operators.</summary>
     public IClusterChanges Changes { get; }
 
-    /// <summary>Makes views for backups.</summary>
+    /// <summary>Creates backup snapshots.</summary>
     public IBackupSnapshots BackupSnapshots { get; }
 
-    /// <summary>The users of the cluster and their rights.</summary>
+    /// <summary>The users of the cluster and their permissions.</summary>
     public IAccess Access => _access;
 
     /// <summary>The reports of all nodes, for the console.</summary>

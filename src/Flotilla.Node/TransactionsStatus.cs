@@ -7,10 +7,10 @@ namespace Flotilla.Node;
 /// <summary>A replica's transactions of several shards: see <see cref="TransactionsDocument"/>.</summary>
 public sealed record TransactionsStatus(long Committed, long Conflicts, int Open, (Instant Since, ShardId WaitsFor)? Oldest)
 {
-    /// <summary>An election and the abort of an overdue part together take less, in milliseconds.</summary>
+    /// <summary>A transaction is stuck after this many milliseconds. An election plus the abort of an overdue part takes less.</summary>
     private const int StuckMs = 5_000;
 
-    /// <summary>With the present age, because a quiet replica publishes no new view.</summary>
+    /// <summary>The status as a document, with the age computed now, because an idle replica publishes no new status.</summary>
     public TransactionsDocument Now => Oldest is var (since, anchor)
         ? new(Committed, Conflicts, Open, (long)Math.Max(0, NodeClock.Now.MsSince(since)), anchor.Value)
         : new(Committed, Conflicts, Open);

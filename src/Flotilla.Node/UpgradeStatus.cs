@@ -15,8 +15,9 @@ public sealed record UpgradeStatus(int Level, int Newest, IReadOnlyList<string> 
 
     /// <summary>Computes the state of the upgrade from the releases that run.</summary>
     /// <param name="nodes">The nodes, with the release of each connected one.</param>
-    /// <param name="shards">The shards. A node that is down and no member does not block the upgrade: if it returns, it is told
-    /// to upgrade.</param>
+    /// <param name="shards">
+    /// The shards. A node that is down and no member does not block the upgrade: if it returns, it is refused until it is upgraded.
+    /// </param>
     /// <param name="routers">The connected routers.</param>
     public static UpgradeStatus Of(
         IReadOnlyList<NodeStatus> nodes,

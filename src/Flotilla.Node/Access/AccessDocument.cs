@@ -6,8 +6,8 @@ using Flotilla.Shards.State.Quotas;
 namespace Flotilla.Node.Access;
 
 /// <summary>
-/// A page of users and rights, as the log keeps it (<see cref="IAccess"/>): JSON in UTF-8. Later releases may add members; a change by this
-/// release keeps them.
+/// A page of users and permissions, as stored in the log (<see cref="IAccess"/>): JSON in UTF-8. Later releases may add members; a change
+/// made by this release preserves them.
 /// </summary>
 internal sealed record AccessDocument
 {
@@ -18,8 +18,8 @@ internal sealed record AccessDocument
     public IReadOnlyList<string> Nodes { get; init; } = [];
 
     /// <summary>
-    /// For an <see cref="Contracts.Security.Identity"/>, the last moment that a certificate of its may have been made to be refused, in
-    /// milliseconds since the Unix epoch. It outlasts the user or node, since the certificate does.
+    /// For each <see cref="Contracts.Security.Identity"/>, the time up to which its certificates are revoked, by their time of issue, in
+    /// milliseconds since the Unix epoch. The entry outlives the user or node, since the certificate does.
     /// </summary>
     public IReadOnlyDictionary<string, long>? Revoked { get; init; }
 
@@ -54,7 +54,7 @@ internal sealed record AccessDocument
         Users = [new StoredUser { Name = "admin", Rights = ["admin", "operate", "write"] }],
     };
 
-    /// <summary>The backups that the cluster has begun; null if it was told of none.</summary>
+    /// <summary>The backups that have been started on this cluster; null if none was reported.</summary>
     public BegunBackupsDocument? BegunBackups() =>
         LastBackup is { Id: null } anonymous ? new(Begun?.Backups ?? [], anonymous.AtMs) : Begun;
 
@@ -62,7 +62,10 @@ internal sealed record AccessDocument
     public AccessDocument WithBegun(string id, string? folder = null) =>
         this with { Begun = (BegunBackups() ?? new([], 0)).With(id, folder) };
 
-    /// <summary>This page after a backup is complete. The cluster keeps its series, unless that is <paramref name="replaces"/>.</summary>
+    /// <summary>
+    /// Returns this page with a completed backup recorded. The cluster takes the backup's series only if it has none yet, or if its series
+    /// is <paramref name="replaces"/>.
+    /// </summary>
     public AccessDocument WithComplete(StoredBackup backup, string? replaces, string? folder)
     {
         var present = LastBackup?.Series;
@@ -71,7 +74,7 @@ internal sealed record AccessDocument
     }
 }
 
-/// <summary>A complete backup: when a node was told of it, in milliseconds since the Unix epoch, and its size.</summary>
+/// <summary>A completed backup: when it was reported to a node, in milliseconds since the Unix epoch, and its size.</summary>
 internal sealed record StoredBackup(long AtMs, long Bytes, string? Series = null, string? Id = null);
 
 /// <summary>A <see cref="QuotaTable"/> in the document.</summary>
@@ -89,7 +92,7 @@ internal sealed record StoredUser
     /// <summary>The name, as certificates and tokens have it.</summary>
     public required string Name { get; init; }
 
-    /// <summary>The rights, as <see cref="Permission"/> writes them.</summary>
+    /// <summary>The permissions, in the text form of <see cref="Permission"/>.</summary>
     public IReadOnlyList<string> Rights { get; init; } = [];
 
     /// <summary>The tokens, as <see cref="StoredToken"/> writes them; the newest is the last one.</summary>

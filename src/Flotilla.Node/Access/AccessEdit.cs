@@ -6,18 +6,18 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>A change of users and rights while it is made. Each page that it touches is replaced as a whole.</summary>
-/// <param name="rules">The version that it is made from.</param>
+/// <summary>A change of users and permissions that is being built. Each page that it touches is replaced as a whole.</summary>
+/// <param name="rules">The version that the change is based on.</param>
 /// <param name="hasPages">See <see cref="IAccess.HasPages"/>.</param>
 internal sealed class AccessEdit(AccessRules rules, bool hasPages)
 {
-    /// <summary>The most bytes of all users together, with room for the second token of each: some 10,000 users.</summary>
+    /// <summary>The maximum size of all users together, including space for a second token each: about 10,000 users.</summary>
     public const int MaxBytes = 2 << 20;
 
     private readonly SortedDictionary<int, AccessDocument> _changed = [];
     private bool _needsSpace = true;
 
-    /// <summary>Whether tokens may end by themselves, and certificates be revoked.</summary>
+    /// <summary>Whether the format level allows tokens that expire and the revocation of certificates.</summary>
     public bool HasPages => hasPages;
 
     /// <summary>The quotas before this change.</summary>
@@ -42,7 +42,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         }
     }
 
-    /// <summary>Removes a user, also if there is none.</summary>
+    /// <summary>Removes a user. It is no error if the user does not exist.</summary>
     public void Remove(string name)
     {
         // The page is written even if it lacks the user. Only the log can tell whether this process has missed the user's creation.
@@ -62,12 +62,13 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         }
     }
 
-    /// <summary>Refuses certificates that were made up to a moment.</summary>
-    /// <param name="identity">Whom they name.</param>
-    /// <param name="name">The name in it.</param>
-    /// <param name="untilMs">The moment, in milliseconds since 1970.</param>
+    /// <summary>Revokes the certificates of an identity that were issued up to a given time.</summary>
+    /// <param name="identity">The identity that the certificates name.</param>
+    /// <param name="name">The name in the identity, which selects the page.</param>
+    /// <param name="untilMs">The time, in milliseconds since 1970.</param>
     /// <param name="isNow">
-    /// It is the present, so a later moment that is stored comes from a wrong clock, and goes. Otherwise the later one counts.
+    /// True if the time is the current time. A later stored time then comes from a wrong clock, and is replaced. Otherwise the later of the
+    /// two times is kept.
     /// </param>
     public void Revoke(string identity, string name, long untilMs, bool isNow = false)
     {
@@ -75,7 +76,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         var revoked = new Dictionary<string, long>(this[page].Revoked ?? FrozenDictionary<string, long>.Empty, StringComparer.Ordinal);
         revoked[identity] = isNow ? untilMs : Math.Max(untilMs, revoked.GetValueOrDefault(identity));
         this[page] = this[page] with { Revoked = revoked };
-        _needsSpace = false; // A stolen key must not stay valid for lack of room.
+        _needsSpace = false; // A stolen key must not stay valid for lack of space.
     }
 
     /// <summary>Changes what the first page says of the whole cluster: its backups, settings and quotas.</summary>
@@ -85,8 +86,8 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         _needsSpace = false;
     }
 
-    /// <summary>Makes the change for the log. Null without any.</summary>
-    /// <param name="refusal">Why it must not be made; null if it may.</param>
+    /// <summary>Serializes the change for the log. Returns null if nothing has changed.</summary>
+    /// <param name="refusal">Why the change must not be made; null if it may.</param>
     public byte[]? Write(out ChangeAnswer? refusal)
     {
         refusal = null;
@@ -128,7 +129,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         _changed.Values.Any(static page => page.Users.Any(static user => user.Rights.Contains("admin", StringComparer.Ordinal)))
             || Enumerable.Range(0, AccessPages.Count).Any(number => !_changed.ContainsKey(number) && rules[number].HasAdmin);
 
-    // What needs no more room than before always has it. So the second token of a user does.
+    // A change that needs no more space than before always fits. That includes a user's second token, whose space is reserved.
     private bool HasCapacity((int Number, byte[] Content)[] pages)
     {
         var (before, after) = (0, 0);

@@ -9,8 +9,8 @@ using Flotilla.Topology.Access;
 namespace Flotilla.Node.Access;
 
 /// <summary>
-/// One version of the users and their rights, ready for use. What concerns a name is in its own page; what was stored before format level 6
-/// is in page 0 until it changes. Immutable and thread-safe.
+/// One version of the users and their permissions, parsed for lookups. Everything about a name is in the page for that name; what was
+/// stored before format level 6 stays in page 0 until it changes. Immutable and thread-safe.
 /// </summary>
 internal sealed class AccessRules
 {
@@ -90,7 +90,9 @@ internal sealed class AccessRules
         _pages[AccessPages.NumberFor(node)].Document.Nodes.Contains(node, StringComparer.Ordinal)
             || _pages[0].Document.Nodes.Contains(node, StringComparer.Ordinal);
 
-    /// <summary>Certificates that were made up to this moment are refused; null if none is.</summary>
+    /// <summary>
+    /// The time up to which the certificates of an identity are revoked, by their time of issue; null if none is revoked.
+    /// </summary>
     public DateTimeOffset? RevokedUntil(Identity identity) =>
         _pages[AccessPages.NumberFor(identity.Name)].Document.Revoked is { } revoked && revoked.TryGetValue(identity.ToString(), out var ms)
             ? DateTimeOffset.FromUnixTimeMilliseconds(ms)

@@ -4,22 +4,22 @@ using Flotilla.Redis;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>A user with rights. Immutable and thread-safe.</summary>
+/// <summary>A user with permissions. Immutable and thread-safe.</summary>
 public sealed class AccessUser
 {
     internal AccessUser(StoredUser user)
     {
         Name = user.Name;
 
-        // A right of a later release allows nothing here.
+        // A permission that only a later release knows allows nothing here.
         Permissions = [.. user.Rights.Select(static text => Permission.Parse(text, out _)).OfType<Permission>()];
         Tokens = [.. user.Tokens.Select(StoredToken.Parse).OfType<StoredToken>()];
         RedisDatabase = user.RedisDatabase is { } name ? RedisDatabase.Named(name) : null;
         OnlyBacksUp = Has(PermissionKind.Backup)
             && Permissions.All(static permission => permission.Kind is PermissionKind.Backup or PermissionKind.NoChannels);
         Channels = OnlyBacksUp || Has(PermissionKind.Channels) || Has(PermissionKind.NoChannels)
-            ? [.. Permissions.Where(
-            static permission => permission.Kind == PermissionKind.Channels).Select(static permission => permission.PrefixBytes)]
+            ? [.. Permissions.Where(static permission => permission.Kind == PermissionKind.Channels)
+                .Select(static permission => permission.PrefixBytes)]
             : null;
     }
 
@@ -29,22 +29,23 @@ public sealed class AccessUser
     /// <summary>What the user may do.</summary>
     public ImmutableArray<Permission> Permissions { get; }
 
-    /// <summary>The tokens; the newest is the last one. Some may have ended.</summary>
+    /// <summary>The tokens; the newest is the last one. Some may have expired.</summary>
     public ImmutableArray<StoredToken> Tokens { get; }
 
-    /// <summary>Database 0 of the user's Redis connections; null for that of the port.</summary>
+    /// <summary>The database that the user's Redis connections see as database 0; null to use the port's default.</summary>
     public RedisDatabase? RedisDatabase { get; }
 
-    /// <summary>The user lacks even what needs no right on the Redis ports, such as channels and stored scripts.</summary>
+    /// <summary>
+    /// The user may only take backups, and is denied even what needs no permission on the Redis ports, such as pub/sub and stored scripts.
+    /// </summary>
     public bool OnlyBacksUp { get; }
 
     /// <summary>The prefixes of the user's Redis channels; null if there is no limit.</summary>
     public ImmutableArray<ReadOnlyMemory<byte>>? Channels { get; }
 
-    /// <summary>Whether the user has a right for the whole cluster.</summary>
-    public bool Has(PermissionKind kind) =>
-        Permissions.Any(
-            permission => permission.Kind == kind || (permission.Kind, kind) is (PermissionKind.Operate, PermissionKind.Backup));
+    /// <summary>Whether the user has a cluster-wide permission.</summary>
+    public bool Has(PermissionKind kind) => Permissions.Any(permission =>
+        permission.Kind == kind || (permission.Kind, kind) is (PermissionKind.Operate, PermissionKind.Backup));
 
     /// <summary>Whether the user may use all channels that begin with a prefix.</summary>
     public bool MayUseChannels(ReadOnlyMemory<byte> prefix) => Channels?.Any(own => prefix.Span.StartsWith(own.Span)) ?? true;
@@ -63,7 +64,7 @@ public sealed class AccessUser
         return false;
     }
 
-    /// <summary>A token of the user, also one that has ended; null for none. Takes the same time for every wrong text.</summary>
+    /// <summary>Finds a token of the user, even an expired one; null if none matches. Takes the same time for every wrong token.</summary>
     internal StoredToken? Find(string token)
     {
         var hash = StoredToken.HashOf(token);

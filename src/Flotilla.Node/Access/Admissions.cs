@@ -8,8 +8,8 @@ namespace Flotilla.Node.Access;
 internal static class Admissions
 {
     /// <summary>
-    /// Whether a node may get replicas. When rights are checked, a certificate alone is not enough: it must be one of the first nodes, or
-    /// an operator has added it, or it has shown a join token.
+    /// Whether a node may get replicas. When permissions are checked, a certificate alone is not enough: the node must be one of the
+    /// initial nodes, have been added by an operator, or have presented a join token.
     /// </summary>
     public static bool MayHoldReplicas(this ClusterState cluster, NodeId node) =>
         !cluster.ChecksPermissions
@@ -17,7 +17,7 @@ internal static class Admissions
         || cluster.Table.Shards.Any(route => route.Members.Contains(node))
         || AccessRules.Of(cluster.Access.State).Admits(node.Value);
 
-    /// <summary>Whether an operator has paused healing and balancing. That is kept beside the users.</summary>
+    /// <summary>Whether an operator has paused healing and balancing. The flag is stored in the access document, with the users.</summary>
     public static bool IsPlacementPaused(this ClusterState cluster) => AccessRules.Of(cluster.Access.State).IsPlacementPaused;
 
     /// <summary>How much longer a node is in maintenance, by this process's clock; zero if it is not.</summary>
@@ -26,6 +26,6 @@ internal static class Admissions
             ? TimeSpan.FromMilliseconds(Math.Max(0, endMs - Machine.Current.GetUtcNow().ToUnixTimeMilliseconds()))
             : TimeSpan.Zero;
 
-    /// <summary>The newest table of quotas that this process has heard of. That too is kept beside the users.</summary>
+    /// <summary>The newest table of quotas that this process knows. It is stored in the access document, with the users.</summary>
     public static QuotaTable Quotas(this ClusterState cluster) => AccessRules.Of(cluster.Access.State).Quotas;
 }

@@ -26,7 +26,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
     /// <summary>How many full files are kept.</summary>
     public const int Kept = 4;
 
-    /// <summary>The most refusals a second that each get a line, so that strangers can't push out everything else.</summary>
+    /// <summary>How many refusals per second get their own line, so that unauthenticated clients can't flood the audit log.</summary>
     public const int MostRefusals = 20;
 
     private const int MaxText = 300;
@@ -86,21 +86,21 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         Write(who, from, Short(what), key, result, detail is null ? null : Short(detail));
     }
 
-    /// <summary>Writes a line for a request or connection that is refused before its rights are checked.</summary>
-    /// <param name="who">Whom the certificate names; null for nobody.</param>
+    /// <summary>Writes a line for a request or connection that is refused before its permissions are checked.</summary>
+    /// <param name="who">The identity in the certificate; null if there is none.</param>
     /// <param name="from">The client's address; null if unknown.</param>
-    /// <param name="what">What was asked for.</param>
+    /// <param name="what">What was requested.</param>
     /// <param name="reason">Why it is refused.</param>
     public void Refuse(Identity? who, IPAddress? from, string what, string? reason) =>
         Refuse(who?.ToString(), from, what, null, "refused", reason);
 
-    /// <summary>Writes a line.</summary>
-    /// <param name="who">Who; null for nobody.</param>
+    /// <summary>Writes a line to the audit log.</summary>
+    /// <param name="who">The caller; null if anonymous.</param>
     /// <param name="from">The client's address; null if unknown.</param>
-    /// <param name="what">What was asked for.</param>
+    /// <param name="what">What was requested.</param>
     /// <param name="key">The key or prefix concerned; null for none.</param>
-    /// <param name="result">What came of it.</param>
-    /// <param name="detail">More about it; null for nothing.</param>
+    /// <param name="result">The result of the request.</param>
+    /// <param name="detail">Further details, or null.</param>
     public void Write(string? who, IPAddress? from, string what, byte[]? key, string result, string? detail = null)
     {
         var line = new MemoryStream();
@@ -151,7 +151,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
 
     private void WriteLeftOut()
     {
-        // Holds the file, so that a stop waits for these lines.
+        // Takes the file's lock, so that a shutdown waits for these lines.
         lock (_gate)
         {
             KeyValuePair<string, long>[] counts;
@@ -181,7 +181,7 @@ public sealed partial class AuditLog(string? path, ILogger log) : IDisposable
         Tell(words);
     }
 
-    /// <summary>A loop must not wait for the disk, so the thread pool stores its lines, in their order.</summary>
+    /// <summary>Queues a line for the thread pool to store, in order, because an event loop must not wait for the disk.</summary>
     private void StoreLater(byte[] words)
     {
         if (_waiting.Count >= MostWaiting)

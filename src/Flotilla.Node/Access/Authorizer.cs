@@ -9,13 +9,13 @@ namespace Flotilla.Node.Access;
 /// <summary>Why a request is refused.</summary>
 public enum AuthCode
 {
-    /// <summary>It does not say who sends it, or can't prove it.</summary>
+    /// <summary>The request has no credentials, or invalid ones.</summary>
     Unauthenticated,
 
-    /// <summary>The caller has no right to do this.</summary>
+    /// <summary>The caller lacks the required permission.</summary>
     Forbidden,
 
-    /// <summary>This process does not know the present rights.</summary>
+    /// <summary>This process does not know the current permissions.</summary>
     Unknown,
 }
 
@@ -25,13 +25,13 @@ public enum AuthCode
 public sealed record AuthRefusal(AuthCode Code, string Detail);
 
 /// <summary>
-/// Finds out who sends a request, and decides what the sender may do. All requests of clients pass it, whatever the protocol. What
-/// no right allows is refused. Thread-safe.
+/// Authenticates the sender of a request, and decides what the sender may do. All client requests pass through it, whatever the protocol.
+/// Anything that no permission allows is refused. Thread-safe.
 /// </summary>
 /// <param name="options">The settings.</param>
-/// <param name="access">The users and their rights.</param>
-/// <param name="audit">Gets each refusal.</param>
-/// <param name="clock">Tells when tokens end; null for that of this machine.</param>
+/// <param name="access">The users and their permissions.</param>
+/// <param name="audit">Records each refusal.</param>
+/// <param name="clock">Decides whether tokens have expired; null for this machine's clock.</param>
 public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog audit, TimeProvider? clock = null)
 {
     private const int ShownKeyBytes = 200;
@@ -40,10 +40,10 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
 
     private DateTimeOffset Now => _clock.GetUtcNow();
 
-    /// <summary>What it does about rights.</summary>
+    /// <summary>Whether permissions are ignored, only logged, or enforced.</summary>
     public AuthMode Mode => options.Mode;
 
-    /// <summary>Begins to measure the age of the rights, if it has a limit.</summary>
+    /// <summary>Starts measuring how stale the known permissions are, if a maximum age is set.</summary>
     public void Start()
     {
         if (options.MaxAge is not null)
@@ -102,7 +102,7 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         };
     }
 
-    /// <summary>The same caller by the newest rules: a token or certificate may have ended or been revoked since.</summary>
+    /// <summary>Identifies a caller again under the newest rules: a token or certificate may have expired or been revoked since.</summary>
     public Caller Renew(Caller caller)
     {
         ArgumentNullException.ThrowIfNull(caller);
@@ -110,16 +110,17 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
     }
 
     /// <summary>
-    /// Decides about a request that concerns the whole cluster. Null: the caller may do it. Changes of users are refused in mode log too.
+    /// Authorizes a request that concerns the whole cluster. Returns null if it is allowed. Unauthorized changes of users are refused even
+    /// in mode log.
     /// </summary>
-    /// <param name="caller">Who sends it.</param>
-    /// <param name="permission">What it needs; null for any known user.</param>
+    /// <param name="caller">The sender.</param>
+    /// <param name="permission">The required permission; null if any known user may do it.</param>
     /// <param name="what">The request, for the audit log.</param>
     public AuthRefusal? Check(Caller caller, PermissionKind? permission, string what)
     {
         ArgumentNullException.ThrowIfNull(caller);
         return IsTrustedProcess(caller)
-            || (caller.User is { } user && (permission is null || user.Has(permission.Value)) && IsCurrent(caller))
+                || (caller.User is { } user && (permission is null || user.Has(permission.Value)) && IsCurrent(caller))
             ? null
             : Refuse(
                 caller, what, null,
@@ -127,14 +128,14 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
                 isAlways: permission == PermissionKind.Admin);
     }
 
-    /// <summary>Whether a request for records would pass without a line in the audit log. It writes none.</summary>
+    /// <summary>Whether the caller has permission for a request for records. Never writes to the audit log.</summary>
     public bool HasPermission(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix) =>
         caller is not null && (IsTrustedProcess(caller) || (caller.User?.May(isWrite, prefix) == true && IsCurrent(caller)));
 
-    /// <summary>Decides about a request for records. Null: the caller may do it.</summary>
-    /// <param name="caller">Who sends it; null is refused.</param>
-    /// <param name="isWrite">It changes records.</param>
-    /// <param name="prefix">The key, or the beginning of all its keys.</param>
+    /// <summary>Authorizes a request for records. Returns null if it is allowed.</summary>
+    /// <param name="caller">The sender; null is refused.</param>
+    /// <param name="isWrite">Whether the request changes records.</param>
+    /// <param name="prefix">The key, or the common prefix of all keys of the request.</param>
     /// <param name="what">The request, for the audit log.</param>
     public AuthRefusal? Check(Caller? caller, bool isWrite, ReadOnlySpan<byte> prefix, string what)
     {
@@ -152,21 +153,23 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
             + $"{(permissions.Length == 0 ? "none" : string.Join(", ", permissions))}");
     }
 
-    /// <summary>Decides about a request that names no key, but is for users of records, such as a script. Null: it may pass.</summary>
-    /// <param name="caller">Who sends it; null is refused.</param>
+    /// <summary>
+    /// Authorizes a request that names no key but needs access to some keys, such as a script. Returns null if it is allowed.
+    /// </summary>
+    /// <param name="caller">The sender; null is refused.</param>
     /// <param name="what">The request, for the audit log.</param>
     public AuthRefusal? CheckAnyKey(Caller? caller, string what)
     {
         var permissions = caller?.User?.Permissions ?? [];
         return HasPermission(caller, isWrite: false, [])
-            || permissions.Any(permission => HasPermission(caller, isWrite: false, permission.PrefixBytes.Span))
+                || permissions.Any(permission => HasPermission(caller, isWrite: false, permission.PrefixBytes.Span))
             ? null
             : Refuse(caller, what, null, "needs the read or write permission for some keys");
     }
 
     /// <summary>
-    /// Narrows a listing to what the caller may read or write: prefixes in their order, of which none begins with another. If there is
-    /// nothing to narrow or nothing left, it is the given prefix, about which <c>Check</c> then decides.
+    /// Narrows a listing to the prefixes that the caller may read or write. They are sorted, and none is a prefix of another. If there is
+    /// nothing to narrow or nothing is left, returns the given prefix, which <c>Check</c> then allows or refuses.
     /// </summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> PrefixesFor(Caller caller, bool isWrite, ReadOnlyMemory<byte> prefix)
     {
@@ -186,21 +189,21 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         return narrow.Count > 0 ? narrow : [prefix];
     }
 
-    /// <summary>Writes down a request beyond a limit of its user. Returns whether it is refused: in mode log it is not.</summary>
+    /// <summary>Audits a request that exceeds a restriction of its user. Returns whether it is refused: in mode log it is not.</summary>
     public bool RefusesBeyondLimit(Caller caller, string what, byte[]? channel) =>
         Refuse(caller, what, channel, $"has only the permissions {string.Join(", ", caller?.User?.Permissions ?? [])}") is not null;
 
-    /// <summary>Writes down a change of the cluster or its users.</summary>
-    /// <param name="caller">Who made it.</param>
-    /// <param name="what">What was asked for.</param>
-    /// <param name="status">The HTTP status of the answer.</param>
+    /// <summary>Records a change of the cluster or its users in the audit log.</summary>
+    /// <param name="caller">Who made the change.</param>
+    /// <param name="what">What was requested.</param>
+    /// <param name="status">The HTTP status of the response.</param>
     public void Note(Caller? caller, string what, int status) =>
         audit.Write(caller?.ToString(), caller?.From, what, null, status is >= 200 and < 300 ? "done" : "failed", $"status {status}");
 
-    /// <summary>Writes down what was refused before the gate was asked.</summary>
-    /// <param name="who">Whom the certificate names.</param>
+    /// <summary>Records in the audit log a request that was refused before it reached the authorizer.</summary>
+    /// <param name="who">The identity in the certificate.</param>
     /// <param name="from">The client's address; null if unknown.</param>
-    /// <param name="what">What was asked for.</param>
+    /// <param name="what">What was requested.</param>
     /// <param name="reason">Why it was refused.</param>
     public void NoteRefusal(string who, IPAddress? from, string what, string reason) =>
         audit.Refuse(who, from, what, null, "refused", reason);
@@ -210,12 +213,12 @@ public sealed class Authorizer(AuthOptions options, IAccess access, AuditLog aud
         : "";
 
     /// <summary>
-    /// Without the list of revoked certificates only this process's own one counts: operators need a way in while the cluster is in
-    /// trouble, and whoever has that key could run this process anyway.
+    /// Whether the caller is a trusted node or router. Until the list of revoked certificates is known, only this process's own certificate
+    /// is trusted: operators need access while the cluster is in trouble, and whoever has that key could run this process anyway.
     /// </summary>
     private static bool IsTrustedProcess(Caller caller) => caller.IsProcess && (caller.Rules.State.IsKnown || caller.Security.IsOwn);
 
-    /// <summary>Whether the rights that decide about this caller are known and young enough.</summary>
+    /// <summary>Whether the permissions that apply to this caller are known and were confirmed recently enough.</summary>
     private bool IsCurrent(Caller caller) =>
         caller.Rules.State.IsKnown && (options.MaxAge is not { } most || access.AgeMs <= most.TotalMilliseconds);
 

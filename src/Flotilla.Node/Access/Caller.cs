@@ -24,25 +24,25 @@ public sealed class Caller
     /// <summary>Why a token was not accepted, for the client; null without one.</summary>
     public string? Problem { get; internal init; }
 
-    /// <summary>The version of the rights with which the caller was found.</summary>
+    /// <summary>The version of the users and permissions under which the caller was identified.</summary>
     internal AccessRules Rules { get; }
 
     /// <summary>The connection.</summary>
     internal ConnectionSecurity Security { get; }
 
-    /// <summary>When the token ends by itself; null for never.</summary>
+    /// <summary>When the token expires; null for never.</summary>
     internal DateTimeOffset? Ends { get; init; }
 
-    /// <summary>The user; null for processes of the cluster, for nobody, and for a name that has no rights.</summary>
+    /// <summary>The user; null for processes of the cluster, for anonymous callers, and for a name that has no permissions.</summary>
     public AccessUser? User { get; internal init; }
 
     /// <summary>The token, which is a secret; null for none.</summary>
     internal string? Token { get; }
 
-    /// <summary>A node or a router. They carry out requests of others, which they have checked.</summary>
+    /// <summary>Whether the caller is a node or a router. These forward client requests that they have already authorized.</summary>
     public bool IsProcess => Identity is { Kind: not IdentityKind.User };
 
-    /// <summary>Whether the caller has a right for the whole cluster.</summary>
+    /// <summary>Whether the caller has a cluster-wide permission.</summary>
     public bool Has(PermissionKind kind) => IsProcess || User?.Has(kind) == true;
 
     /// <inheritdoc/>

@@ -3,10 +3,10 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Access;
 
 /// <summary>
-/// Lets watches pass if the <see cref="WatchRequest.Caller"/> may read all their keys, and ends them when that right ends.
+/// Allows a watch if the <see cref="WatchRequest.Caller"/> may read all its keys, and ends it when the caller loses that permission.
 /// </summary>
 /// <param name="watches">Provides the events.</param>
-/// <param name="authorizer">Decides.</param>
+/// <param name="authorizer">Checks the permissions.</param>
 public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IWatches
 {
     /// <inheritdoc/>
@@ -28,7 +28,7 @@ public sealed class GuardedWatches(IWatches watches, Authorizer authorizer) : IW
     private sealed class GuardedStream(IWatchStream stream, ReadOnlyMemory<byte> prefix, Caller caller, Authorizer authorizer)
         : IWatchStream
     {
-        // After this time at the latest, a right that has ended is noticed.
+        // A lost permission is noticed after this time at the latest.
         private static readonly TimeSpan LongestWait = TimeSpan.FromSeconds(1);
 
         private Caller _caller = caller;

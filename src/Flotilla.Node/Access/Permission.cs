@@ -2,32 +2,32 @@ using System.Text;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>What a right is for.</summary>
+/// <summary>What a permission allows.</summary>
 public enum PermissionKind
 {
     /// <summary>To read, list and watch records.</summary>
     Read,
 
-    /// <summary>The same, and to write them.</summary>
+    /// <summary>To read, list, watch and write records.</summary>
     Write,
 
     /// <summary>To change nodes, shards, modes and the ring, and to take backups.</summary>
     Operate,
 
-    /// <summary>To change users and their rights.</summary>
+    /// <summary>To change users and their permissions.</summary>
     Admin,
 
     /// <summary>To take backups.</summary>
     Backup,
 
-    /// <summary>To use the Redis channels with a prefix. A user with such rights has no other channels.</summary>
+    /// <summary>To use the pub/sub channels with a prefix. A user with such permissions may use no other channels.</summary>
     Channels,
 
     /// <summary>Takes away the Redis channels that every user has by default.</summary>
     NoChannels,
 }
 
-/// <summary>A right of a user, with a text such as <c>read PREFIX</c> or <c>operate</c>. Immutable.</summary>
+/// <summary>A permission of a user, written as text such as <c>read PREFIX</c> or <c>operate</c>. Immutable.</summary>
 public sealed class Permission
 {
     /// <summary>The longest prefix, in characters.</summary>
@@ -41,19 +41,19 @@ public sealed class Permission
         _prefix = Encoding.UTF8.GetBytes(prefix);
     }
 
-    /// <summary>What it is for.</summary>
+    /// <summary>What the permission allows.</summary>
     public PermissionKind Kind { get; }
 
-    /// <summary>Keys or channels that begin with it; empty for all, and for rights about the whole cluster.</summary>
+    /// <summary>The prefix of the keys or channels that the permission covers; empty for all, and for cluster-wide permissions.</summary>
     public string Prefix { get; }
 
-    /// <summary>Releases before format level 8 would skip this right, and so give its user all channels.</summary>
+    /// <summary>Whether releases before format level 8 would skip this permission, and so give its user all channels.</summary>
     public bool NeedsUpgrade => Kind is PermissionKind.Backup or PermissionKind.Channels or PermissionKind.NoChannels;
 
     /// <summary>The prefix as the bytes of keys.</summary>
     internal ReadOnlyMemory<byte> PrefixBytes => _prefix;
 
-    /// <summary>Parses a right. Returns null and a reason if it is none.</summary>
+    /// <summary>Parses a permission. Returns null and a reason if the text is invalid.</summary>
     public static Permission? Parse(string text, out string problem)
     {
         ArgumentNullException.ThrowIfNull(text);
@@ -79,7 +79,7 @@ public sealed class Permission
         return problem.Length == 0 ? new Permission(kind!.Value, prefix) : null;
     }
 
-    /// <summary>Whether this right allows to read or write all keys that begin with <paramref name="prefix"/>.</summary>
+    /// <summary>Whether this permission allows reading or writing all keys that begin with <paramref name="prefix"/>.</summary>
     public bool Covers(bool isWrite, ReadOnlySpan<byte> prefix) =>
         Kind is PermissionKind.Read or PermissionKind.Write && (!isWrite || Kind == PermissionKind.Write) && prefix.StartsWith(_prefix);
 

@@ -5,7 +5,9 @@ namespace Flotilla.Node.Access;
 /// <summary>Which certificates are revoked.</summary>
 public static class Revocations
 {
-    /// <summary>Decides by the newest rights that a process knows: <see cref="Credentials.Revocations"/>.</summary>
+    /// <summary>
+    /// Returns a check for <see cref="Credentials.Revocations"/> that uses the newest access document this process knows.
+    /// </summary>
     public static Func<Identity, DateTimeOffset, string?> By(IAccess access) => (identity, made) =>
         AccessRules.Of(access.State).RevokedUntil(identity) is { } until && made <= until
             ? $"it was issued on {made.UtcDateTime:yyyy-MM-dd HH:mm:ss} UTC, and certificates of {identity} issued up to "
@@ -13,8 +15,8 @@ public static class Revocations
             : null;
 
     /// <summary>
-    /// The last moment that a certificate of now may name as its making. Many name only the second, so it is the end of this one: whoever
-    /// revokes waits for it, and makes new ones afterwards.
+    /// The latest time of issue that a certificate issued now can carry. Many certificates have a resolution of one second, so this is the
+    /// end of the current second. The caller waits until then before new certificates are issued.
     /// </summary>
     internal static DateTimeOffset Until(DateTimeOffset now) =>
         DateTimeOffset.FromUnixTimeMilliseconds((now.ToUnixTimeSeconds() * 1000) + 999);

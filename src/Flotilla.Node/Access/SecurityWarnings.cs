@@ -12,11 +12,11 @@ internal static class SecurityWarnings
     private static readonly TimeSpan Ahead = TimeSpan.FromDays(14);
     private static readonly TimeSpan AuthorityAhead = TimeSpan.FromDays(60);
 
-    /// <summary>The present warnings of a process.</summary>
+    /// <summary>The current security warnings of a process.</summary>
     /// <param name="who">The process.</param>
-    /// <param name="credentials">What it shows and trusts; null for no TLS.</param>
-    /// <param name="auth">How it checks rights.</param>
-    /// <param name="access">The users and their rights.</param>
+    /// <param name="credentials">Its certificate and trusted CAs; null without TLS.</param>
+    /// <param name="auth">How it checks permissions.</param>
+    /// <param name="access">The users and their permissions.</param>
     public static IEnumerable<StatusProblem> Of(ReportingProcess who, Credentials? credentials, AuthOptions auth, IAccess access)
     {
         if (auth is { Mode: AuthMode.On, MaxAge: { } most } && access.AgeMs > most.TotalMilliseconds)
@@ -38,7 +38,7 @@ internal static class SecurityWarnings
             yield return left > TimeSpan.Zero ? warning : warning with { Level = StatusProblem.Bad };
         }
 
-        // All processes have the same CA. With the same words, the list of the cluster's problems has them once.
+        // All processes have the same CA. Identical wording lets the cluster's list of problems show the warning once.
         if (credentials?.Recent.AuthorityExpires is { } last && last - Machine.Current.GetUtcNow() < AuthorityAhead)
         {
             // Release 1.9.0 looks for " certificate" in this text: keep it (PinnedPhraseTests).

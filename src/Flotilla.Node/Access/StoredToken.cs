@@ -6,18 +6,18 @@ using System.Text;
 namespace Flotilla.Node.Access;
 
 /// <summary>
-/// What the cluster keeps of a token: its SHA-256, which does not help to guess it, since a token has 256 random bits. As text: the hash in
-/// base64, and since format level 6 <c>MADE ENDS</c> in seconds since the Unix epoch, 0 for never.
+/// What the cluster stores of a token: its SHA-256, which does not help to guess it, since a token has 256 random bits. As text: the hash
+/// in base64, and since format level 6 <c>MADE ENDS</c> in seconds since the Unix epoch, 0 for never.
 /// </summary>
 /// <param name="Hash">The SHA-256 of the token.</param>
-/// <param name="Made">When it was made; null before format level 6.</param>
-/// <param name="Ends">When it ends by itself; null for never.</param>
+/// <param name="Made">When the token was created; null before format level 6.</param>
+/// <param name="Ends">When the token expires; null for never.</param>
 public sealed record StoredToken(ReadOnlyMemory<byte> Hash, DateTimeOffset? Made, DateTimeOffset? Ends)
 {
     /// <summary>The longest text that this release writes, as JSON with a comma.</summary>
     internal const int MaxChars = 44 + (2 * 12) + 3;
 
-    /// <summary>Whether it still counts.</summary>
+    /// <summary>Whether the token has not expired at the given time.</summary>
     public bool IsValidAt(DateTimeOffset now) => Ends is not { } end || now < end;
 
     /// <summary>The hash of a token.</summary>

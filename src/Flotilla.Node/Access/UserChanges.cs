@@ -11,7 +11,7 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Access;
 
 /// <summary>The outcome of a change of users.</summary>
-/// <param name="Answer">How the change of the document stands.</param>
+/// <param name="Answer">The status of the change to the access document.</param>
 /// <param name="User">The user afterwards; null if there is none.</param>
 public sealed record UserChange(ChangeAnswer Answer, AccessUser? User)
 {
@@ -22,9 +22,9 @@ public sealed record UserChange(ChangeAnswer Answer, AccessUser? User)
     public override string ToString() => $"{User?.Name}: {Answer.Code}";
 }
 
-/// <summary>Changes users and their rights. Thread-safe.</summary>
+/// <summary>Changes users and their permissions. Thread-safe.</summary>
 /// <param name="access">Where the document is kept.</param>
-/// <param name="clock">Tells when tokens are made and end; null for that of this machine.</param>
+/// <param name="clock">Gives the creation and expiry times of tokens; null for this machine's clock.</param>
 public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 {
     private const int MostTokens = 10;
@@ -35,7 +35,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     private static readonly ChangeAnswer Unknown = new(
         ChangeCode.NotReady, [], "This process has not received the list of users yet.");
 
-    // Of two changes that are made from one version, one has to be made again. So this process makes one after the other.
+    // If two changes are based on the same version, one must be retried. So this process serializes its changes.
     private readonly Lock _gate = new();
     private Task _last = Task.CompletedTask;
     private bool _isRecording;
@@ -55,13 +55,13 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
 
     private DateTimeOffset Now => (clock ?? Machine.Current).GetUtcNow();
 
-    /// <summary>The tokens of a user that have not ended.</summary>
+    /// <summary>The tokens of a user that have not expired.</summary>
     public IEnumerable<StoredToken> ValidTokens(AccessUser user) => user.Tokens.Where(token => token.IsValidAt(Now));
 
     private IEnumerable<string> Valid(StoredUser? user) =>
         (user?.Tokens ?? []).Where(text => StoredToken.Parse(text)?.IsValidAt(Now) != false);
 
-    /// <summary>Creates a user, or replaces the rights of one. The database is as in <see cref="RightsDocument"/>.</summary>
+    /// <summary>Creates a user, or replaces a user's permissions. The database is as in <see cref="RightsDocument"/>.</summary>
     public Task<UserChange> SetAsync(string name, IReadOnlyList<Permission> permissions, TimeSpan timeout, string? redisDatabase = null) =>
         ChangeAsync(name, timeout, (_, user) => (user ?? new StoredUser { Name = name }) with
         {
@@ -70,10 +70,11 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         });
 
     /// <summary>
-    /// Makes a token. Earlier ones stay valid until they end or are revoked, so that programs can be changed over. Up to ten are valid.
+    /// Creates a token. Earlier tokens stay valid until they expire or are revoked, so that clients can be switched over. Up to ten are
+    /// valid.
     /// </summary>
     /// <param name="name">The user.</param>
-    /// <param name="life">After this time the token ends by itself; null for never.</param>
+    /// <param name="life">The token expires after this time; null for never.</param>
     /// <param name="timeout">How long to wait.</param>
     public async Task<UserChange> AddTokenAsync(string name, TimeSpan? life, TimeSpan timeout)
     {
@@ -95,14 +96,14 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             : change with { Token = token };
     }
 
-    /// <summary>Ends the tokens of a user.</summary>
+    /// <summary>Revokes the tokens of a user.</summary>
     /// <param name="name">The user.</param>
-    /// <param name="exceptNewest">The newest one that has not ended stays valid.</param>
+    /// <param name="exceptNewest">Keep the newest token that has not expired.</param>
     /// <param name="timeout">How long to wait.</param>
     public Task<UserChange> RevokeAsync(string name, bool exceptNewest, TimeSpan timeout) =>
         ChangeAsync(name, timeout, (_, user) => WithoutTokens(user!, exceptNewest), mustExist: true);
 
-    /// <summary>Ends the tokens and certificates of a user in one change. Certificates are also refused if the user is gone.</summary>
+    /// <summary>Revokes a user's tokens and certificates in one change. Certificates are revoked even if the user is gone.</summary>
     public async Task<UserChange> RevokeWithCertificatesAsync(string name, bool exceptNewest, TimeSpan timeout)
     {
         StoredUser? next = null;
@@ -125,7 +126,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     private StoredUser WithoutTokens(StoredUser user, bool exceptNewest) =>
         user with { Tokens = exceptNewest ? [.. Valid(user).TakeLast(1)] : [] };
 
-    /// <summary>Removes a user, also if there is none.</summary>
+    /// <summary>Removes a user. It is no error if the user does not exist.</summary>
     public async Task<UserChange> RemoveAsync(string name, TimeSpan timeout) => new(
         await ReplaceAsync(timeout, edit =>
         {
@@ -195,7 +196,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
             return new ChangeAnswer(ChangeCode.Refused, [], $"A cluster can have at most {QuotaTable.MaxQuotas} quotas: remove one first.");
         }
 
-        // With the time in it, a version is higher than one that a recovery has lost here, and that other shards still have.
+        // Including the time keeps the version above any that a recovery has lost here, but that other shards still have.
         var version = Math.Max(edit.Quotas.Version + 1, (ulong)Now.ToUnixTimeMilliseconds());
         var next = new QuotaTable(version, edit.Quotas.All.Where(other => other != present).Append(quota).OfType<Quota>());
         edit.NoteOfCluster(page => page with { Quotas = StoredQuotas.Of(next) });
@@ -253,8 +254,8 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     }
 
     /// <summary>
-    /// Brings back users from a backup, with their rights and tokens, and revoked certificates. Users of the same names are replaced, all
-    /// others stay.
+    /// Restores users from a backup, with their permissions and tokens, and the revoked certificates. Users with the same names are
+    /// replaced; all others stay.
     /// </summary>
     public Task<ChangeAnswer> RestoreAsync(StoredUsersDocument backup, TimeSpan timeout) => ReplaceAsync(timeout, edit =>
     {
@@ -289,12 +290,13 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     public Task<ChangeAnswer> BeginBackupAsync(string id, TimeSpan timeout) => RecordAsync(timeout, page => page.WithBegun(id));
 
     /// <summary>Records that a backup of this size is complete now.</summary>
-    /// <remarks>The cluster takes the <paramref name="series"/> if it has none, or that of <paramref name="replaces"/>.</remarks>
+    /// <remarks>The cluster adopts <paramref name="series"/> if it has none, or if its series is <paramref name="replaces"/>.</remarks>
     public Task<ChangeAnswer> RecordBackupAsync(
         long bytes, TimeSpan timeout, string? series = null, string? id = null, string? replaces = null, string? folder = null) =>
         RecordAsync(timeout, page => page.WithComplete(new(Now.ToUnixTimeMilliseconds(), bytes, series, id), replaces, folder));
 
-    // One at a time, and after a pause. Otherwise a flood of them could keep an administrator from revoking its sender.
+    // Records one backup at a time, after a pause. Otherwise a flood of such requests could keep an administrator from revoking their
+    // sender.
     private async Task<ChangeAnswer> RecordAsync(TimeSpan timeout, Func<AccessDocument, AccessDocument> change)
     {
         if (Interlocked.Exchange(ref _isRecording, true))
@@ -338,7 +340,7 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
     /// <summary>Why no certificate can be revoked yet; null if it can.</summary>
     public ChangeAnswer? RefusalToRevoke => !access.State.IsKnown ? Unknown : access.HasPages ? null : NeedsUpgrade("revoked certificates");
 
-    /// <summary>The refusal of something that earlier releases would ignore.</summary>
+    /// <summary>The refusal for a feature that earlier releases would ignore, and that must therefore wait for the upgrade.</summary>
     public static ChangeAnswer NeedsUpgrade(string what) => new(
         ChangeCode.NeedsUpgrade, [],
         $"Nodes of earlier releases don't support {what}: finish the upgrade first, with flotilla upgrade finish. Nothing was changed.");
@@ -376,10 +378,10 @@ public sealed class UserChanges(IAccess access, TimeProvider? clock = null)
         }
     }
 
-    /// <summary>Makes a change after another one, and makes it again if another process was faster.</summary>
+    /// <summary>Makes a change once the previous one has finished, and retries it if another process changed the document first.</summary>
     private async Task<ChangeAnswer> ReplaceAsync(Task before, Instant deadline, Func<AccessEdit, ChangeAnswer?> make)
     {
-        await Task.Yield(); // Out of the lock.
+        await Task.Yield(); // Continues outside the caller's lock.
         await before.Quietly();
         while (true)
         {

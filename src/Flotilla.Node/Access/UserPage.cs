@@ -4,13 +4,13 @@ using System.Text.Json;
 
 namespace Flotilla.Node.Access;
 
-/// <summary>A page of users and rights, ready for use. Immutable and thread-safe.</summary>
+/// <summary>A page of users and permissions, parsed for lookups. Immutable and thread-safe.</summary>
 internal sealed class UserPage
 {
-    /// <summary>So many tokens of each user always find room, so that a program can be changed over before the first one ends.</summary>
+    /// <summary>Space is reserved for this many tokens per user, so that a token can always be rotated before it expires.</summary>
     private const int TokensWithSpace = 2;
 
-    // No page of the web contains it. A plus sign in a hash must not need the room of six characters.
+    // Relaxed escaping is safe, since this JSON is never embedded in HTML. A plus sign in a hash must not take six characters.
     private static readonly AccessJson Plain =
         new(new JsonSerializerOptions(AccessJson.Default.Options) { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping });
 
@@ -35,10 +35,10 @@ internal sealed class UserPage
     /// <summary>Its users, by name.</summary>
     public FrozenDictionary<string, AccessUser> Users { get; }
 
-    /// <summary>A user here may change users.</summary>
+    /// <summary>Whether a user in this page has the admin permission.</summary>
     public bool HasAdmin { get; }
 
-    /// <summary>The bytes that the page needs, with room for the second token of each user.</summary>
+    /// <summary>The bytes that the page needs, including the space reserved for the second token of each user.</summary>
     public int FreeSpace { get; }
 
     /// <summary>The <see cref="FreeSpace"/> of a page whose content has this length.</summary>

@@ -146,9 +146,9 @@ public static class ClusterFormer
         JoinAnswer cluster, List<(NodeProbe NodeProbe, HostPort Rpc)> workers, TextWriter log, CancellationToken stop)
     {
         var inviter = new Inviter(Caller, () => cluster);
-        foreach (var (visit, rpc) in workers)
+        foreach (var (probe, rpc) in workers)
         {
-            await TellAsync(inviter, visit, rpc, log, stop);
+            await TellAsync(inviter, probe, rpc, log, stop);
         }
     }
 
@@ -162,18 +162,18 @@ public static class ClusterFormer
         var reported = new HashSet<HostPort>();
         while (true)
         {
-            var visits = await Task.WhenAll(workers.Select(static worker => NodeProbe.ProbeAsync(worker.Http)));
+            var probes = await Task.WhenAll(workers.Select(static worker => NodeProbe.ProbeAsync(worker.Http)));
             var found = new List<(NodeProbe NodeProbe, HostPort Rpc)>();
-            for (var i = 0; i < visits.Length; i++)
+            for (var i = 0; i < probes.Length; i++)
             {
-                if (visits[i].Node is { } visit)
+                if (probes[i].Node is { } probe)
                 {
-                    found.Add((visit, workers[i].Rpc));
+                    found.Add((probe, workers[i].Rpc));
                 }
                 else if (reported.Add(workers[i].Rpc))
                 {
                     await log.WriteLineAsync(
-                        $"Waiting for the worker at {workers[i].Rpc}, which is asked over HTTP at {workers[i].Http}: {visits[i].Reason}");
+                        $"Waiting for the worker at {workers[i].Rpc}, which is asked over HTTP at {workers[i].Http}: {probes[i].Reason}");
                 }
             }
 
@@ -199,18 +199,18 @@ public static class ClusterFormer
     {
         try
         {
-            NodeProbe? visit;
-            while ((visit = (await NodeProbe.ProbeAsync(http)).Node) is null)
+            NodeProbe? probe;
+            while ((probe = (await NodeProbe.ProbeAsync(http)).Node) is null)
             {
                 await Machine.Current.Delay(RetryMs, stop);
             }
 
-            if (visit.Waits)
+            if (probe.Waits)
             {
-                await TellAllAsync(await KnownAsync(members, log, stop), [(visit, rpc)], log, stop);
+                await TellAllAsync(await KnownAsync(members, log, stop), [(probe, rpc)], log, stop);
             }
 
-            await log.WriteLineAsync($"Worker {visit.Node} at {rpc} is there.");
+            await log.WriteLineAsync($"Worker {probe.Node} at {rpc} is there.");
         }
         catch (NodeFailedException problem)
         {
@@ -218,28 +218,28 @@ public static class ClusterFormer
         }
         catch (OperationCanceledException) when (stop.IsCancellationRequested)
         {
-            // The master ends.
+            // The master is shutting down.
         }
     }
 
-    private static async Task TellAsync(Inviter inviter, NodeProbe visit, HostPort rpc, TextWriter log, CancellationToken stop)
+    private static async Task TellAsync(Inviter inviter, NodeProbe probe, HostPort rpc, TextWriter log, CancellationToken stop)
     {
         for (var isReported = false; ; isReported = true)
         {
-            var adoption = await inviter.TellAsync(visit.Node, rpc.ToString(), Timeout);
+            var adoption = await inviter.TellAsync(probe.Node, rpc.ToString(), Timeout);
             switch (adoption?.Code)
             {
                 case ChangeCode.Done:
                     return;
                 case ChangeCode.OtherCluster or ChangeCode.WrongNode:
                     throw new NodeFailedException(
-                        $"Worker {visit.Node}: {adoption.Detail}. List the same workers in the same order at every start; "
+                        $"Worker {probe.Node}: {adoption.Detail}. List the same workers in the same order at every start; "
                             + "to add one, run: flotilla add-node NAME HOST:PORT.");
                 default:
                     if (!isReported)
                     {
                         await log.WriteLineAsync(
-                            $"Telling worker {visit.Node} at {rpc} about the cluster, and retrying: {adoption?.Detail ?? "no answer"}");
+                            $"Telling worker {probe.Node} at {rpc} about the cluster, and retrying: {adoption?.Detail ?? "no answer"}");
                     }
 
                     await Machine.Current.Delay(RetryMs, stop);

@@ -4,7 +4,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>How far one <see cref="IGateway.ExecuteManyAsync"/> has come. Its commands run in parts, one part after the other.</summary>
+/// <summary>The progress of one <see cref="IGateway.ExecuteManyAsync"/>. Its commands run in parts, one part after the other.</summary>
 internal sealed class BatchRun
 {
     // For each key of the part: whether it is read. Null unless the commands have both gets and others.

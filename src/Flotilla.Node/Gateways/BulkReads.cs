@@ -8,10 +8,12 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Reads as a backup does, from a view of the disk and the changes that it lacks. Its thread starts with the first read.</summary>
+/// <summary>
+/// Reads as a backup does, from a read-only view of the disk plus the changes not yet written there. Its thread starts with the first read.
+/// </summary>
 internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Action<Exception> fatal) : IBulkReads, IAsyncDisposable
 {
-    // A read stays in line after its client has left.
+    // A read stays queued even after its client has left.
     private const int MaxWaiting = 16;
 
     private readonly Lazy<WorkLane> _lane = new(() => new WorkLane("bulk-reader", fatal));
@@ -42,16 +44,16 @@ internal sealed class BulkReads(ClusterState cluster, RecordWriter writer, Actio
             {
                 using var open = await reader.OpenRecordsAsync(writer, _lane.Value.Stopping);
                 await _lane.Value.Thread;
-                began = Machine.Current.GetTimestamp(); // The wait for the view was no work.
+                began = Machine.Current.GetTimestamp(); // Waiting for the records to open does not count as work.
                 done.TrySetResult(open is null || done.Task.IsCompleted ? null : read(open.Records, open.Slots));
             }
             catch (Exception e)
             {
-                // A look at the records must not end the node.
+                // A failure while inspecting the records must not crash the node.
                 _ = e is IOException or OperationCanceledException ? done.TrySetResult(null) : done.TrySetException(e);
             }
 
-            // Clients keep the disk and the processor for at least half of the time, however many ask.
+            // Leaves the disk and the CPU to clients for at least half of the time, however many bulk reads are queued.
             await _lane.Value.PauseAsync(Machine.Current.GetElapsedTime(began));
         });
         await ((Task)done.Task).Within(TimeSpan.FromMilliseconds(timeoutMs)).Quietly();

@@ -11,7 +11,7 @@ internal sealed class CallMeter
     /// <summary>The counts of a period.</summary>
     /// <param name="Reads">Answered reads.</param>
     /// <param name="Writes">Answered writes.</param>
-    /// <param name="Errors">Requests that failed because of the cluster, including those of the next two.</param>
+    /// <param name="Errors">Requests that failed because of the cluster, including the refused and the late ones.</param>
     /// <param name="Refused">Requests refused because there are too many.</param>
     /// <param name="Late">Requests that no leader answered in time, because of the load or because there was none.</param>
     public readonly record struct Counts(CallTimes Reads, CallTimes Writes, long Errors, long Refused, long Late);

@@ -34,7 +34,7 @@ internal sealed class CallRunner(SessionBook book, IReplicas replicas) : IDispos
 
         lock (_gate)
         {
-            // The opening of a session that began after the end has a deadline beyond Now.
+            // During shutdown, a session that began to open afterwards has a deadline even beyond Now.
             var step = Take(call, in outcome, HasEnded && call.Deadline > Now ? call.Deadline : Now);
             _ = Housekeep();
             housekept = _housekept.Task;

@@ -7,7 +7,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Makes what users see of the cluster, as this process knows it. Any thread.</summary>
+/// <summary>Builds the cluster status that users see, as this process knows it. Any thread may call it.</summary>
 /// <param name="cluster">The shards and nodes.</param>
 /// <param name="network">The streams to other processes.</param>
 /// <param name="survey">What placement knows of the nodes.</param>
@@ -25,7 +25,7 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
     /// <summary>The process has no replicas.</summary>
     public bool IsRouter { get; init; }
 
-    /// <summary>Milliseconds since the oldest part was learned.</summary>
+    /// <summary>Milliseconds since the oldest information in the status was learned.</summary>
     public required Func<long> AgeMs { get; init; }
 
     /// <summary>The problems of this process.</summary>
@@ -40,10 +40,10 @@ internal sealed class ClusterStatusSource(ClusterState cluster, PeerTransport ne
     /// <summary>How full the memory is; null for a router.</summary>
     public Func<MemoryStatus>? Memory { get; init; }
 
-    /// <summary>The cluster began with one node. While it has no other one, nobody misses copies.</summary>
+    /// <summary>Whether the cluster began with one node. As long as it has no other node, missing replicas are not a problem.</summary>
     public bool BeganAlone { get; init; }
 
-    /// <summary>The present view.</summary>
+    /// <summary>The current status of the cluster.</summary>
     public ClusterStatus Now
     {
         get

@@ -3,7 +3,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>The answers to requests that met an exception, which is a defect.</summary>
+/// <summary>Builds the answers to requests that failed with an unexpected exception, which is a bug.</summary>
 public static partial class Defects
 {
     /// <summary>Logs the exception. After a write the answer is <c>indeterminate</c>, after a read <c>internal</c>.</summary>

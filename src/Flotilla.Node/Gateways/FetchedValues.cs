@@ -25,7 +25,7 @@ internal sealed class FetchedValues(RequestMemory memory) : IDisposable
                 return true;
             }
 
-            // An attempt that was given up may get its answer after the end.
+            // An abandoned attempt may get its answer after the batch has ended.
             var isHeld = !_hasEnded && memory.TryTake(bytes);
             _bytes += isHeld ? bytes : 0;
             return isHeld;

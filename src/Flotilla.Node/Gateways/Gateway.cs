@@ -60,7 +60,7 @@ internal sealed class Gateway : IGateway, IDisposable
     /// <summary>Carries out transactions.</summary>
     public Coordinator Coordinator { get; }
 
-    /// <summary>Finds out about the shards without a client's request.</summary>
+    /// <summary>Probes the shards independently of client requests.</summary>
     public ShardProbes Probes { get; }
 
     /// <summary>Requests of this process's own clients that have no answer yet.</summary>
@@ -283,7 +283,7 @@ internal sealed class Gateway : IGateway, IDisposable
         return ToAnswer(in request, began, ResponseFor(in request, in outcome, options), options);
     }
 
-    // Redis commands that only read have met a lock. As writes they wait in its line.
+    // Read-only Redis commands have met a lock. They are resubmitted as a write, so that they wait in the lock's queue.
     private async Task<Answer> ReadInLogAsync(Command read, CallOptions options, Instant began)
     {
         var call = CallOf(read with { Kind = CommandKind.RedisBatch }, options, began);
@@ -337,7 +337,7 @@ internal sealed class Gateway : IGateway, IDisposable
         }
     }
 
-    // A retry may have been executed before, so it can't be told that nothing was written.
+    // A retry may have been executed before, so its answer must not claim that nothing was written.
     private Outcome? OutageOf(in Command command, CallOptions options) =>
         options is { FailsFast: true, IsRetry: false } && Probes.Outages.Any ? OutageOf(_cluster.Table.Of(command.Key.Span)) : null;
 
@@ -382,7 +382,7 @@ internal sealed class Gateway : IGateway, IDisposable
     {
         if (command.Kind == CommandKind.RedisBatch && outcome.Result.Value.Length > LongResultBytes)
         {
-            // Every replica stores the result until the session's next write. This one never has an effect.
+            // Every replica stores the result until the session's next write, so send a write that never has an effect.
             _ = _runner.RunAsync(CallOf(Command.CompareAndDelete(command.Key, Data.Version.Never), CallOptions.Default, NodeClock.Now));
         }
     }

@@ -8,7 +8,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Sends questions as calls. Every call names a shard, so they take the first one.</summary>
+/// <summary>Sends inquiries to other processes as calls. Every call must name a shard, so inquiries name the first one.</summary>
 internal sealed class Inquiries(ClusterState cluster, PeerTransport transport, ILogger log) : IInquiries
 {
     private volatile Func<ReadOnlyMemory<byte>, Task<byte[]>>? _answer;

@@ -31,7 +31,7 @@ internal static class IssuedKeys
     // Long enough for retries, and well within the hour for which the log stores keys, even if its clock differs.
     private const long LogKeyMs = 1_800_000;
 
-    /// <summary>No coordinator issues such a high counter (the wall clock is at 2^57), and it would leave too little room above.</summary>
+    /// <summary>No coordinator issues a higher counter (the wall clock is at 2^57), and it would leave too few values above it.</summary>
     private const ulong HighestCounter = 1UL << 60;
 
     /// <summary>The kinds of keys.</summary>

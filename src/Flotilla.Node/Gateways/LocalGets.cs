@@ -8,8 +8,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// The gets of one batch for one replica of this node, read as one page. That costs a third of a call for each get. It is only a first
-/// try: a get that the page does not answer becomes a call like any other, which is safe for a read.
+/// The gets of one batch for one local replica, read together as one page. Per get, that costs a third as much as a separate call. It is
+/// only a first try: a get that the page does not answer becomes a normal call, which is safe for a read.
 /// </summary>
 internal sealed class LocalGets
 {

@@ -93,7 +93,7 @@ internal sealed class LocalReads : ILocalReads
         }
     }
 
-    /// <summary>Hands them out. Thread-safe.</summary>
+    /// <summary>Hands out pooled <c>LocalReads</c> instances. Thread-safe.</summary>
     internal sealed class Source(ClusterState cluster, CallMeter meter, double timeoutMs)
     {
         public int Running;

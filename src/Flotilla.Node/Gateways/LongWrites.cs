@@ -14,14 +14,14 @@ internal sealed class LongWrites(long maxBytes)
     /// <summary>Values up to this length, in bytes, need not wait.</summary>
     public const int Short = 32 << 10;
 
-    /// <summary>The bytes that keep a processor busy while other writes wait for disk or network: two values of 64 KiB.</summary>
+    /// <summary>The bytes that keep one core busy while other writes wait for disk or network: two values of 64 KiB.</summary>
     private const long BytesPerCore = 128 << 10;
 
     private readonly Lock _gate = new();
     private readonly Queue<(int Bytes, TaskCompletionSource<bool> Turn)> _waiting = [];
     private long _taken;
 
-    /// <summary>The limit follows the processors of this machine, because those of the other node are not known.</summary>
+    /// <summary>Derives the limit from the number of cores of this machine, because that of the other node is not known.</summary>
     public LongWrites()
         : this(Machine.Current.ProcessorCount * BytesPerCore)
     {

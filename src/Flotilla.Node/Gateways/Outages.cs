@@ -5,24 +5,24 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Node.Gateways;
 
 /// <summary>
-/// Finds the shards that do not answer this node, and for how long. A missing leader or majority is only a reason to ask: another node may
-/// pass requests on, and in mode async one replica is enough. One task calls <see cref="Check"/>; any thread may call the rest.
+/// Finds the shards that do not answer this node, and for how long. A missing leader or majority is only a reason to probe: another node
+/// may forward requests, and in mode async one replica is enough. One task calls <see cref="Check"/>; any thread may call the rest.
 /// </summary>
-/// <remarks>Time is counted in looks, so a pause of this process is no outage of a shard.</remarks>
+/// <remarks>Time is counted in polls, so a pause of this process does not count as an outage of a shard.</remarks>
 /// <param name="cluster">The shards and nodes.</param>
 /// <param name="probe">Reads from a shard as a client would. Its result says whether the shard has answered.</param>
 /// <param name="requestTimeoutMs">How long a request waits for a shard.</param>
 internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>> probe, double requestTimeoutMs)
 {
-    /// <summary>The time between two looks.</summary>
+    /// <summary>The time between two polls.</summary>
     public const int PollIntervalMs = 500;
 
-    /// <summary>A failover takes less, even with a split vote.</summary>
+    /// <summary>An upper bound for the duration of a failover, even with a split vote.</summary>
     private const int FailoverMs = 3000;
 
-    private volatile Dictionary<ShardRoute, Outage> _outages = []; // Never changed once it is here.
+    private volatile Dictionary<ShardRoute, Outage> _outages = []; // Replaced as a whole; never modified once assigned.
 
-    /// <summary>Some shard did not answer at the last look.</summary>
+    /// <summary>Whether some shard did not answer at the last poll.</summary>
     public bool Any => _outages.Count > 0;
 
     /// <inheritdoc cref="IShardProbes.CanServe"/>
@@ -38,7 +38,7 @@ internal sealed class Outages(ClusterState cluster, Func<ShardRoute, Task<bool>>
     public static Outcome RefusalFor(ShardRoute route) =>
         Outcome.Of(ResultCode.NoQuorum, $"shard {route.Shard} is down; nothing was written");
 
-    /// <summary>Asks the shards that lack a leader or a majority.</summary>
+    /// <summary>Probes the shards that lack a leader or a majority.</summary>
     public void Check()
     {
         var outages = new Dictionary<ShardRoute, Outage>();

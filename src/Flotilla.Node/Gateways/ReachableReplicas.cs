@@ -28,7 +28,7 @@ internal interface IReplicas
 /// <summary>The replicas of this node, and other nodes over their streams.</summary>
 internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
 {
-    // A voter that is slow but not silent gets this many times the patience.
+    // A voter that is slow but not silent gets this multiple of the timeout.
     private const double SlowFactor = 10;
 
     private readonly ConcurrentDictionary<(NodeId, GroupId), LongWrites> _longWrites = [];
@@ -43,7 +43,10 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
             ? Attempts.LocalAsync(local, batch)
             : Attempts.EachAsync(this, batch);
 
-    /// <summary>For single writes. Those of a batch keep their order, and the batch's limits keep them few.</summary>
+    /// <summary>
+    /// Sends a single long write when its turn comes. Writes of a batch skip this queue: they must keep their order, and the batch's limits
+    /// keep them few.
+    /// </summary>
     private async ValueTask<Outcome> RequestInTurnAsync(Target target, ReplicaRequest request)
     {
         var bytes = request.Command.Value.Length;
@@ -90,8 +93,9 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
             return OfVoterAsync(stream, route, request, target.TimeoutMs!.Value, more);
         }
 
-        var limited =
-            target.TimeoutMs is { } ms ? request with { Deadline = Instant.Min(request.Deadline, NodeClock.Now.PlusMs(ms)) } : request;
+        var limited = target.TimeoutMs is { } ms
+            ? request with { Deadline = Instant.Min(request.Deadline, NodeClock.Now.PlusMs(ms)) }
+            : request;
         return Attempts.RemoteAsync(stream, route, limited, hops: 0, target.AnyReplica, more);
     }
 
@@ -109,8 +113,8 @@ internal sealed class ReachableReplicas(PeerTransport transport) : IReplicas
     }
 
     /// <summary>
-    /// Makes an attempt at a voter of a register epoch. It ends as indeterminate when the voter has been silent for its patience,
-    /// or slow for a multiple of that. The caller then asks another voter.
+    /// Makes an attempt at a voter of a register epoch. The attempt ends as indeterminate when the voter has been silent for the timeout,
+    /// or slow for a multiple of it. The caller then tries another voter.
     /// </summary>
     [AsyncMethodBuilder(typeof(PoolingAsyncValueTaskMethodBuilder<>))]
     private static async ValueTask<Outcome> OfVoterAsync(

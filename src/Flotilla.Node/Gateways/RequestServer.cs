@@ -84,7 +84,7 @@ internal sealed class RequestServer(ClusterState cluster, PeerTransport transpor
             });
     }
 
-    /// <summary>Sends events to a watch at another node. Never throws, as above.</summary>
+    /// <summary>Sends events to a watch at another node. Never throws, so it needs no awaiter.</summary>
     private async Task WatchAsync(PeerSession session, ShardRoute route, CallRequest request, WatchPull watch)
     {
         // A learner may be far behind. Its answer says so.

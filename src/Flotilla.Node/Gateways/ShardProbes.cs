@@ -11,7 +11,7 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Asks shards and replicas with linearizable reads that find nothing. They are not counted as requests of clients.</summary>
+/// <summary>Probes shards and replicas with empty linearizable reads, which are not counted as client requests.</summary>
 internal sealed class ShardProbes : IShardProbes
 {
     private const int ProbeMs = 2000;
@@ -21,7 +21,7 @@ internal sealed class ShardProbes : IShardProbes
     private readonly ClusterState _cluster;
     private readonly PeerTransport _transport;
 
-    /// <summary>Creates it. It finds outages once something calls <see cref="Outages.Check"/>.</summary>
+    /// <summary>Creates the probes. Outages are only detected once something calls <see cref="Outages.Check"/>.</summary>
     public ShardProbes(
         ClusterState cluster, PeerTransport transport, ITargets targets, CallRunner runner, CallMeter meter, TimeSpan requestTimeout)
     {
@@ -94,11 +94,11 @@ internal sealed class ShardProbes : IShardProbes
         return Math.Max(promised, copies);
     }
 
-    // A replica answers a linearizable read only after it has applied all that was committed before. It may not pass this one on.
+    // A replica answers a linearizable read only after it has applied all that was committed before. It must not forward this read.
     private async Task<bool> HasAllAsync(ShardRoute route, NodeId voter, ReplicaRequest request)
     {
-        var outcome =
-            voter == _cluster.Self && route.Serving is { } local ? await Attempts.LocalAsync(local, in request, route.Leader.Leader)
+        var outcome = voter == _cluster.Self && route.Serving is { } local
+                ? await Attempts.LocalAsync(local, in request, route.Leader.Leader)
             : _transport.LinkOf(voter)?.Session is { } stream
                 ? await Attempts.RemoteAsync(stream, route, request, Attempts.HopLimit - 1, anyReplica: true)
             : Attempts.NotSentTo(voter, default);

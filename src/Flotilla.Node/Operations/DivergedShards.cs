@@ -14,18 +14,18 @@ internal sealed class DivergedShards(ReplicaHost host, ILogger log) : PeriodicTa
 
     /// <summary>One problem for each such shard with a replica here. Nodes that know the same sides use the same words.</summary>
     public IEnumerable<StatusProblem> Problems =>
-        from view in host.Replicas.Select(static replica => replica.Status)
-        where view.ReportsDivergence
+        from shard in host.Replicas.Select(static replica => replica.Status)
+        where shard.ReportsDivergence
         select new StatusProblem(
             StatusProblem.Bad,
             // Release 1.9.0 looks for "replicas differ" in this text: keep it (PinnedPhraseTests).
-            $"Shard {view.Shard} takes no writes, since its replicas differ: the data on {string.Join(" and ", view.Divergence!.One)} "
-                + $"differ from those on {string.Join(" and ", view.Divergence.Other)}. Either side may be right, so reads may be wrong, "
+            $"Shard {shard.Shard} takes no writes, since its replicas differ: the data on {string.Join(" and ", shard.Divergence!.One)} "
+                + $"differ from those on {string.Join(" and ", shard.Divergence.Other)}. Either side may be right, so reads may be wrong, "
                 + "and nothing was deleted. Export each side with flotilla backup FILE --node NAME, and choose. To keep a majority, remove "
                 + "the other nodes with flotilla remove-node; if a node that you keep was rolled back, first start it with "
                 + "--accept-rollback. To keep a minority, stop the other nodes, and run "
-                + $"{ShellLine.Flotilla($"recover --shard {view.Shard}")}. Then add them again with empty data directories.")
-        { Kind = StatusKinds.ReplicasDiffer, Shard = view.Shard.Value };
+                + $"{ShellLine.Flotilla($"recover --shard {shard.Shard}")}. Then add them again with empty data directories.")
+        { Kind = StatusKinds.ReplicasDiffer, Shard = shard.Shard.Value };
 
     /// <inheritdoc/>
     protected override bool IsVital => false;

@@ -110,7 +110,7 @@ internal sealed class NodeOperations : IAsyncDisposable
     /// <summary>Carries out commands in the whole cluster.</summary>
     public IClusterChanges ClusterChanges { get; }
 
-    /// <summary>The users of the cluster and their rights.</summary>
+    /// <summary>The users of the cluster and their permissions.</summary>
     public IAccess Access { get; }
 
     /// <summary>The reports of all nodes, for the console.</summary>

@@ -49,7 +49,7 @@ internal sealed class OverlayBound(
                 + $"at node {node}, which is the limit. Nothing was written. Once all replicas answer, these writes go into "
                 + "the logs, and writing resumes";
 
-        // Deletes free a low disk only after the end of their epoch.
+        // On a nearly full disk, deletes free space only after their epoch has ended.
         var needsSpace = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _freesAt && bytes > 0;
         _freesAt = needsSpace ? NodeClock.Now.PlusMs(FreeEveryMs) : _freesAt;
         var due = needsSpace || bytes > maxBytes / 4 * 3 ? overlays : bytes > maxBytes / 2 ? overlays[..1] : [];

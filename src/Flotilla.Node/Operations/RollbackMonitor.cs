@@ -16,15 +16,15 @@ namespace Flotilla.Node.Operations;
 
 /// <summary>
 /// Stores the promises of other nodes to the replicas here (<c>Raft.Promises.cs</c>), and replaces a data directory that was rolled
-/// back or is another cluster's. All replicas share the disk, so the finding of one replica is enough.
+/// back or is another cluster's. All replicas share the disk, so it is enough that one replica detects the problem.
 /// </summary>
 /// <remarks>
 /// The node first has itself removed, as <c>remove-node</c> does. Leaders agree only while the other voters can continue, so
-/// nothing is replaced if a majority has such directories. Once the directory is a member of no shard, the node starts anew with an
+/// nothing is replaced if a majority has such directories. Once the directory is a member of no shard, the node restarts with an
 /// empty one and is added again. In mode async a replica may hold the only copy of a write, so there an operator decides.
 /// </remarks>
 /// <param name="self">This node.</param>
-/// <param name="files">The files for promises and findings.</param>
+/// <param name="files">The files for promises and detected rollbacks.</param>
 /// <param name="host">The replicas.</param>
 /// <param name="transport">The other nodes.</param>
 /// <param name="cluster">The members of the shards.</param>
@@ -167,7 +167,7 @@ internal sealed class RollbackMonitor(
         }
     }
 
-    /// <summary>Returns false if the disk has no room. The next run tries again.</summary>
+    /// <summary>Stores the detected rollback. Returns false if the disk is full; the next run tries again.</summary>
     private bool TryMark(string reason, bool hasLeft)
     {
         try
@@ -200,7 +200,7 @@ internal sealed class RollbackMonitor(
             return;
         }
 
-        // Another cluster's directory removes any directory, because the one that is the member has been away for a while.
+        // With another cluster's directory, remove whichever directory is the member, because that one has been away for a while.
         var answer = await changes.RemoveNodeAsync(self, ShardChoice.All, Timeout, IsForeign ? default : files.Incarnation, atOnce: true);
         stop.ThrowIfCancellationRequested();
         _obstacle = answer.Code switch

@@ -8,7 +8,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Gateways.Backups;
 
-/// <summary>Gives out the states of the replicas here: as they are now, or as a view has kept them.</summary>
+/// <summary>Serves the states of the local replicas: either the current state, or the one kept for a backup snapshot.</summary>
 internal sealed class BackupServer(
     ClusterState cluster, RecordWriter records, KeptSnapshots snapshots, BulkThrottle throttle, TimeSpan timeout) : IBackups
 {

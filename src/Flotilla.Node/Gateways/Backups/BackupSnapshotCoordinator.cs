@@ -8,7 +8,9 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways.Backups;
 
-/// <summary>Makes a view in four rounds at the voters of all shards: Check, Hold, Mark and Keep (docs/internals/backups.md).</summary>
+/// <summary>
+/// Creates a backup snapshot in four rounds at the voters of all shards: Check, Hold, Mark and Keep (docs/internals/backups.md).
+/// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>Keep is sent only after the round of Mark, and only to replicas that answered it.</b> Call the moment in between T.</item>
@@ -16,7 +18,7 @@ namespace Flotilla.Node.Gateways.Backups;
 /// was committed before T, and the kept state has all that was committed at T. So that state has exactly the slots, and the transactions
 /// of several shards, that its shard had at T. Since no shard had a part at T, these transactions are whole.</item>
 /// <item><b>The states have all slots.</b> So no shard that this process does not know had any at T.</item>
-/// <item><b>Hold only makes success likely.</b> If it ends early, or misses a leader, a mark changes and all begins again.</item>
+/// <item><b>Hold only makes success likely.</b> If it ends early, or misses a leader, a mark changes and the rounds start over.</item>
 /// </list>
 /// </remarks>
 internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnapshotPeers peers, KeptSnapshots? here, TimeSpan timeout)
@@ -46,7 +48,7 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnap
             var snapshot = await TryCreateAsync(id);
             TellAll(snapshot.Code == ResultCode.Ok ? ChangeKind.BackupRelease : ChangeKind.BackupDrop, id);
 
-            // Transactions get at least as much time as the attempt has taken from them.
+            // Pause for at least as long as the attempt has held up transactions.
             var pauseMs = ShortestPauseMs + (int)NodeClock.Now.MsSince(begun);
             if (snapshot.Code != ResultCode.NoQuorum || NodeClock.Now.PlusMs(2 * pauseMs) >= deadline)
             {

@@ -6,10 +6,10 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Gateways.Backups;
 
-/// <summary>A replica's answer to a step of a view. <paramref name="Slots"/> counts those of its shard.</summary>
+/// <summary>A replica's reply to a step of a backup snapshot. <paramref name="Slots"/> is the number of slots of its shard.</summary>
 internal readonly record struct BackupSnapshotReply(ChangeCode Code, string? Detail = null, int Slots = 0);
 
-/// <summary>Carries the steps of views between processes. Thread-safe, and never throws.</summary>
+/// <summary>Carries the steps of backup snapshots between processes. Thread-safe, and never throws.</summary>
 internal sealed class BackupSnapshotPeers(ClusterState cluster, PeerTransport transport)
 {
     /// <summary>Executes a step that another process has sent, and answers it.</summary>
@@ -29,7 +29,7 @@ internal sealed class BackupSnapshotPeers(ClusterState cluster, PeerTransport tr
         session.Reply(new CallReply(request.Id, default, null, default, null, reply.Detail) { Change = change });
     }
 
-    /// <summary>Asks another node, once.</summary>
+    /// <summary>Sends a step to another node, without retries.</summary>
     public async Task<BackupSnapshotReply> RequestAsync(NodeId node, ShardRoute route, ChangeKind step, ulong id)
     {
         if (transport.LinkOf(node)?.Session is not { } session || !session.Remote.Release.Reads(FormatLevel.Transactions))
@@ -45,7 +45,7 @@ internal sealed class BackupSnapshotPeers(ClusterState cluster, PeerTransport tr
             : new(ChangeCode.Unreachable);
     }
 
-    /// <summary>Tells all other nodes, and does not wait. Holds and views end by themselves at a node that misses it.</summary>
+    /// <summary>Notifies all other nodes without waiting. At a node that misses the message, holds and backup snapshots expire.</summary>
     public void TellAll(ChangeKind news, ulong id)
     {
         if (cluster.Table.Shards is [var any, ..])

@@ -10,20 +10,19 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Gateways.Backups;
 
 /// <summary>
-/// Executes the steps of <see cref="BackupSnapshotCoordinator"/> at the replicas here, and keeps their states while a backup reads the view
-/// at any
-/// node. Nothing of it enters a log, so it also works with full disks. Thread-safe.
+/// Executes the steps of <see cref="BackupSnapshotCoordinator"/> at the local replicas, and keeps their states while a backup reads the
+/// snapshot at any node. None of this is written to a log, so it also works with full disks. Thread-safe.
 /// </summary>
 internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, BackupSnapshotPeers peers)
     : PeriodicTask("the expiry of backup snapshots")
 {
-    /// <summary>The longest time for a step and its messages. A hold ends so long after the last step.</summary>
+    /// <summary>The time limit for a step and its messages. A hold expires this long after the last step.</summary>
     public const int RoundMs = 1_500;
 
     private const int StepMs = 1_000;
     private const int LifeMs = 30_000;
 
-    /// <summary>Each view keeps old records on the disk, and the changes of one checkpoint in memory.</summary>
+    /// <summary>Limited because each backup snapshot keeps old records on disk, and the changes of one checkpoint in memory.</summary>
     private const int MaxSnapshots = 4;
 
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(5);
@@ -97,7 +96,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
         }
     }
 
-    /// <summary>Ends all views, before the disk is closed.</summary>
+    /// <summary>Drops all backup snapshots, before the disk is closed.</summary>
     public void DropAll()
     {
         lock (_gate)
@@ -196,7 +195,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
         }
     }
 
-    /// <summary>One shard of one view.</summary>
+    /// <summary>One shard of one backup snapshot.</summary>
     private sealed class Kept(ulong id, HostedReplica local)
     {
         public ulong Id => id;
@@ -211,7 +210,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
 
         public bool IsLent { get; set; }
 
-        /// <summary>It was lent at some time since the last renewal.</summary>
+        /// <summary>Whether the state was lent to a reader at some time since the last renewal.</summary>
         public bool WasRead { get; set; }
     }
 

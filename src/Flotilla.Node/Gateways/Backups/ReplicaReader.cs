@@ -18,7 +18,7 @@ internal sealed record OpenImage(StateImage Image, IDisposable Disk) : IDisposab
     public void Dispose() => Disk.Dispose();
 }
 
-/// <summary>The same for its records and slots alone.</summary>
+/// <summary>A shard's records and slots. <c>Disk</c> keeps the records readable until it is disposed.</summary>
 internal sealed record OpenRecords(IRecordView Records, SlotSet Slots, IDisposable Disk) : IDisposable
 {
     /// <inheritdoc/>
@@ -41,7 +41,7 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
     {
         var read = new ReplicaRequest(default, route.Shard, Stale: false, Forward: false, deadline)
         {
-            Page = ScanRequest.Nothing, // A read that meets an expired record needs the leader, and room in the log.
+            Page = ScanRequest.Nothing, // A read that meets an expired record needs the leader, and space in the log.
         };
         var outcome = local.Status.Divergence is null ? await Attempts.LocalAsync(local, read, route.Leader.Leader) : (Outcome?)null;
         return outcome is { Code: not ResultCode.Ok } failure
@@ -49,7 +49,7 @@ internal sealed class ReplicaReader(ShardRoute route, HostedReplica local, Insta
             : null;
     }
 
-    /// <summary>Asks on the loop until there is no refusal. Returns the last one if time runs out.</summary>
+    /// <summary>Polls a check on the replica's loop until it returns no refusal. Returns the last refusal if time runs out.</summary>
     public async Task<string?> AwaitAsync(Func<Replica, string?> refusal)
     {
         var last = Late;

@@ -11,24 +11,24 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Gateways.Transactions;
 
 /// <summary>
-/// Carries out requests with keys of several slots (docs/internals/transactions.md). It knows nothing that anybody needs, so its process
-/// may die at any step. Thread-safe.
+/// Executes requests with keys in several slots (docs/internals/transactions.md). It holds no state that is needed for recovery, so its
+/// process may crash at any step. Thread-safe.
 /// </summary>
 /// <param name="cluster">Says which shard has a key.</param>
-/// <param name="book">Names a Decide that has no idempotency key.</param>
+/// <param name="book">Provides the session that identifies a Decide without an idempotency key.</param>
 /// <param name="runner">Runs the calls.</param>
-/// <param name="probes">Knows the levels of the shards, and which may be down.</param>
+/// <param name="probes">Knows the format levels of the shards, and which shards may be down.</param>
 internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRunner runner, ShardProbes probes)
 {
     private const int MaxPauseMs = 32;
 
-    /// <summary>A transaction begins before its turn if the line stands still for so long, and waits at the shards instead.</summary>
+    /// <summary>If the queue stalls for this long, a transaction begins before its turn, and waits at the shards instead.</summary>
     private const double StandstillMs = 250;
 
-    /// <summary>A transaction begins no turn in this last part of its time, since it might end without a clear answer.</summary>
+    /// <summary>A queued transaction does not start in this last fraction of its time, since it might end without a clear answer.</summary>
     private const double LastPart = 0.1;
 
-    /// <summary>An attempt is slow if it takes this part of its patience. Leaders end a wait a little before the whole.</summary>
+    /// <summary>An attempt is slow if it takes this fraction of its timeout. Leaders end a wait slightly before the full timeout.</summary>
     private const double SlowPart = 0.9;
 
     private readonly TransactionQueue _queue = new();
@@ -36,7 +36,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
     private ulong _attempts;
     private long _aheadMs = Math.Max(0, NodeClock.Read().WallMs) - Machine.Current.NowMs;
 
-    /// <summary>Ends parts.</summary>
+    /// <summary>Commits or aborts the prepared parts of transactions.</summary>
     public Settler Settler { get; } = new(book.Targets, runner);
 
     // Attempts are numbered by a count of milliseconds. It jumps to each higher floor, so the counts of all gateways stay close.
@@ -48,21 +48,24 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var run = new Run(request, options, deadline);
         var plan = Divide(in request);
 
-        // One shard needs no locks. A retry may have its result already, and one that waits for an outage must hold up nobody.
+        // Skip the queue: a single shard needs no locks, a retry may have its result already, and a transaction that waits out an outage
+        // must not block others.
         if (plan is not { Shards.Count: > 1 } || run.IsInDoubt || plan.Shards.Exists(probes.Outages.IsInTrouble))
         {
             return await RepeatAsync(run, plan, turn: null);
         }
 
-        // A merged transaction may be refused for another write than this one. Then it lines up again, to run alone.
+        // A merged transaction may be refused because of another write in it. This write then queues again, to run alone.
         var mayMerge = plan.Shards.TrueForAll(static route => route.Members.Level >= FormatLevel.MergedWrites);
-        var outcome = await RunInLineAsync(run, plan, mayMerge);
+        var outcome = await RunQueuedAsync(run, plan, mayMerge);
         var runsAgain = run.WasMerged && !outcome.Code.MayHaveWritten() && NodeClock.Now < deadline;
-        return runsAgain ? await RunInLineAsync(run, plan, mayMerge: false) : outcome;
+        return runsAgain ? await RunQueuedAsync(run, plan, mayMerge: false) : outcome;
     }
 
-    /// <summary>Reads while writers are kept off some keys, as far as the shards agree. The read is told whether all have.</summary>
-    /// <remarks>Pins in order meet fewer conflicts, but take a round for each shard.</remarks>
+    /// <summary>
+    /// Runs a read while keys are pinned against writers, as far as the shards grant the pins. The read's argument says whether all did.
+    /// </summary>
+    /// <remarks>Pinning in order meets fewer conflicts, but takes a round for each shard.</remarks>
     public async Task<T> WhilePinnedAsync<T>(
         IReadOnlyList<(ShardRoute Route, IReadOnlyList<ReadOnlyMemory<byte>> Keys)> shares, ClockReading born, Instant deadline,
         Locking locking, Func<bool, Task<T>> read)
@@ -84,7 +87,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
         var isPinned = Array.TrueForAll(await Task.WhenAll(pins), static pin => pin.Code == ResultCode.Ok);
 
-        // Whoever has got a conflict must not wait with its other pins.
+        // After a conflict, release the other pins first: the read must not wait while it holds them.
         var result = isPinned ? read(true) : null;
         await (result ?? Task.CompletedTask);
         Drop(attempt, shares.Select(static share => share.Route));
@@ -95,7 +98,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
     private static bool HasReservations(ShardRoute route) => route.Members.Level >= FormatLevel.Reservations;
 
-    private async ValueTask<Outcome> RunInLineAsync(Run run, Plan plan, bool mayMerge)
+    private async ValueTask<Outcome> RunQueuedAsync(Run run, Plan plan, bool mayMerge)
     {
         var turn = _queue.Join(plan.Keys, NodeClock.Now);
         var hasResult = false;
@@ -146,7 +149,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         }
     }
 
-    // False if its time has run out in the line.
+    // Returns false if the transaction's time ran out in the queue.
     private async ValueTask<bool> TryWaitAsync(Run run, TransactionQueue.Turn turn)
     {
         var timeMs = run.Deadline.MsSince(run.Born.Now);
@@ -185,7 +188,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
                 return outcome;
             }
 
-            // More rounds help against conflicts, but would make a long line longer.
+            // Locking in more rounds helps against conflicts, but would make a long queue longer.
             var wasSlow = NodeClock.Now.MsSince(began) >= run.TimeoutMs * SlowPart;
             if (run.Locking == Locking.AtOnce)
             {
@@ -226,7 +229,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
             return null;
         }
 
-        // A result that exists needs no other shard. And an anchor that lacks the level could not even abort.
+        // An existing result can be recalled from the anchor alone. And an anchor below the required format level could not even abort.
         var (attempt, holders) = (Begin(shards[0], run.Born, run.TimeoutMs), shards[1..]);
         if (holders.Count > 0 && (run.IsInDoubt || probes.LevelOf(Slot.Of(run.Request.Key.Span)) < FormatLevel.Transactions)
             && await DecideAsync(run, plan, StepKind.Recall, attempt, []) is { } known)
@@ -252,7 +255,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         var answers = await LockAsync(run, plan, attempt);
         var outcome = await ConcludeAsync(run, plan, attempt, answers);
 
-        // A Decide that has not reached the anchor's line leaves its reservation there. So may one that got an earlier result.
+        // A Decide that has not reached the anchor's lock queue leaves its reservation there. So may one that got an earlier result.
         if (answers[0] is not null && run.Committed != attempt.Id)
         {
             Drop(attempt, [shards[0]]);
@@ -261,7 +264,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         return outcome;
     }
 
-    // The answer of each shard, or null where nothing was sent. That of the anchor is to a Reserve.
+    // Returns the answer of each shard, or null where nothing was sent. The anchor's answer is to a Reserve.
     private async ValueTask<Outcome?[]> LockAsync(Run run, Plan plan, TransactionAttempt attempt)
     {
         var answers = new Outcome?[plan.Shards.Count];
@@ -369,7 +372,7 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
         return call.Outcome;
     }
 
-    // Null for a conflict. Nobody waits for the end of the parts: whoever wants their keys does.
+    // Returns null for a conflict. Does not wait for the parts to be settled: only requests for their keys wait for that.
     private async ValueTask<Outcome?> DecideAsync(Run run, Plan plan, StepKind kind, TransactionAttempt attempt, PartName[] parts)
     {
         var division = plan.Division;

@@ -1,16 +1,16 @@
 namespace Flotilla.Node.Gateways.Transactions;
 
-/// <summary>How an attempt gets its keys. Each way takes more rounds than the one before, and meets fewer conflicts.</summary>
+/// <summary>How an attempt locks its keys. Each strategy takes more rounds than the one before, and meets fewer conflicts.</summary>
 internal enum Locking
 {
-    /// <summary>It prepares at all shards at once, and gives up where another transaction is ahead.</summary>
+    /// <summary>Prepares at all shards at once, and gives up where another transaction is ahead.</summary>
     AtOnce,
 
     /// <summary>
-    /// It waits for its first part, and then prepares the others at once. That is enough among transactions with the same keys.
+    /// Waits for the first part, and then prepares the others at once. That is enough among transactions with the same keys.
     /// </summary>
     FirstThenRest,
 
-    /// <summary>It waits at one shard after the other, by their numbers, and never gives up for another transaction.</summary>
+    /// <summary>Waits at one shard after the other, by shard number, and never gives up because of another transaction.</summary>
     InOrder,
 }

@@ -3,11 +3,11 @@ using Flotilla.Shards.Requests.Transactions;
 
 namespace Flotilla.Node.Gateways.Transactions;
 
-/// <summary>A request as one attempt divides it.</summary>
-/// <param name="Table">The owners by which it is divided.</param>
-/// <param name="Division">Its shares.</param>
+/// <summary>How one attempt divides a request among shards.</summary>
+/// <param name="Table">The routing table by which the request is divided.</param>
+/// <param name="Division">The shares of the request, one for each shard.</param>
 /// <param name="Shards">The shard of each share. The first is the anchor.</param>
-/// <param name="Keys">Its keys, and whether a part locks each.</param>
+/// <param name="Keys">The keys of the request, and for each whether a part locks it.</param>
 internal sealed record Plan(
     RoutingTable Table, Division Division, List<ShardRoute> Shards, List<(ReadOnlyMemory<byte> Key, bool Locks)> Keys)
 {
@@ -16,7 +16,7 @@ internal sealed record Plan(
         ? []
         : [.. writes.SelectMany(write => write.Values.Where((_, i) => Table.Of(write.Keys[i].Span) == Shards[share]))];
 
-    /// <summary>The shares to get one after the other. An anchor that comes last needs no reservation: its Decide waits.</summary>
+    /// <summary>The shares to lock one after the other. An anchor that comes last needs no reservation: its Decide waits.</summary>
     public int[] SharesToWaitFor(Locking locking)
     {
         if (locking == Locking.AtOnce)

@@ -21,7 +21,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     /// <summary>Earlier writes of the same keys that commit with the request, oldest first.</summary>
     public BlindWrite[] Overwritten { get; init; } = [];
 
-    /// <summary>The request is an MSET that has waited in line, and may have shared its transaction with others.</summary>
+    /// <summary>The request is an MSET that has waited in the queue, and may have shared its transaction with others.</summary>
     public bool WasMerged { get; set; }
 
     public Locking Locking { get; set; }
@@ -29,17 +29,17 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
     /// <summary>The attempt that is known to have committed; null for none.</summary>
     public UInt128? Committed { get; set; }
 
-    /// <summary>Its idempotency key may have a result, or may get one by an earlier attempt.</summary>
+    /// <summary>Whether the request's idempotency key may have a result already, or may still get one from an earlier attempt.</summary>
     public bool IsInDoubt { get; set; } = Options.IsRetry;
 
-    /// <summary>The refusal for when the time is over.</summary>
+    /// <summary>The refusal to return if the deadline passes.</summary>
     public Outcome Obstacle { get; set; } = Conflicts;
 
     public Outcome Refused(in Outcome refusal) => IsInDoubt
         ? Outcome.Of(ResultCode.Indeterminate, "an attempt at the transaction ended without an answer, and no later one got through")
         : refusal;
 
-    /// <summary>The end of the request after this answer to a Prepare; null if another attempt may do better.</summary>
+    /// <summary>Returns the final outcome of the request after this answer to a Prepare; null if another attempt may do better.</summary>
     public Outcome? Judge(Outcome answer)
     {
         Obstacle = answer.Code switch
@@ -51,7 +51,7 @@ internal sealed record Run(Command Request, CallOptions Options, Instant Deadlin
             _ => answer,
         };
 
-        // A Prepare waits only for the patience of its attempt, and the request may have more time.
+        // A Prepare waits only for the timeout of its attempt, and the request may have more time.
         var hasWaited = Obstacle.Result.Reason is Reason.Busy(BusyCause.Scripts or BusyCause.LargeWrites or BusyCause.Checkpoint);
         return IsInDoubt || hasWaited || Obstacle.Code is ResultCode.NoQuorum or ResultCode.SlotMoving ? null : Obstacle;
     }

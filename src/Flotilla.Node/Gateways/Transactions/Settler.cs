@@ -8,11 +8,13 @@ namespace Flotilla.Node.Gateways.Transactions;
 /// <summary>Sends settlements. Any of them may fail, since the <see cref="TransactionSweeper"/> repeats what is left.</summary>
 internal sealed class Settler(ITargets targets, CallRunner runner)
 {
-    /// <summary>Ends parts whose outcome is known. True if the shard's log has done so.</summary>
+    /// <summary>Commits or aborts parts whose outcome is known. Returns true if the shard's log has done so.</summary>
     public async Task<bool> FinishAsync(Party holder, IReadOnlyList<(UInt128 Id, LogIndex Committed)> attempts) =>
         (await SendAsync(holder, new Settlement.Finish(holder.Group, attempts))).Code == ResultCode.Ok;
 
-    /// <summary>Ends parts as their common anchor says. It aborts the attempts that it has not decided.</summary>
+    /// <summary>
+    /// Commits or aborts parts as their common anchor decides. The anchor aborts the attempts that it has not decided yet.
+    /// </summary>
     public async Task ResolveAsync(Party holder, IReadOnlyList<TransactionAttempt> attempts)
     {
         var anchor = attempts[0].Anchor;

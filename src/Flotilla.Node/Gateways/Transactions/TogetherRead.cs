@@ -8,14 +8,14 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Gateways.Transactions;
 
-/// <summary>Reads several keys at one moment. A round asks each of their shards for a page with only its keys.</summary>
+/// <summary>Reads several keys at a single point in time. A round asks each of their shards for a page with only its keys.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A page comes from one state after a read index, which serves all its slots, and has none of its keys locked. So one page is
 /// enough for the keys of one shard.</item>
 /// <item>Otherwise two rounds must agree in all versions, and in what they say of missing keys. The second begins after the first has
-/// ended, so all records were like that at the moment between them (Afek et al., JACM 1993).</item>
-/// <item>If that keeps failing, the keys are pinned meanwhile. Only progress rests on that.</item>
+/// ended, so all records had these values at the moment between them (Afek et al., JACM 1993).</item>
+/// <item>If that keeps failing, the keys are pinned during the rounds. Pins are needed only for progress, not for correctness.</item>
 /// </list>
 /// </remarks>
 internal sealed class TogetherRead(
@@ -24,7 +24,7 @@ internal sealed class TogetherRead(
     private const int TriesWithoutPins = 2;
     private const double MaxPauseMs = 20;
 
-    /// <summary>After this part of its time, a read begins no round without pins. With them it needs up to three more rounds.</summary>
+    /// <summary>After this fraction of its time, a read begins no round without pins. With them it needs up to three more rounds.</summary>
     private const double PartWithoutPins = 0.2;
 
     private static readonly Comparer<ReadOnlyMemory<byte>> ByBytes =
@@ -42,7 +42,9 @@ internal sealed class TogetherRead(
     private RoutingTable? _table;
     private Instant _lateAt;
 
-    /// <summary>Reads until it has one moment, a shard refuses, or the deadline passes. The records have the order of the keys.</summary>
+    /// <summary>
+    /// Reads until the result is consistent, a shard refuses, or the deadline passes. Records are in the order of the keys.
+    /// </summary>
     public async Task<ScanAnswer> RunAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, int maxBytes, CallOptions options, Instant deadline)
     {
         var (sorted, born) = (keys.Distinct(KeyComparer.Instance).Order(ByBytes).ToArray(), NodeClock.Read());

@@ -6,15 +6,15 @@ using Flotilla.Shards.Requests.Transactions;
 namespace Flotilla.Node.Gateways.Transactions;
 
 /// <summary>
-/// Lets the transactions of one gateway take turns at their keys, so that they do not meet at the shards. Thread-safe.
+/// Queues the transactions of one gateway by key, so that they do not conflict at the shards. Thread-safe.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A turn joins the queues of all its keys at one moment, and waits only for earlier turns. So there is no deadlock, and nobody
+/// <item>A turn joins the queues of all its keys atomically, and waits only for earlier turns. So there is no deadlock, and nobody
 /// starves.</item>
-/// <item>A key of the anchor is never locked. Turns that lock a key have it alone, and the others share it.</item>
-/// <item>A transaction begins before its turn when a queue stands still, since the one ahead may wait for a key or a shard that it does
-/// not need. It keeps its places, so the line forms again behind it.</item>
+/// <item>A key of the anchor is never locked. Turns that lock a key hold it exclusively, and the others share it.</item>
+/// <item>A transaction begins before its turn when a queue stalls, since the one ahead may wait for a key or a shard that it does
+/// not need. It keeps its places, so later turns still queue behind it.</item>
 /// <item>A waiting <see cref="BlindWrite"/> is either taken along by one turn, or withdrawn by its own, so it takes effect once.</item>
 /// </list>
 /// </remarks>
@@ -53,7 +53,7 @@ internal sealed class TransactionQueue
         return turn;
     }
 
-    /// <summary>Ends a turn, or its wait. Only a transaction with a result shows that its queues move.</summary>
+    /// <summary>Ends a turn, or its wait. Only a transaction with a result counts as progress of its queues.</summary>
     public void Leave(Turn turn, bool hasResult, Instant now)
     {
         lock (_gate)
@@ -76,7 +76,9 @@ internal sealed class TransactionQueue
         }
     }
 
-    /// <summary>Lets a turn ahead take the write of this waiting one along, if it ends by a deadline.</summary>
+    /// <summary>
+    /// Offers the write of a waiting turn for merging into an earlier turn whose deadline is not later than the given one.
+    /// </summary>
     public void Offer(Turn turn, BlindWrite write, Instant deadline)
     {
         lock (_gate)
@@ -96,7 +98,7 @@ internal sealed class TransactionQueue
         }
     }
 
-    /// <summary>Takes the offered writes of the same keys right behind a turn, oldest first. Their turns get its outcome.</summary>
+    /// <summary>Takes the offered writes of the same keys directly behind a turn, oldest first. Their turns share its outcome.</summary>
     public List<BlindWrite> TakeAlong(Turn turn, BlindWrite own, Task<Outcome> outcome)
     {
         var taken = new List<BlindWrite>();
@@ -121,7 +123,7 @@ internal sealed class TransactionQueue
         return taken;
     }
 
-    /// <summary>Whether a turn waits in a queue in which nobody has got a result after a moment.</summary>
+    /// <summary>Whether a turn waits in a queue in which no transaction has got a result since the given time.</summary>
     public bool IsStalled(Turn turn, Instant since)
     {
         lock (_gate)
@@ -178,13 +180,13 @@ internal sealed class TransactionQueue
     private static bool MayHaveKey(LinkedListNode<Place> place) =>
         place.Previous is null || (!place.Value.Locks && place.Previous.Value is { IsGranted: true, Locks: false });
 
-    /// <summary>A transaction in the line.</summary>
+    /// <summary>A transaction in the queue.</summary>
     internal sealed class Turn
     {
         private readonly TaskCompletionSource _begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
         private int _granted;
 
-        /// <summary>Completes when it has all its keys, or was taken along.</summary>
+        /// <summary>Completes when the turn has all its keys, or its write was merged into an earlier turn.</summary>
         public Task Begun => _begun.Task;
 
         internal List<LinkedListNode<Place>> Places { get; } = [];

@@ -10,10 +10,10 @@ using Flotilla.Shards.State.Transactions;
 namespace Flotilla.Node.Gateways.Transactions;
 
 /// <summary>
-/// Ends what transactions have left at the shards that this node leads, so that nobody depends on a gateway. It asks the anchors of overdue
-/// parts. And it repeats the Finish of overdue decisions, many at once, and then has them forgotten.
+/// Cleans up what transactions have left at the shards that this node leads, so that nothing depends on a gateway. It asks the anchors for
+/// the outcome of overdue parts. It also repeats the Finish of overdue decisions, in batches, and then has the decisions forgotten.
 /// </summary>
-/// <remarks>Each pair of shards has its own task, so a shard that is down delays no other. A retired one has nothing left.</remarks>
+/// <remarks>Each pair of shards has its own task, so a shard that is down delays no other. A retired shard has nothing left.</remarks>
 internal sealed class TransactionSweeper(LocalReplicas replicas, Gossip gossip, Settler settler) : PeriodicTask("the end of transactions")
 {
     private readonly ConcurrentQueue<(Party Own, Part[] Parts, Decision[] Decisions)> _overdue = new();

@@ -9,8 +9,8 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Gateways.Watching;
 
 /// <summary>
-/// Answers requests of watches from a replica of this node. Leader and followers have the same events at the same positions. Each
-/// request ends within its time and leaves no state, so a watch that ends need not tell.
+/// Answers requests of watches from a replica of this node. Leader and followers have the same events at the same positions. Each request
+/// ends within its timeout and leaves no state, so a watch that ends need not notify the server.
 /// </summary>
 internal sealed class WatchServer
 {

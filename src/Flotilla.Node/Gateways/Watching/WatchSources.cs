@@ -34,8 +34,8 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     private const double MaxPauseMs = 100;
 
     /// <summary>
-    /// A replica may be out of reach only for a moment, and those of a retired shard are deleted after a while. If no replica gave
-    /// reason for hope for this long, in milliseconds, the events count as gone.
+    /// How long to keep trying, in milliseconds, when no replica seems to have the events, before they count as gone. A replica may be
+    /// unreachable only briefly, while the replicas of a retired shard are deleted after a while.
     /// </summary>
     private const double GoneAfterMs = 2000;
 
@@ -80,7 +80,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
                 }
                 else if (reply.Code != PullCode.NotServed || !isRetired)
                 {
-                    undecided++; // It is behind or has too much to do, so it may still have the events.
+                    undecided++; // The replica is behind or overloaded, so it may still have the events.
                 }
             }
 

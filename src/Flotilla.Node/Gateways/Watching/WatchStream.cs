@@ -14,20 +14,20 @@ namespace Flotilla.Node.Gateways.Watching;
 /// One watch. A task for each shard asks for events and adds them to one queue, from which the client's connection takes them.
 /// </summary>
 /// <remarks>
-/// <para><em>Memory.</em> A task asks for more events only when its last ones are in the queue, and the queue has room for one
+/// <para><em>Memory.</em> A task asks for more events only when its last ones are in the queue, and the queue's capacity is one
 /// batch of each shard. So a slow reader costs at most two small batches for each shard. The replicas keep unread events once for
 /// all watches, in their <see cref="EventLog"/>. When they drop events that the reader still needs, the watch ends.</para>
 /// <para><em>Order.</em> The events of a key arrive in order:</para>
 /// 1. They are in the log of the shard that owned the slot at the time, and the queue keeps the order of one shard.
 /// 2. When a shard has accepted slots, its task waits until the task of the source shard has queued all events before the Freeze.
 ///    So the events of the old owner come first.
-/// 3. The tasks never wait for each other in a circle. A Freeze happens before its Accept, so a task waits only for earlier events.
+/// 3. The tasks never wait for each other in a cycle. A Freeze happens before its Accept, so a task waits only for earlier events.
 ///    The Release happens after the Accept, so waiting for it could block two shards that give each other slots.
 /// </remarks>
 internal sealed class WatchStream : IWatchStream
 {
     /// <summary>
-    /// How long a replica may wait for events, in milliseconds. Then another one is asked, because this one may be cut off.
+    /// How long a replica may wait for events, in milliseconds. Then another one is asked, because this one may be partitioned.
     /// </summary>
     private const int WaitMs = 1000;
 
@@ -280,7 +280,7 @@ internal sealed class WatchStream : IWatchStream
                 {
                     if (reply.Events[i] is { Kind: ShardEventKind.Ended } ended)
                     {
-                        // Of two groups with one number, only the one that has owned slots ends the number.
+                        // If two groups have the same shard number, only the end of the one that has owned slots ends the shard.
                         var isLast = task.IsLast = ended.Move.Value > 0;
                         await PassAsync(
                             task,
@@ -309,7 +309,7 @@ internal sealed class WatchStream : IWatchStream
         }
         catch (ChannelClosedException)
         {
-            // Likewise.
+            // The watch was disposed of, or another shard's task has ended it.
         }
         catch (Exception e)
         {
@@ -400,7 +400,7 @@ internal sealed class WatchStream : IWatchStream
         /// <summary>The shard is retired, and all its events are in the queue.</summary>
         public volatile bool IsOver;
 
-        /// <summary>It had owned slots, so no other group with its number follows. Set before <see cref="IsOver"/>.</summary>
+        /// <summary>The group has owned slots, so no other group with its number follows. Set before <see cref="IsOver"/>.</summary>
         public bool IsLast { get; set; }
     }
 

@@ -258,8 +258,8 @@ internal sealed class Watches(ClusterState cluster, IWatchSources sources, int m
         WatchOutcome.NoQuorum, null, cluster.WithMissing($"no event was missed, try again: shard {route.Shard} had {lacks}", route));
 
     /// <summary>
-    /// Reads what the watch will read of one shard, since older events are kept only for some keys. Returns the notices of slots that
-    /// came, or why there is no answer.
+    /// Reads ahead through one shard's events as the watch will, since older events are kept only for some keys. Returns the notices of
+    /// slots that moved to the shard, or why there is no answer.
     /// </summary>
     private async Task<(PullCode Code, List<ShardEvent> Arrivals)> WalkAsync(
         ShardRoute route,

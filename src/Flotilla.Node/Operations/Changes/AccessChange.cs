@@ -12,7 +12,7 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Operations.Changes;
 
 /// <summary>
-/// Replaces the document of users and rights at the leader of the shard that keeps it, and confirms its version there.
+/// Replaces the document of users and permissions at the leader of the shard that keeps it, and confirms its version there.
 /// <see cref="Topology.Ownership.AccessHolders"/> argues why no committed version is lost.
 /// </summary>
 internal static class AccessChange

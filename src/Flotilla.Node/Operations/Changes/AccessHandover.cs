@@ -6,8 +6,8 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Operations.Changes;
 
 /// <summary>
-/// Looks once a second whether a shard led here has to take over the document of users and rights from a retired one. Any request about
-/// the document does the same at the leader, so a change need not wait for this.
+/// Checks once a second whether a shard led here has to take over the document of users and permissions from a retired shard. Any request
+/// about the document triggers the same takeover at the leader, so a change need not wait for this task.
 /// </summary>
 internal sealed class AccessHandover(ClusterState cluster, ChangeServer changes)
     : PeriodicTask("the handover of the users of a retired shard")
@@ -23,7 +23,7 @@ internal sealed class AccessHandover(ClusterState cluster, ChangeServer changes)
             && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group)?.Hosted is
             { Status.Role: Role.Leader } local)
         {
-            // Each time it takes over a part of the pages.
+            // Each request takes over some of the pages.
             await changes.RequestAsync(local, new ShardChange(ChangeKind.ConfirmAccess, default), Period);
             return Pause;
         }

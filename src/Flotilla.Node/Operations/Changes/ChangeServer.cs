@@ -25,7 +25,7 @@ using Act = System.Func<
 namespace Flotilla.Node.Operations.Changes;
 
 /// <summary>
-/// Executes operators' commands at a replica that leads, on its loop's thread, and reports how they stand. Raft makes the decisions
+/// Executes operators' commands at a replica that leads, on its loop's thread, and reports their status. Raft makes the decisions
 /// about members. This class adds what only the node knows: the data directories of connected nodes, and which nodes are down.
 /// Thread-safe.
 /// </summary>
@@ -107,7 +107,7 @@ internal sealed class ChangeServer(
     private static Act IfLeader(Act act) =>
         (replica, clock) => replica.Raft.Role == Role.Leader ? act(replica, clock) : (NotLeader, null);
 
-    /// <summary>Looks for the new node before the loop is asked, because the loop must not wait.</summary>
+    /// <summary>Contacts the new node before the change goes to the loop, because the loop must not wait.</summary>
     private async Task<Act> AddAsync(HostedReplica local, ShardChange change)
     {
         var node = change.Node == cluster.Self ? null : Find(change.Node);
@@ -129,7 +129,7 @@ internal sealed class ChangeServer(
             ChangeKind.Inspect => Inspect(replica, change.Node),
             ChangeKind.RetireShard => Retire(local, replica),
 
-            // It would take their mode again, and keep it after they have switched.
+            // A joining shard would take the other shards' mode again, and keep it after they have switched.
             ChangeKind.SetMode when (change.Mode, replica.Ownership.State) is (ShardMode.Raft, ShardState.Joining)
                 && ShardLife.ModeToTake(gossip.View) is not null =>
                 (new ChangeReply(ChangeCode.UnderWay), "it is still joining, and until then it has the mode of the other shards"),
@@ -317,19 +317,19 @@ internal sealed class ChangeServer(
             return (new ChangeReply(ChangeCode.OtherShard, known), $"{id} was started for shard {only} only, so it can't join another one");
         }
 
-        var isMeant = node is null || known == node.Incarnation;
-        // The process that was just told about this cluster may have another data directory than the member.
+        var isSameDirectory = node is null || known == node.Incarnation;
+        // The process that was just invited to this cluster may have another data directory than the member.
         if (adoption is { Code: ChangeCode.WrongNode or ChangeCode.OtherCluster or ChangeCode.UnderWay })
         {
             return (new ChangeReply(adoption.Code, known), adoption.Detail);
         }
 
-        if (isMeant && member is { IsDrained: true })
+        if (isSameDirectory && member is { IsDrained: true })
         {
             return Welcome(replica, id, clock);
         }
 
-        if (change.Kind == ChangeKind.AdmitNode && node is not null && (isMeant || member is null))
+        if (change.Kind == ChangeKind.AdmitNode && node is not null && (isSameDirectory || member is null))
         {
             if (cluster.TraitsOf(id) is null)
             {
@@ -342,14 +342,14 @@ internal sealed class ChangeServer(
             }
         }
 
-        if (isMeant
+        if (isSameDirectory
             && member is { Suffrage: Suffrage.Voter }
             && raft.CommittedConfiguration.Configuration.Find(id) is { Suffrage: Suffrage.Voter })
         {
             return (new ChangeReply(ChangeCode.Done, known), $"{id} votes{address.Note}");
         }
 
-        if (isMeant && member is not null)
+        if (isSameDirectory && member is not null)
         {
             var lacks = raft.Log.LastIndex.Value - raft.MatchOf(id).Value;
             var progress = $"{id} is a learner, {lacks} entries behind{local.News.Meter.Describe()}{address.Note}";

@@ -7,11 +7,11 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Operations.Changes;
 
 /// <summary>
-/// The document of users and rights for any process. Reads what gossip has brought, and asks the leader of the shard that keeps it for
-/// changes. Once somebody wants to know the age, it also asks that leader each second whether the version is still the newest.
+/// The document of users and permissions, for any process. Reads come from gossip, and changes go to the leader of the shard that keeps the
+/// document. Once its age is being measured, this task also asks that leader each second whether the version is still the newest.
 /// </summary>
 /// <param name="cluster">The cluster as this process knows it.</param>
-/// <param name="changes">Finds and asks the leader.</param>
+/// <param name="changes">Finds the leader and sends requests to it.</param>
 internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
     : PeriodicTask("the check for changes of users"), IAccess
 {

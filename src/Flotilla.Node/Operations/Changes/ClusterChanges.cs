@@ -29,16 +29,16 @@ internal sealed class ClusterChanges(
     ChangeServer? here)
     : IClusterChanges
 {
-    /// <summary>How many shards are changed at the same time. There are few, because each new replica copies a shard.</summary>
+    /// <summary>How many shards are changed at the same time. The number is low, because each new replica copies a shard.</summary>
     private const int AtOnce = 4;
 
     private const double PollMs = 50;
     private const double MaxPollMs = 500;
 
-    /// <summary>A switch takes some hundreds of milliseconds, and the operator should learn its end at once.</summary>
+    /// <summary>The poll interval for a mode switch. A switch takes a few hundred milliseconds, and its end should show at once.</summary>
     private const double SwitchPollMs = 50;
 
-    /// <summary>How long to repeat a request that is refused for a reason that may pass, in milliseconds.</summary>
+    /// <summary>How long to retry a request that is refused for a transient reason, in milliseconds.</summary>
     private const double RefusalTimeoutMs = 2_000;
 
     private static readonly TimeSpan AdmissionTimeout = TimeSpan.FromSeconds(1);
@@ -89,7 +89,7 @@ internal sealed class ClusterChanges(
         return (admitted.Code == ChangeCode.Done ? await FillsShardsAsync(node, end) : admitted) with { IsAdmitted = true };
     }
 
-    // Whoever adds a node to shards that lack a copy may take another node away next.
+    // Waits until the node is a voter of each shard that lacks a replica, because the operator may remove another node next.
     private async Task<ChangeAnswer> FillsShardsAsync(NodeId node, Instant end)
     {
         while (true)
@@ -308,7 +308,7 @@ internal sealed class ClusterChanges(
     /// <inheritdoc/>
     public Task<ChangeAnswer> RenewVersionsAsync(uint above, TimeSpan timeout)
     {
-        // Each shard gets an id of its own, since a shard adopts the renewal of another one with slots from there.
+        // Each shard gets its own id, since a shard that receives slots from another one adopts that shard's renewal.
         var id = (ulong)Machine.Current.Random.NextInt64(1, long.MaxValue);
         return ForEachAsync(ShardChoice.All, timeout, (route, deadline) => FollowAsync(
             route,
@@ -371,7 +371,7 @@ internal sealed class ClusterChanges(
                 break;
             }
 
-            // "Done" must not leave out a shard that was added while this process was cut off.
+            // "Done" must not leave out a shard that was added while this process was partitioned.
             while (!await comparisons.CatchUpAsync())
             {
                 if (NodeClock.Now >= deadline)
@@ -473,7 +473,7 @@ internal sealed class ClusterChanges(
     private static bool MayHaveBegun(ChangeKind kind, ChangeResponse response) => (kind, response.Code) switch
     {
         (ChangeKind.Inspect, _) => false,
-        (ChangeKind.RetireShard, ChangeCode.NotReady) => true, // The leader also answers so while its entry is not committed.
+        (ChangeKind.RetireShard, ChangeCode.NotReady) => true, // The leader also answers NotReady while its entry is uncommitted.
         _ => response.Code == ChangeCode.UnderWay || response.IsUnclear,
     };
 

@@ -20,7 +20,7 @@ internal readonly record struct GivenAddress(string? Refusal, string Note)
     /// <param name="nodes">The addresses of the cluster's nodes.</param>
     public static GivenAddress Compare(NodeId node, string? given, string? known, IReadOnlyDictionary<NodeId, NodeAddresses> nodes)
     {
-        if (!HostPort.TryParse(given, out var meant, out _) || !HostPort.TryParse(known, out var there, out _))
+        if (!HostPort.TryParse(given, out var intended, out _) || !HostPort.TryParse(known, out var there, out _))
         {
             return new GivenAddress(null, "");
         }
@@ -28,9 +28,9 @@ internal readonly record struct GivenAddress(string? Refusal, string Note)
         var other = nodes.FirstOrDefault(n =>
             n.Key != node
             && HostPort.TryParse(n.Value.Rpc, out var taken, out _)
-            && taken.Port == meant.Port
-            && IsSameHost(taken.Host, meant.Host) == true).Key;
-        var isSame = meant.Port == there.Port ? IsSameHost(meant.Host, there.Host) : false;
+            && taken.Port == intended.Port
+            && IsSameHost(taken.Host, intended.Host) == true).Key;
+        var isSame = intended.Port == there.Port ? IsSameHost(intended.Host, there.Host) : false;
         if (isSame == false || (isSame is null && !other.IsNone))
         {
             var whose = other.IsNone ? "" : $", where node {other} is";

@@ -47,7 +47,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             || (blocksWrites && silences.UnbrokenOf(voter) >= RestartTime);
     }
 
-    /// <summary>Answers <see cref="ChangeKind.ConfirmRemoval"/>: done if the replica may go, and refused if it must stay.</summary>
+    /// <summary>Answers <see cref="ChangeKind.ConfirmRemoval"/>: done if the replica may be deleted, and refused if it must stay.</summary>
     public static async Task<Act> ConfirmAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
     {
         var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds / 2);
@@ -116,7 +116,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             return false;
         }
 
-        // The removal of a node is careful in all shards once it has begun so in one.
+        // Once the node is being drained in one shard, its removal waits for a successor in all shards.
         var hasBegun = shard.Drained.Contains(voter) || cluster.Table.Shards.Any(other => other.Members.Drained.Contains(voter));
         return hasBegun || !shard.Silent.Contains(voter) || await MayBePausedAsync(voter);
 
@@ -177,7 +177,7 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         return RemoveAtOnce(local.Replica, id, round, clock);
     }
 
-    // A swap leaves no note. Without one, balance would give replicas to a removed node that has a zone.
+    // A swap does not record the member as removed. Without that record, balancing would give replicas to a removed node that has a zone.
     private (ChangeReply Reply, string? Detail) Exclude(Replica replica, ShardChange change, ClockReading clock)
     {
         var id = change.Node;

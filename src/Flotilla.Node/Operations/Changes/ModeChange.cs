@@ -11,7 +11,7 @@ namespace Flotilla.Node.Operations.Changes;
 /// <summary>Switches the mode of a shard, at the replica that leads. On its loop's thread.</summary>
 internal static class ModeChange
 {
-    /// <summary>Asks the leader to switch, and says how far it is.</summary>
+    /// <summary>Asks the leader to switch the mode, and reports the progress.</summary>
     public static (ChangeReply Reply, string? Detail) Request(Replica replica, ShardMode mode, bool force, ClockReading clock)
     {
         if (!replica.Ownership.Allows(mode))

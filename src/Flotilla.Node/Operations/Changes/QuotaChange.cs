@@ -8,13 +8,15 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Changes;
 
-/// <summary>The steps of a change of quotas. The table changes beside the users, and each leader then copies it into its log.</summary>
+/// <summary>
+/// The steps of a change of quotas. The table changes in the access document, and each leader then copies it into its log.
+/// </summary>
 internal static class QuotaChange
 {
     /// <summary>How long the change of the table may take.</summary>
     public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
-    /// <summary>Why a quota can't be set, or without one be removed; null if it can.</summary>
+    /// <summary>Why a quota can't be set (or removed, if the argument is null); null if it can.</summary>
     public static ChangeAnswer? Refusal(ClusterState cluster, Quota? quota)
     {
         if (cluster.Level < FormatLevel.Quotas)
@@ -33,7 +35,10 @@ internal static class QuotaChange
     public static string ForbidsMode(ShardMode mode) =>
         $"there are quotas, which could not count the writes of mode {ClusterState.NameOf(mode)}. Remove them first (flotilla quota list)";
 
-    /// <summary>Has a leader copy the newest table that its node knows, and says whether its log has a version. On its loop.</summary>
+    /// <summary>
+    /// Makes a leader copy the newest table that its node knows, and reports whether its log has the given version. Runs on the replica's
+    /// loop.
+    /// </summary>
     public static (ChangeReply Reply, string? Detail) Follow(Replica replica, ulong version, ClusterState cluster)
     {
         replica.Quotas.Follow(cluster.Quotas());

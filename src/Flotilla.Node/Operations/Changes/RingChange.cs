@@ -13,11 +13,11 @@ namespace Flotilla.Node.Operations.Changes;
 /// </summary>
 internal static class RingChange
 {
-    /// <summary>Proposes the missing change, and reports how the shard stands.</summary>
+    /// <summary>Proposes the missing change, and reports the shard's status.</summary>
     /// <param name="replica">The shard's leader, on its thread.</param>
     /// <param name="key">The shard.</param>
     /// <param name="change">The operator's change.</param>
-    /// <param name="view">The present and the intended owners of slots.</param>
+    /// <param name="view">The current and the desired owners of slots.</param>
     /// <param name="transfers">The progress of the shard's moves, to end a sentence with.</param>
     public static (ChangeReply Reply, string? Detail) Request(
         Replica replica, ShardKey key, ShardChange change, OwnershipView view, string transfers)

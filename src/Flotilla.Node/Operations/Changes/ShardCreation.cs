@@ -87,7 +87,7 @@ internal sealed class ShardCreation(
                     + "Give the new one another number."));
         }
 
-        // A shard that only a cut-off minority knows would miss commands for all shards, and its number could be given twice.
+        // A shard that only a partitioned minority knows would miss commands for all shards, and its number could be given twice.
         if (!reachesMajority)
         {
             return (default, Refused(shard, ChangeCode.NotReady, "This process reaches no majority of any shard. Ask another one."));
@@ -127,23 +127,23 @@ internal sealed class ShardCreation(
     /// <returns>The connected node; or no node and the reason; or neither, if no node answers there.</returns>
     private async Task<(NodeId Node, ShardAnswer? Refusal)> AdoptAsync(ShardId shard, HostPort address)
     {
-        var (visit, reason, isLate) = here is null ? default : await NodeProbe.ProbeAsync(address, transport.Credentials);
-        if (visit is null)
+        var (probe, reason, isLate) = here is null ? default : await NodeProbe.ProbeAsync(address, transport.Credentials);
+        if (probe is null)
         {
             // "Unknown" would tell the operator that the address is wrong.
             return (default, isLate ? Refused(shard, ChangeCode.Unreachable, $"{address} is not ready, so ask again: {reason}") : null);
         }
 
-        if (visit.OnlyShard is { } only && only != shard)
+        if (probe.OnlyShard is { } only && only != shard)
         {
             return (default, Refused(
                 shard,
                 ChangeCode.OtherShard,
-                $"Node {visit.Node} at {address} serves only shard {only}. Start another one for shard {shard}."));
+                $"Node {probe.Node} at {address} serves only shard {only}. Start another one for shard {shard}."));
         }
 
-        var (code, detail) = await here!.AdoptAsync(visit.Node, visit.Rpc, Timeout);
-        return code == ChangeCode.Done ? (visit.Node, null) : (default, Refused(shard, code, $"Node {visit.Node}: {detail}."));
+        var (code, detail) = await here!.AdoptAsync(probe.Node, probe.Rpc, Timeout);
+        return code == ChangeCode.Done ? (probe.Node, null) : (default, Refused(shard, code, $"Node {probe.Node}: {detail}."));
     }
 
     private async Task<ShardAnswer> RequestAsync(ShardId shard, NodeId node)

@@ -56,7 +56,7 @@ internal sealed class BootstrapRule(NodeId self, GenesisFlags flags)
     /// <summary>Compares a running cluster with this node's flags.</summary>
     public ClusterMatch Match(JoinAnswer cluster)
     {
-        // The nonce of a single first node is random. That of several ones stands for their token.
+        // With a single initial node the nonce is random. With several, it stands for their cluster token.
         var hasOtherToken = cluster.Members.Count > 1 && flags.Members.Count > 1 && cluster.Nonce != flags.Nonce;
         var knowsThisNode = cluster.Members.Concat(cluster.Nodes).Any(member => member.Node == self);
         if (hasOtherToken || !knowsThisNode)

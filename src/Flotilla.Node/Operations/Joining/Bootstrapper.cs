@@ -109,7 +109,7 @@ public sealed class Bootstrapper
         }
         catch (Exception e) when (e is Network.HandshakeException or OperationCanceledException)
         {
-            return; // A node dials again.
+            return; // A real node will dial again.
         }
 
         if (hello is { IsRouter: false, Rpc: { } address } && TryAddCaller(new Caller(new(hello.Node, address), hello.ClusterId)))
@@ -291,7 +291,7 @@ public sealed class Bootstrapper
         }
     }
 
-    /// <summary>Returns false if the caller is no news.</summary>
+    /// <summary>Records a caller. Returns false if it is already known, belongs to an unrelated cluster, or there are too many.</summary>
     private bool TryAddCaller(Caller caller)
     {
         lock (_gate)
@@ -318,7 +318,7 @@ public sealed class Bootstrapper
         }
     }
 
-    /// <summary>A caller that is empty by now has no cluster to offer.</summary>
+    /// <summary>Forgets a caller that has turned out to be empty, and so has no cluster to offer.</summary>
     private void Forget(ClusterMember member)
     {
         lock (_gate)
@@ -330,7 +330,7 @@ public sealed class Bootstrapper
         }
     }
 
-    /// <summary>The nodes of a cluster that only dial an old address do not prevent a bootstrap.</summary>
+    /// <summary>Ignores the nodes of an unrelated cluster, which only dial an old address and must not prevent a bootstrap.</summary>
     private void Dismiss(ulong clusterId)
     {
         lock (_gate)

@@ -18,11 +18,11 @@ internal sealed record InvitationResult(ChangeCode Code, string? Detail);
 
 /// <summary>
 /// Invites nodes to this cluster when an operator adds them. The <see cref="Invitee"/> there answers, and enters the cluster if it has
-/// none. The node that bootstraps a cluster invites the other first nodes in the same way. Thread-safe.
+/// none. The node that bootstraps a cluster also uses this class to invite the other initial nodes. Thread-safe.
 /// </summary>
 /// <param name="self">This node.</param>
 /// <param name="cluster">Returns the cluster's data.</param>
-/// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
+/// <param name="credentials">This process's certificate and trusted CAs; null for no TLS.</param>
 internal sealed class Inviter(NodeId self, Func<JoinAnswer> cluster, Credentials? credentials = null)
 {
     private static readonly TimeSpan CallTimeout = TimeSpan.FromSeconds(3);

@@ -40,7 +40,7 @@ internal sealed class HandoverSchedule
     /// </summary>
     public const double MinBackoffMs = 30_000;
 
-    /// <summary>The longest such pause.</summary>
+    /// <summary>The longest pause before the same shard is handed over again.</summary>
     public const double MaxBackoffMs = 600_000;
 
     private readonly Dictionary<ShardId, (Instant At, double BackoffMs)> _attempts = [];

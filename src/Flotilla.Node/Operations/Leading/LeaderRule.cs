@@ -12,18 +12,18 @@ namespace Flotilla.Node.Operations.Leading;
 /// <param name="Leader">Its leader; none if unknown.</param>
 internal readonly record struct ShardInfo(ShardId Shard, NodeId First, IReadOnlyList<NodeId> Voters, NodeId Leader)
 {
-    /// <summary>It is a shard of genesis, and still has its first leader.</summary>
+    /// <summary>The shard was created at genesis, and still has its first leader.</summary>
     public bool IsNew { get; init; }
 
-    /// <summary>It serves in mode quorum or async, where the leader has no more work than the other voters.</summary>
+    /// <summary>The shard serves in mode quorum or async, where the leader has no more work than the other voters.</summary>
     public bool IsLeaderless { get; init; }
 }
 
 /// <summary>Another voter, as <see cref="LeaderRule"/> needs it.</summary>
-/// <param name="Load">The load that it has last published.</param>
-/// <param name="IsAlive">It answers.</param>
-/// <param name="AvoidsLeadership">It would rather not lead.</param>
-/// <param name="IsElsewhere">It runs on another machine.</param>
+/// <param name="Load">The load that the voter last published.</param>
+/// <param name="IsAlive">The voter answers.</param>
+/// <param name="AvoidsLeadership">The voter prefers not to lead.</param>
+/// <param name="IsElsewhere">The voter runs on another machine.</param>
 internal readonly record struct PeerInfo(NodeLoad Load, bool IsAlive, bool AvoidsLeadership, bool IsElsewhere);
 
 /// <summary>The cluster as one node knows it.</summary>

@@ -19,16 +19,19 @@ internal sealed class LoadHistory
     /// <summary>From this load on, a node is busy.</summary>
     public const double BusyShare = 0.8;
 
-    /// <summary>Below this load it is quiet.</summary>
+    /// <summary>Below this load, a node is quiet.</summary>
     public const double LightShare = 0.25;
 
     /// <summary>The quiet time before leaders come together after a node was busy, at first.</summary>
     public const double FirstWaitMs = 600_000;
 
-    /// <summary>The longest such time: a week. After another week in which no node was busy, it is the first one again.</summary>
+    /// <summary>
+    /// The longest quiet time before leaders come together: a week. After another week in which no node was busy, the wait returns to its
+    /// initial value.
+    /// </summary>
     public const double LongestWaitMs = 7 * 24 * 3_600_000.0;
 
-    /// <summary>A busy node stays so down to this load.</summary>
+    /// <summary>A busy node counts as busy until its load falls below this.</summary>
     private const double StillBusyShare = 0.7;
 
     /// <summary>The quiet time if no node was busy since the load was last light.</summary>

@@ -4,8 +4,8 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Operations.Leading;
 
 /// <summary>
-/// Measures a node's load: the share of its processors that the process uses, or the share of the time in which its busiest shard
-/// loop works, whichever is higher. A loop is one thread, so it can be saturated while other processors idle. One thread at a time.
+/// Measures a node's load: the share of its CPU cores that the process uses, or the share of the time in which its busiest shard
+/// loop works, whichever is higher. A loop is one thread, so it can be saturated while other cores idle. One thread at a time.
 /// </summary>
 /// <param name="loops">The node's loops.</param>
 internal sealed class LoadMeter(IReadOnlyList<ShardLoop> loops)

@@ -10,7 +10,7 @@ internal sealed class DirectorySize(Func<long> measure) : PeriodicTask("the meas
 
     private long _bytes;
 
-    /// <summary>The size at the last look. Any thread.</summary>
+    /// <summary>The size at the last measurement. Any thread.</summary>
     public long Bytes => Volatile.Read(ref _bytes);
 
     /// <inheritdoc/>

@@ -24,7 +24,7 @@ internal sealed record MeterSources(
     Func<ClusterStatus> Status, Func<IReadOnlyCollection<HostedReplica>> Replicas, CallMeter Calls, Func<int> InFlight,
     Func<long> QueuedBytes, Func<(long Used, long Free)> Disk)
 {
-    /// <summary>Returns the longest sync since the last look, in microseconds.</summary>
+    /// <summary>Returns the longest sync since the last sample, in microseconds.</summary>
     public Func<long> LongestSync { get; init; } = static () => 0;
 
     /// <summary>The loops of the replicas; none for a router.</summary>
@@ -33,10 +33,10 @@ internal sealed record MeterSources(
     /// <summary>Returns how long all requests so far have waited at the replicas here.</summary>
     public Func<Latencies> Waited { get; init; } = static () => default;
 
-    /// <summary>What the process shows and trusts; null for no TLS.</summary>
+    /// <summary>The process's certificate and trusted CAs; null for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>What happened to the replicas since the last look. The meters take it out.</summary>
+    /// <summary>What happened to the replicas since the last sample. The meters drain this queue.</summary>
     public ConcurrentQueue<Incident> Incidents { get; init; } = new();
 }
 
@@ -69,7 +69,7 @@ internal sealed class NodeMeters(MeterSources sources) : PeriodicTask("the measu
     /// <summary>The warnings of <see cref="StrainMonitor"/>.</summary>
     public IEnumerable<StatusProblem> Problems => _strains;
 
-    /// <summary>Returns the report with the past since a time, in seconds since 1970; null during the first second.</summary>
+    /// <summary>Returns the report with the history since a time, in seconds since 1970; null during the first second.</summary>
     public NodeReport? Since(long from)
     {
         TakeIncidents();

@@ -16,7 +16,7 @@ public interface IReports
     void Request();
 
     /// <summary>
-    /// The last report of each process, including this one, with the collected past. Empty before the first <see cref="Request"/>.
+    /// The last report of each process, including this one, with the collected history. Empty before the first <see cref="Request"/>.
     /// </summary>
     IReadOnlyList<ProcessReport> All { get; }
 
@@ -33,10 +33,10 @@ public interface IReports
 }
 
 /// <summary>The report of a process.</summary>
-/// <param name="Name">Its node id, or the router's name.</param>
-/// <param name="IsRouter">It has no replicas.</param>
-/// <param name="Report">Its last report, with the past and the incidents of all earlier ones.</param>
-/// <param name="AgeMs">Milliseconds since it arrived.</param>
+/// <param name="Name">The node id, or the router's name.</param>
+/// <param name="IsRouter">The process has no replicas.</param>
+/// <param name="Report">The last report, with the history and the incidents of all earlier ones.</param>
+/// <param name="AgeMs">Milliseconds since the report arrived.</param>
 public sealed record ProcessReport(NodeId Name, bool IsRouter, NodeReport Report, double AgeMs);
 
 /// <summary>Asks other processes for their reports and stores them.</summary>
@@ -117,7 +117,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         }
     }
 
-    /// <summary>Stores an answer, and adds it to the known past.</summary>
+    /// <summary>Stores a received report, and adds it to the known history.</summary>
     public void Take(Hello from, NodeReport report)
     {
         var ahead = links().FirstOrDefault(link => link.Peer == from.Node)?.Session?.ClockAheadMs ?? 0;
@@ -129,7 +129,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
     }
 
     /// <summary>
-    /// A report whose sender's clock is ahead, by the clock of this process. Otherwise the node would be missing in charts.
+    /// Shifts a report whose sender's clock is ahead back to the clock of this process. Otherwise the node would be missing in charts.
     /// </summary>
     internal static NodeReport Earlier(NodeReport report, long seconds) => seconds == 0 ? report : report with
     {
@@ -143,7 +143,7 @@ internal sealed class Reports(NodeId self, bool isRouter, NodeMeters own, Func<I
         var end = before.Past is [.., var last] ? last.Time + last.Seconds : 0;
         if (news.Latest.Time < end - NodeSample.PastSeconds)
         {
-            return news; // The sender's clock was set back. The next report has all of its past.
+            return news; // The sender's clock was set back. The next report has its whole history.
         }
 
         var known = before.Incidents.ToHashSet();

@@ -6,7 +6,7 @@ using Flotilla.Wire.Peers.Reports;
 namespace Flotilla.Node.Operations.Meters;
 
 /// <summary>
-/// Says why a process answers slowly: its processors are overloaded, or its disk is slow. A busy process that answers quickly has no
+/// Says why a process answers slowly: its CPU is overloaded, or its disk is slow. A busy process that answers quickly has no
 /// problem, and neither has one that is slow for a moment. Not thread-safe.
 /// </summary>
 internal sealed class StrainMonitor
@@ -17,7 +17,7 @@ internal sealed class StrainMonitor
     private const int SlowRequestMs = 50;
     private const int SlowSyncMs = 100;
 
-    /// <summary>Fewer requests may be slow for reasons of their own, such as a lock.</summary>
+    /// <summary>The minimum number of requests to judge by. Fewer may be slow for reasons of their own, such as a lock.</summary>
     private const int EnoughRequests = 50;
 
     private readonly Queue<(NodeSample Sample, Latencies AtReplicas)> _recent = [];

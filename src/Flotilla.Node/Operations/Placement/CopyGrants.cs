@@ -8,8 +8,8 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Operations.Placement;
 
 /// <summary>
-/// The last word on which copies this node takes. Leaders decide alone and on old counts, so without it they would all choose the emptiest
-/// node. Nothing but wasted copies depends on it. Thread-safe.
+/// Makes the final decision on which replica copies this node accepts. Leaders decide independently and on stale counts, so without this
+/// they would all choose the emptiest node. It only prevents wasted copies; correctness does not depend on it. Thread-safe.
 /// </summary>
 /// <remarks>One shard has the grant at a time. Its leader renews it while the copy advances.</remarks>
 internal sealed class CopyGrants(ClusterState cluster)
@@ -44,7 +44,7 @@ internal sealed class CopyGrants(ClusterState cluster)
             var others = _recent.Select(static grant => grant.Route).Where(other => other != route).ToList();
             var isTaken = others.Exists(other => !other.Voters.Contains(self));
 
-            // The leader does not know yet what the latest copies have taken of the spare room. The next may be as large.
+            // The leader does not know yet how much free space the latest copies have taken. The next may be as large.
             var mayLackSpace = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
                 && 2 * others.Sum(static other => other.Hosted?.Status.Bytes ?? 0) > traits.SpareBytes;
             if (isTaken || mayLackSpace || (ulong)count > request.Index.Value)

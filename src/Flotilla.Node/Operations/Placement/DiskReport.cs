@@ -12,8 +12,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Operations.Placement;
 
 /// <summary>
-/// Publishes how full and how quick this node's disk is, and gives up leadership while it is much slower than others. Numbers are published
-/// only after a large change, since all nodes are told.
+/// Publishes how full and how fast this node's disk is, and gives up leadership while it is much slower than others. Numbers are published
+/// only after a large change, since each update is sent to all nodes.
 /// </summary>
 /// <param name="cluster">Gets this node's <see cref="NodeTraits"/>.</param>
 /// <param name="replicas">The replicas and their disk.</param>
@@ -24,13 +24,15 @@ internal sealed class DiskReport(
     ClusterState cluster, LocalReplicas replicas, RemovedReplicas removed, DirectorySize directory, ILogger log)
     : PeriodicTask("the report on the disk")
 {
-    /// <summary>A node is crowded if its records take more of their room than this.</summary>
+    /// <summary>A node is crowded if its records take more than this percentage of their disk capacity.</summary>
     public const int CrowdedPercent = 80;
 
-    /// <summary>Balance fills a node up to this, so that it does not become crowded by that.</summary>
+    /// <summary>Balancing fills a node only up to this percentage, so that it never makes the node crowded.</summary>
     public const int SparePercent = 70;
 
-    /// <summary>Merges of files and received snapshots take room for a while. That makes no node crowded.</summary>
+    /// <summary>
+    /// How long a node must stay over the limit to be crowded. Compactions and received snapshots take space only briefly.
+    /// </summary>
     private const double CrowdedAfterMs = 10_000;
 
     private const int QuickMs = 5;
@@ -89,7 +91,7 @@ internal sealed class DiskReport(
     {
         var (capacity, records) = (replicas.Disk.Capacity, replicas.Disk.RecordBytes);
 
-        // A copy also lengthens the log and the reserve for merges, each by its size at most.
+        // A copy also grows the log and the reserve for compactions, each by its size at most.
         var below = (capacity / 100 * SparePercent) - records;
         var spare = Math.Max(below / 3, below - (2 * IRecordDisk.CompactionBytes));
         var staying = Math.Max(0, records - removed.DoomedBytes - replicas.Records.UnreclaimedBytes);

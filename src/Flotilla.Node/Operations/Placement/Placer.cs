@@ -32,7 +32,7 @@ internal sealed class Placer(
     private static readonly TimeSpan PeriodWithWork = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan HeldBackTimeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>How long a copy may stand still, and how long a drained voter waits for a node that takes no replicas.</summary>
+    /// <summary>How long a copy may stall, and how long a drained voter waits for a node that takes no replicas.</summary>
     private readonly TimeSpan _timeout = TimeoutFor(replaceAfter);
 
     private readonly RepairPriority _repairs = new(TimeoutFor(replaceAfter));

@@ -31,7 +31,7 @@ internal sealed class RemovedReplicas(
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
 
-    /// <summary>Requests and watches that are under way at a replica may end first.</summary>
+    /// <summary>How long a removed replica is kept, so that requests and watches that are under way there can finish.</summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(3);
 
     private readonly Queue<DeletedReplica> _unfinished = new(deletedBefore.Where(static replica => !replica.IsErased));

@@ -15,13 +15,18 @@ internal static class CacheCapacity
     /// <summary>A cache, and a checkpoint, may have this much on any disk.</summary>
     private const long LeastBytes = 1 << 20;
 
-    /// <summary>The files of all records should stay within this part of their room.</summary>
+    /// <summary>The files of all records should stay within this fraction of their disk capacity.</summary>
     private const double Usable = 0.9;
 
-    /// <summary>Caches get this part of what other records leave. The rest is for evicted records, until a merge.</summary>
+    /// <summary>
+    /// Caches get this fraction of the space that other records leave. The rest holds evicted records until a compaction.
+    /// </summary>
     private const double ForCaches = 2.0 / 3;
 
-    /// <summary>How many checkpoints should fit into that rest. Writes slow down for merges before there are as many.</summary>
+    /// <summary>
+    /// How many checkpoints should fit into the space that live records leave. Writes are throttled for compactions before there are that
+    /// many.
+    /// </summary>
     private const int Checkpoints = 32;
 
     /// <summary>
@@ -40,7 +45,7 @@ internal static class CacheCapacity
             return 0;
         }
 
-        // Beside the files, a disk keeps room to merge them.
+        // Besides the files, the disk needs free space to compact them.
         var space = recordSpace - node.LogGrowthBytes;
         var capacity = Math.Max(space / 2, space - IRecordDisk.CompactionBytes);
         var fileBytes = (capacity - node.Records.Stores.LiveBytes) / Checkpoints;
@@ -48,7 +53,7 @@ internal static class CacheCapacity
         node.Records.CompactIfShortOfSpace();
         if (node.Disk.IsFull)
         {
-            return 0; // It would not store the evictions either, so they would empty the caches of the other nodes in vain.
+            return 0; // A full disk can't store evictions either, so they would only empty the caches of the other nodes.
         }
 
         var cached = caches.Sum(static cache => cache.Use?.Bytes ?? 0);
@@ -75,7 +80,7 @@ internal static class CacheCapacity
         static long Limit(NodeTraits voter) => voter.CacheBytes > 0 ? voter.CacheBytes : long.MaxValue;
     }
 
-    // Small caches keep room to double, and the others get equal parts of the rest.
+    // Small caches keep enough space to double, and the others get equal parts of the rest.
     private static long LevelOf(List<QuotaUse> caches, double space)
     {
         if (caches.Sum(static cache => (double)cache.ShareBytes) <= space || caches.Count == 0)

@@ -13,8 +13,8 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Operations.Quotas;
 
 /// <summary>
-/// Gives the replicas here what their quotas need from the cluster: the newest table, its confirmation, the room on the voters' disks, and
-/// the reads at the followers. It rests while there is no quota.
+/// Gives the local replicas what their quotas need from the cluster: the newest table, its confirmation, the free space on the voters'
+/// disks, and the reads at the followers. The task is idle while there is no quota.
 /// </summary>
 internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, ChangeSender sender, DiskMonitor disk)
     : PeriodicTask("the upkeep of quotas")
@@ -23,7 +23,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     private readonly UserChanges _document = new(access);
-    private readonly Dictionary<ShardRoute, Task> _telling = [];
+    private readonly Dictionary<ShardRoute, Task> _readReports = [];
     private Task _confirming = Task.CompletedTask;
 
     /// <inheritdoc/>
@@ -33,21 +33,21 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         var routes = cluster.Table.Shards.Where(route => route.Hosted is { Status: var status } && IsConcerned(status, table)).ToList();
         if (table.HasCaches && disk.UsableSpace < disk.RecordSpace / 2)
         {
-            disk.Wake(); // Caches can fill that within a second.
+            disk.Wake(); // Caches can fill the remaining space within a second.
         }
 
         var visits = (await Task.WhenAll(routes.Select(route => VisitAsync(route, table)))).OfType<Visit>().ToList();
 
         // No answer is awaited here, so a silent node holds up nothing else.
-        foreach (var (route, _) in _telling.Where(static reported => reported.Value.IsCompleted).ToList())
+        foreach (var (route, _) in _readReports.Where(static report => report.Value.IsCompleted).ToList())
         {
-            await _telling[route];
-            _telling.Remove(route);
+            await _readReports[route];
+            _readReports.Remove(route);
         }
 
-        foreach (var visit in visits.Where(visit => visit.Reads.Length > 0 && !_telling.ContainsKey(visit.Route)))
+        foreach (var visit in visits.Where(visit => visit.Reads.Length > 0 && !_readReports.ContainsKey(visit.Route)))
         {
-            _telling[visit.Route] =
+            _readReports[visit.Route] =
                 sender.RequestAsync(visit.Route, new ShardChange(ChangeKind.NoteReads, default) { Reads = visit.Reads });
         }
 
@@ -105,10 +105,10 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         }
     }
 
-    /// <summary>What a replica has told.</summary>
-    /// <param name="Route">Its shard.</param>
-    /// <param name="Table">The table of its log.</param>
-    /// <param name="Unconfirmed">Its tenure, if it waits for a confirmation of the table.</param>
+    /// <summary>What a replica has reported about its quotas.</summary>
+    /// <param name="Route">The replica's shard.</param>
+    /// <param name="Table">The table in the replica's log.</param>
+    /// <param name="Unconfirmed">The replica's tenure, if it waits for a confirmation of the table.</param>
     /// <param name="Reads">The reads that its leader should know of.</param>
     private sealed record Visit(ShardRoute Route, QuotaTable Table, Tenure? Unconfirmed, byte[] Reads);
 }

@@ -15,9 +15,9 @@ namespace Flotilla.Node.Operations.Shards;
 ///    the outcome of a move. The leader publishes the retirement after applying the entry, so it is committed.
 /// 2. Nothing can change a retired shard. So a replica may be deleted whatever it has applied, even if other replicas do not know
 ///    yet. Those have no majority, or they elect a leader that has the entry and publishes it again.
-/// 3. The users and rights in a retired shard's log are an exception: replicas stay until another shard has them
+/// 3. The users and permissions in a retired shard's log are an exception: replicas stay until another shard has them
 ///    (<see cref="Topology.Ownership.AccessHolders"/>).
-/// 4. A replica that has not applied the entry and follows a living leader stays. That leader will send the entry, or gossip was
+/// 4. A replica that has not applied the entry and follows a live leader stays. That leader will send the entry, or gossip was
 ///    wrong, which only data of another cluster can cause.
 /// </remarks>
 /// <param name="cluster">The retired shards.</param>

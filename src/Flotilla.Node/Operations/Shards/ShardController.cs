@@ -32,7 +32,7 @@ internal sealed class ShardController(
     private const int PeriodMs = 100;
     private static readonly TimeSpan Pacing = TimeSpan.FromMilliseconds(10);
 
-    /// <summary>The pause while every shard here has its slots. An unused node should need almost no processor time.</summary>
+    /// <summary>The pause while every shard here has its slots. An idle node should need almost no CPU time.</summary>
     private static readonly TimeSpan Resting = TimeSpan.FromMilliseconds(250);
 
     private static readonly MoveLimits Limits = new();
@@ -75,7 +75,8 @@ internal sealed class ShardController(
     /// <summary>Returns true if every shard led here has its slots.</summary>
     private bool Reconcile()
     {
-        var compared = gossip.Comparisons.Within(MissedMoves.TimeoutMs); // First, so that the view has what these nodes have told.
+        // Read first, so that the view includes what these nodes have reported.
+        var compared = gossip.Comparisons.Within(MissedMoves.TimeoutMs);
         var view = gossip.View;
         var hosted = replicas.Host.Replicas;
         TellRing(view, hosted);

@@ -9,9 +9,9 @@ using Addresses = Flotilla.Topology.Descriptors.NodeAddresses;
 
 namespace Flotilla.Node.Cluster;
 
-/// <summary>A replica here became the shard's leader, perhaps again.</summary>
+/// <summary>A local replica has become the shard's leader, perhaps not for the first time.</summary>
 /// <param name="PauseMs">
-/// Milliseconds for which the shard had no leader that a majority heard; null if this process knows of none before, or if writes
+/// Milliseconds for which the shard had no leader in contact with a majority; null if this process knows of no earlier leader, or if writes
 /// need no leader.
 /// </param>
 internal sealed record TakenOver(double? PauseMs);
@@ -40,19 +40,19 @@ internal sealed record AppliedShard(
     ImmutableArray<MoveProgress> Outgoing,
     ImmutableArray<MoveProgress> Incoming)
 {
-    /// <summary>What its leader is sending.</summary>
+    /// <summary>The progress of the transfers that the shard's leader is sending.</summary>
     public ImmutableArray<TransferProgress> Transfers { get; init; } = [];
 
-    /// <summary>Its replication mode.</summary>
+    /// <summary>The shard's replication mode.</summary>
     public ShardMode Mode { get; init; } = ShardMode.Raft;
 
-    /// <summary>The version of the ring that it uses.</summary>
+    /// <summary>The version of the ring that the shard uses.</summary>
     public int RingVersion { get; init; } = Ring.First;
 
-    /// <summary>It begins no moves.</summary>
+    /// <summary>Whether the shard's moves are paused, so that it starts no new ones.</summary>
     public bool IsPaused { get; init; }
 
-    /// <summary>The users and rights in its log.</summary>
+    /// <summary>The users and permissions in the shard's log.</summary>
     public AccessPages Access { get; init; } = AccessPages.Empty;
 
     /// <summary>The in-sync set; null in modes where a majority is enough.</summary>
@@ -61,7 +61,7 @@ internal sealed record AppliedShard(
     /// <summary>The voters of the open register epoch, ordered by name; empty if none is open.</summary>
     public IReadOnlyList<string> EpochVoters { get; init; } = [];
 
-    /// <summary>Broadcast the news at once. Otherwise the next exchanges carry it.</summary>
+    /// <summary>Whether to broadcast this state at once. Otherwise the next gossip exchanges carry it.</summary>
     public bool IsUrgent { get; init; } = true;
 
     /// <summary>Set if the replica has just become leader. From now on the shard accepts writes.</summary>

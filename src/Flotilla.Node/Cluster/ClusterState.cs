@@ -18,20 +18,20 @@ internal readonly record struct NodeAddresses(string? Http, string? Rpc, RedisAd
     }
 }
 
-/// <summary>A node's addresses for Redis clients: like a single Redis, a cluster, a Sentinel and a replica. Null for off.</summary>
+/// <summary>A node's addresses for Redis clients, one per role: standalone, cluster, Sentinel and replica. Null if disabled.</summary>
 public sealed record RedisAddresses(string? Single, string? Cluster, string? Sentinel = null, string? Replica = null);
 
-/// <summary>Why this node would rather not lead.</summary>
+/// <summary>Why this node avoids leadership.</summary>
 [Flags]
 internal enum AvoidanceReason
 {
-    /// <summary>It is about to stop.</summary>
+    /// <summary>The node is shutting down.</summary>
     Leaves = 1,
 
-    /// <summary>Its disk is nearly full.</summary>
+    /// <summary>The node's disk is nearly full.</summary>
     HasNoSpace = 2,
 
-    /// <summary>Its data directory will be replaced.</summary>
+    /// <summary>The node's data directory will be replaced.</summary>
     IsUnfit = 4,
 
     /// <summary>The node makes no progress.</summary>
@@ -71,16 +71,16 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>The routing table, from slot to shard.</summary>
     public RoutingTable Table => Volatile.Read(ref _table);
 
-    /// <summary>The users of the cluster and their rights.</summary>
+    /// <summary>The users of the cluster and their permissions.</summary>
     public KnownAccess Access { get; } = new();
 
     /// <summary>Completes when the table is replaced. Read it before <see cref="Table"/>.</summary>
     public Task TableChanged => Volatile.Read(ref _tableChanged).Task;
 
-    /// <summary>A shard of this number was removed. It is in no table, and its number is not used again.</summary>
+    /// <summary>Whether a shard with this number was removed. Such a shard is in no table, and its number is not reused.</summary>
     public bool IsRetired(ShardId shard) => Volatile.Read(ref _retired).Any(key => key.Shard == shard);
 
-    /// <summary>This shard was removed, and not only another one of the same number.</summary>
+    /// <summary>Whether exactly this shard was removed, as opposed to another group with the same shard number.</summary>
     public bool IsRetired(ShardKey shard) => Volatile.Read(ref _retired).Contains(shard);
 
     /// <summary>This shard owns slots, and another group with its number is retired.</summary>
@@ -149,17 +149,17 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
         }
     }
 
-    /// <summary>This node would rather not lead.</summary>
+    /// <summary>Whether this node avoids leadership.</summary>
     public bool AvoidsLeadershipHere => Volatile.Read(ref _ownAvoidanceReasons) != 0;
 
     /// <summary>This node makes no progress.</summary>
     public bool IsStalledHere => (Volatile.Read(ref _ownAvoidanceReasons) & (int)AvoidanceReason.IsStalled) != 0;
 
-    /// <summary>Gives the present state of this node to the gossiper, and returns what that sends.</summary>
+    /// <summary>Passes this node's current state to the gossiper, and returns the gossiper's output.</summary>
     public GossipOutput AnnounceThrough(Gossiper gossiper, Flotilla.Topology.Descriptors.NodeAddresses addresses) =>
         gossiper.Announce(addresses, AvoidsLeadershipHere, LoadOf(Self), TraitsOf(Self) ?? default, IsShuttingDown(Self));
 
-    /// <summary>Adds or removes a reason of this node. Other nodes hear of it within a second.</summary>
+    /// <summary>Adds or removes a reason for this node to avoid leadership. Other nodes learn of it within a second.</summary>
     public void SetAvoidsLeadership(AvoidanceReason why, bool isSo)
     {
         if (isSo)
@@ -175,7 +175,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>This node's replica of a group, or null.</summary>
     public ILocalReplica? ReplicaOf(GroupId group) => Volatile.Read(ref _replicas).GetValueOrDefault(group);
 
-    /// <summary>This node begins or stops to host a replica of a group.</summary>
+    /// <summary>Registers this node's replica of a group, or unregisters it if <c>replica</c> is null.</summary>
     public void Host(GroupId group, ILocalReplica? replica)
     {
         ImmutableInterlocked.Update(
@@ -186,7 +186,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
         table.Shards.Concat(table.Past).FirstOrDefault(route => route.Group == group)?.Host(replica);
     }
 
-    /// <summary>Stores whether another node would rather not lead.</summary>
+    /// <summary>Stores whether another node avoids leadership.</summary>
     public void LearnAvoidsLeadership(NodeId node, bool avoidsLeadership) =>
         ImmutableInterlocked.Update(ref _avoidingLeadership, (seen, node) => avoidsLeadership ? seen.Add(node) : seen.Remove(node), node);
 
@@ -217,7 +217,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     public void LearnTraits(NodeId node, NodeTraits traits) =>
         ImmutableInterlocked.Update(ref _traits, static (seen, said) => seen.SetItem(said.node, said.traits), (node, traits));
 
-    /// <summary>Takes those of the other nodes from a stored table. A node that stays dead tells nobody its zone again.</summary>
+    /// <summary>Loads the other nodes' traits from a stored table, because a node that stays down never announces its zone again.</summary>
     public void RememberTraits(GossipTable table)
     {
         foreach (var record in table.Nodes.Select(static item => item.Record).Where(record => record.Node != Self.Value))
@@ -226,7 +226,7 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
         }
     }
 
-    /// <summary>What a node has last published of them, also if it is down; null before its first record has arrived.</summary>
+    /// <summary>The traits that a node last published, even if it is down; null until its first record has arrived.</summary>
     public NodeTraits? TraitsOf(NodeId node) => Volatile.Read(ref _traits).TryGetValue(node, out var traits) ? traits : null;
 
     /// <summary>A node's zone; null if it has none, or if that is not known yet.</summary>
@@ -263,14 +263,14 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>The node's last known data directory, also from before this process started; or none.</summary>
     public Incarnation DirectoryOf(NodeId node) => Volatile.Read(ref _directories).GetValueOrDefault(node);
 
-    /// <summary>The peer would rather not lead, because its disk is nearly full or it is about to stop.</summary>
+    /// <summary>Whether a peer avoids leadership, for example because its disk is nearly full or it is shutting down.</summary>
     public bool AvoidsLeadership(NodeId node) => Volatile.Read(ref _avoidingLeadership).Contains(node);
 
     /// <summary>A node's HTTP address, or null.</summary>
     public string? HttpOf(NodeId node) =>
         !node.IsNone && Volatile.Read(ref _nodes).TryGetValue(node, out var addresses) ? addresses.Http : null;
 
-    /// <summary>This process, or a peer heard from lately.</summary>
+    /// <summary>Whether a node is this process, or a peer that was heard from recently.</summary>
     public bool IsAlive(NodeId node) => node == Self || isAlive(node);
 
     /// <summary>Adds the voters that do not answer, if any, to an error message about a shard.</summary>
@@ -295,6 +295,6 @@ internal sealed class ClusterState(NodeId self, Func<NodeId, bool> isAlive)
     /// <summary>The nodes with which the cluster began; none for a router.</summary>
     public IReadOnlyList<NodeId> FirstNodes { get; init; } = [];
 
-    /// <summary>Rights are checked.</summary>
+    /// <summary>Whether permissions are checked.</summary>
     public bool ChecksPermissions { get; set; }
 }

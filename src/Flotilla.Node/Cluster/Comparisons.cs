@@ -20,14 +20,17 @@ internal sealed class Comparisons(ClusterState cluster, PeerTransport transport,
 
     private readonly ConcurrentDictionary<NodeId, Instant> _comparedAt = [];
 
-    /// <summary>An exchange with a node has brought no news.</summary>
+    /// <summary>Records that a gossip exchange with a node brought nothing new.</summary>
     public void Note(NodeId node) => _comparedAt[node] = NodeClock.Now;
 
-    /// <summary>The nodes that were compared within this time.</summary>
+    /// <summary>The nodes with which a gossip exchange brought nothing new within the last <c>ms</c> milliseconds.</summary>
     public NodeId[] Within(double ms) =>
         [.. _comparedAt.Where(node => NodeClock.Now.MsSince(node.Value) < ms).Select(static node => node.Key)];
 
-    /// <summary>Learns what all nodes in reach know now. False if those that answer in time are no majority of any shard.</summary>
+    /// <summary>
+    /// Catches up with the gossip of all reachable nodes. Returns false if this node and those that answer in time do not form a majority
+    /// of any shard.
+    /// </summary>
     public async Task<bool> CatchUpAsync()
     {
         var began = NodeClock.Now;

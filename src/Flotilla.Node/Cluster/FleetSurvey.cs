@@ -29,10 +29,10 @@ internal sealed class FleetSurvey(
     /// <summary>Whether an operator has paused healing and balancing.</summary>
     public required Func<bool> IsPaused { get; init; }
 
-    /// <summary>Whether a node has the right to hold replicas.</summary>
+    /// <summary>Whether a node has permission to hold replicas.</summary>
     public required Func<NodeId, bool> MayHoldReplicas { get; init; }
 
-    /// <summary>An operator wants this node empty.</summary>
+    /// <summary>Whether an operator has asked to drain this node.</summary>
     public bool IsDrainedHere
     {
         get
@@ -48,7 +48,7 @@ internal sealed class FleetSurvey(
     public bool IsForgotten(NodeId node) =>
         Silences.Of(node) >= TimeSpan.FromDays(7) && !cluster.Table.Shards.Any(route => route.Members.Contains(node));
 
-    /// <summary>All nodes, with their replicas by the routing table.</summary>
+    /// <summary>All nodes, with their replicas according to the routing table.</summary>
     public Fleet Take() => new(
         cluster.Nodes.Keys.Where(node => cluster.TraitsOf(node) is not null).Select(NodeOf), [.. cluster.Table.Shards.Select(Of)])
     {
@@ -56,7 +56,7 @@ internal sealed class FleetSurvey(
         MovesUnasked = cluster.Level >= FormatLevel.Placement && cluster.Access.State.IsKnown && !IsPaused(),
     };
 
-    /// <summary>A shard by the routing table.</summary>
+    /// <summary>A shard's membership according to the routing table.</summary>
     public ShardMembership Of(ShardRoute route) => Of(route, route.Members, static _ => default);
 
     /// <summary>A shard with these members, and with their data directories as far as they are known.</summary>

@@ -39,7 +39,7 @@ internal sealed partial class Gossip
             }
             catch (Exception e) when (e is not OutOfMemoryException)
             {
-                // No message of another process may end this one.
+                // A bad message from another process must not crash this one.
                 NodeMetrics.GossipRefused.Add(1);
                 Complain(next.From.Node, e.Message);
             }

@@ -51,12 +51,12 @@ internal sealed partial class Gossip : IAsyncDisposable
     private string? _lastRefusal;
 
     /// <summary>Starts from a stored table.</summary>
-    /// <param name="cluster">Gets the news.</param>
+    /// <param name="cluster">Receives the changes.</param>
     /// <param name="network">The streams to other processes.</param>
     /// <param name="options">This process.</param>
     /// <param name="table">The stored table.</param>
     /// <param name="saver">Stores the table for the next start; null for a router.</param>
-    /// <param name="log">The log for findings.</param>
+    /// <param name="log">The logger.</param>
     public Gossip(
         ClusterState cluster, PeerTransport network, GossipOptions options, GossipTable table, TopologySaver? saver, ILogger log)
     {
@@ -75,7 +75,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     /// <summary>The table from other nodes, and the stored one of an earlier run.</summary>
     private GossipTable Known => _unconfirmed.With(_gossiper.Table);
 
-    /// <summary>When the routing table follows the news. That visits all shards, so with many it gathers news for a moment.</summary>
+    /// <summary>When to rebuild the routing table. A rebuild visits all shards, so changes are batched briefly if there are many.</summary>
     private Instant FollowAt => _isStale || _haveUsersChanged ? _followed.PlusMs(Math.Min(CatchUpMs, _cluster.Table.Shards.Count / 20))
         : _isBehind ? _followed.PlusMs(CatchUpMs)
         : Instant.Never;
@@ -83,7 +83,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     /// <summary>Milliseconds since the last completed exchange with another process.</summary>
     public long AgeMs => (long)NodeClock.Now.MsSince(new Instant(Volatile.Read(ref _currentAtUs)));
 
-    /// <summary>Some exchange since the start has brought no news, and the routing table contains all earlier news.</summary>
+    /// <summary>Whether an exchange since startup brought nothing new, and the routing table reflects all earlier changes.</summary>
     public bool IsCompared => Volatile.Read(ref _isCompared);
 
     /// <summary>
@@ -145,10 +145,10 @@ internal sealed partial class Gossip : IAsyncDisposable
         _work.Wake();
     }
 
-    /// <summary>Starts to publish and to exchange.</summary>
+    /// <summary>Starts publishing descriptors and exchanging gossip.</summary>
     /// <param name="self">This node's addresses; null for a router.</param>
-    /// <param name="obstacles">Gets the failures.</param>
-    /// <param name="fatal">Ends the process after a defect; null to try again.</param>
+    /// <param name="obstacles">Receives the failures.</param>
+    /// <param name="fatal">Terminates the process after a bug; null to retry instead.</param>
     public void Start(Addresses? self, Obstacles obstacles, Action<Exception>? fatal)
     {
         _addresses = self;
@@ -162,7 +162,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         _work.Wake();
     }
 
-    /// <summary>Tells the other nodes at once whether this node would rather not lead.</summary>
+    /// <summary>Tells the other nodes at once whether this node avoids leadership.</summary>
     public void Announce()
     {
         lock (_gate)
@@ -273,7 +273,7 @@ internal sealed partial class Gossip : IAsyncDisposable
         }
     }
 
-    /// <summary>Publishes shards that expect slots and name an old ring. Sources move slots only to shards that name theirs.</summary>
+    /// <summary>Republishes shards that expect slots but name an old ring. A source moves slots only to shards with its own ring.</summary>
     private void TellRingsThatChanged()
     {
         foreach (var (key, descriptor) in _published)
@@ -300,7 +300,7 @@ internal sealed partial class Gossip : IAsyncDisposable
     private void TellBeyond(ShardKey key, DescriptorVersion version, bool isUrgent = true) =>
         _cluster.ReplicaOf(new GroupId(key.Group))?.TellBeyond(version, isUrgent);
 
-    /// <summary>Sends messages and takes over changes. The worker updates the routing table later.</summary>
+    /// <summary>Sends the gossiper's messages and applies its changes. The worker updates the routing table later.</summary>
     private void Carry(GossipOutput output, bool toAll = false)
     {
         foreach (var send in output.Sends)
@@ -395,7 +395,7 @@ internal sealed partial class Gossip : IAsyncDisposable
                 _cluster.LearnShutdown(node, record.IsShuttingDown);
                 _cluster.LearnAvoidsLeadership(node, record.AvoidsLeadership);
                 _cluster.LearnLoad(node, record.Load);
-                _isStale |= _cluster.ZoneOf(node) != record.Traits.Zone; // So the table is stored.
+                _isStale |= _cluster.ZoneOf(node) != record.Traits.Zone; // A new zone must reach the stored table.
                 _cluster.LearnTraits(node, record.Traits);
                 _cluster.LearnDirectory(node, new Incarnation(record.Incarnation));
             }

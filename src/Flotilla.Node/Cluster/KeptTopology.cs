@@ -8,7 +8,7 @@ namespace Flotilla.Node.Cluster;
 /// </summary>
 internal static class KeptTopology
 {
-    /// <summary>Reads it. A table that can't be read only costs an exchange with another node.</summary>
+    /// <summary>Reads the stored table and adds the retired shards. An unreadable table only costs an exchange with another node.</summary>
     public static GossipTable Read(NodeState state, ILogger log) => ReadTable(state, log).Merge(
         [.. state.Retired.Select(static shard => AppliedShard.RetiredItem(shard.Shard, shard.Group))], out _);
 

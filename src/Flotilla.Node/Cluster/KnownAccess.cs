@@ -5,7 +5,7 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// The newest document of users and rights that this process has heard of, and the shard that keeps it. The version never goes back.
+/// The newest document of users and permissions that this process has heard of, and the shard that stores it. The version never decreases.
 /// Thread-safe.
 /// </summary>
 internal sealed class KnownAccess
@@ -25,11 +25,11 @@ internal sealed class KnownAccess
     /// <summary>The keeper has the newest pages in its log. Otherwise they are only in the log of a retired shard, or were lost.</summary>
     public bool IsKept => !_isWaiting && State.Pages.AreCoveredBy(_keeper?.AccessVersions ?? []);
 
-    /// <summary>Takes over what is newer, once all pages are here of which the shards tell.</summary>
+    /// <summary>Adopts newer pages of the document, once all pages that the shards' descriptors refer to have arrived.</summary>
     /// <param name="shards">All known shards, including retired ones.</param>
     /// <param name="pages">The pages that came without a descriptor.</param>
     /// <param name="areAll">
-    /// Every slot has a known owner. Without it, no version may only mean that this process has not heard of the keeper yet.
+    /// Whether every slot has a known owner. If not, a missing version may only mean that this process has not heard of the keeper yet.
     /// </param>
     public void Learn(IReadOnlyList<ShardDescriptor> shards, AccessPages pages, bool areAll)
     {
@@ -44,7 +44,7 @@ internal sealed class KnownAccess
         }
     }
 
-    /// <summary>The keeper's leader says that there is no version.</summary>
+    /// <summary>Records that no document of users exists, as reported by the leader of the shard that would store it.</summary>
     public void LearnOfNone() => Learn(AccessPages.Empty, isKnown: true);
 
     /// <summary>
@@ -81,7 +81,7 @@ internal sealed class KnownAccess
             _known = Known.Of(next, state.IsKnown || isKnown);
         }
 
-        // Whoever waits goes on in a thread of the pool, because this one publishes the routing table.
+        // Waiters continue on the thread pool, because this thread is publishing the routing table.
         _ = Machine.Current.CancelAsync(before.Superseded);
     }
 

@@ -60,7 +60,7 @@ internal sealed class RoutingTable
         ? [.. Shards.Where(static route => !route.Slots.IsEmpty)]
         : [.. slots.Slots().Select(Of).OfType<ShardRoute>().Distinct().OrderBy(static route => route.Shard)];
 
-    /// <summary>The same shards own the same slots.</summary>
+    /// <summary>Whether both tables assign the same slots to the same shards.</summary>
     public bool HoldsSameAs(RoutingTable other) =>
         ClusterId == other.ClusterId
         && _shards.AsSpan().SequenceEqual(other._shards)

@@ -6,9 +6,9 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Cluster;
 
-/// <summary>The members of a shard by one committed configuration.</summary>
-/// <param name="Index">The index of its log entry; 0 for the first members.</param>
-/// <param name="Voters">The voters; in a joint configuration those of the new half. Empty if unknown.</param>
+/// <summary>The members of a shard according to one committed configuration.</summary>
+/// <param name="Index">The index of the configuration's log entry; 0 for the initial members.</param>
+/// <param name="Voters">The voters; in a joint configuration, the new voters. Empty if unknown.</param>
 /// <param name="Learners">The members without a vote.</param>
 /// <param name="Removed">The members that were removed on purpose.</param>
 internal sealed record ShardMembers(
@@ -52,7 +52,7 @@ internal sealed record ShardMembers(
         Drained = [.. descriptor.Drained.Select(static node => new NodeId(node))],
     };
 
-    /// <summary>The higher index is the newer one, unless a recovery lies between the two. That may have cut the log.</summary>
+    /// <summary>Compares by log index, unless a recovery lies between the configurations, since it may have truncated the log.</summary>
     public bool IsNewerThan(ShardMembers other) =>
         Raft.Raft.RecoveredAtMs(other.Term, Term) is not null || (Raft.Raft.RecoveredAtMs(Term, other.Term) is null && Index > other.Index);
 

@@ -28,18 +28,18 @@ internal sealed record LeaderInfo(Term Term, NodeId Leader)
 internal sealed record ShardFacts(
     ShardState State, ShardMode Mode, DescriptorVersion Version, SlotSet Slots, IReadOnlyList<MoveSummary> Moves)
 {
-    /// <summary>The version of the ring that it uses, and whether its moves are paused.</summary>
+    /// <summary>The version of the ring that the shard uses, and whether its moves are paused.</summary>
     public (int Version, bool IsPaused) Ring { get; init; } = (Flotilla.Topology.Ring.First, false);
 
-    /// <summary>What its leader is sending.</summary>
+    /// <summary>The progress of the transfers that the shard's leader is sending.</summary>
     public IReadOnlyList<TransferProgress> Transfers { get; init; } = [];
 
     /// <summary>The in-sync set; null for all voters.</summary>
     public IReadOnlyList<NodeId>? InSync { get; init; }
 
     /// <summary>
-    /// The slots that it claims, although another shard has them under a higher epoch. A shard that was recovered from a survivor that
-    /// was behind does not know that they have moved.
+    /// The slots that the shard claims although another shard owns them under a higher epoch. A shard that was recovered from a lagging
+    /// replica does not know that they have moved.
     /// </summary>
     public SlotSet Overruled { get; init; } = SlotSet.Empty;
 
@@ -51,8 +51,8 @@ internal sealed record ShardFacts(
 }
 
 /// <summary>
-/// One shard as the gateway sees it: its slots, members and leader. Information from all sources is merged, leaders by term and
-/// members by the index of the committed configuration. So its order does not matter. Thread-safe.
+/// One shard as the gateway sees it: its slots, members and leader. Updates from all sources are merged, leaders by term and members by the
+/// index of the committed configuration, so they may arrive in any order. Thread-safe.
 /// </summary>
 internal sealed class ShardRoute : IRoute
 {
@@ -74,26 +74,26 @@ internal sealed class ShardRoute : IRoute
     /// <summary>The shard.</summary>
     public ShardId Shard { get; }
 
-    /// <summary>The first of its first voters, which is the preferred leader while it votes; none if unknown.</summary>
+    /// <summary>The first of the shard's initial voters, which is the preferred leader as long as it is a voter; none if unknown.</summary>
     public NodeId First { get; init; }
 
-    /// <summary>Its Raft group.</summary>
+    /// <summary>The shard's Raft group.</summary>
     public GroupId Group { get; }
 
-    /// <summary>Its members by the newest known committed configuration.</summary>
+    /// <summary>The shard's members according to the newest known committed configuration.</summary>
     public ShardMembers Members => Volatile.Read(ref _members);
 
-    /// <summary>Its voters.</summary>
+    /// <summary>The shard's voters.</summary>
     public IReadOnlyList<NodeId> Voters => Members.Voters;
 
-    /// <summary>The contents of its newest descriptor.</summary>
+    /// <summary>The contents of the shard's newest descriptor.</summary>
     public ShardFacts Facts
     {
         get => Volatile.Read(ref _facts);
         set => Volatile.Write(ref _facts, value);
     }
 
-    /// <summary>The slots that it owns.</summary>
+    /// <summary>The slots that the shard owns.</summary>
     public SlotSet Slots => Facts.Slots;
 
     /// <summary>The replica on this node, or null. A replica that was removed from the shard stays for a while.</summary>
@@ -107,7 +107,7 @@ internal sealed class ShardRoute : IRoute
     /// <inheritdoc/>
     public bool IsCatchingUpHere => Local is { Status.IsCatchingUp: true };
 
-    /// <summary>Its leader.</summary>
+    /// <summary>The shard's leader, as far as known.</summary>
     public LeaderInfo Leader => Volatile.Read(ref _leader);
 
     (NodeId Node, object? News) IRoute.Leader => Leader is var known ? (known.Leader, known.Superseded) : default;

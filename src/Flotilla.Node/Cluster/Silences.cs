@@ -4,14 +4,14 @@ using Flotilla.Shards.Drivers.Placement;
 
 namespace Flotilla.Node.Cluster;
 
-/// <summary>Counts how long this process has not heard each node, and so which nodes are gone. Any thread may read it.</summary>
+/// <summary>Tracks how long this process has not heard from each node, and so which nodes are gone. Any thread may read it.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>Time counts only while this process runs, and hears some node. Otherwise it is the one that is away.</item>
-/// <item>If a node returns that was gone, the others of its zone begin anew. They are probably about to start too.</item>
-/// <item>A node that says that it makes no progress counts as silent. It still answers, until it is gone.</item>
+/// <item>Time counts only while this process runs and hears from some node. Otherwise this process itself is the absent one.</item>
+/// <item>When a node that was gone returns, the timers of the others in its zone restart. They are probably about to start too.</item>
+/// <item>A node that reports that it is stalled counts as silent. It still counts as answering until it is gone.</item>
 /// <item>A node in a crash loop counts as silent since its first failure, until it has run stably.</item>
-/// <item>A node in maintenance is never gone, and its restarts are no crash loop.</item>
+/// <item>A node in maintenance is never gone, and its restarts do not count as a crash loop.</item>
 /// </list>
 /// </remarks>
 /// <param name="cluster">The nodes.</param>
@@ -59,18 +59,18 @@ internal sealed class Silences(
     /// <summary>How much longer a node may be silent before it is gone; null if it never is.</summary>
     public TimeSpan? TimeLeftOf(NodeId node) => goneAfter(node) - Of(node);
 
-    /// <summary>Whether a data directory of a node answers. None stands for any.</summary>
+    /// <summary>Whether a node answers and runs with the given data directory. A directory of none matches any.</summary>
     public bool Answers(NodeId node, Incarnation directory) => cluster.IsAlive(node) && !IsReplaced(node, directory) && !IsGone(node);
 
-    /// <summary>Whether a data directory of a node is gone. None stands for any.</summary>
+    /// <summary>Whether the given data directory of a node is gone. A directory of none matches any.</summary>
     public bool IsGone(NodeId node, Incarnation directory = default) =>
         (IsReplaced(node, directory) ? TimeSpan.FromMilliseconds(_nodes.GetValueOrDefault(node).MsOfEarlier) : Of(node)) >= goneAfter(node)
         && !IsInMaintenance(node);
 
-    /// <summary>Whether a removal should stop waiting for a silent node. Unlike <see cref="IsGone"/>, that happens in any case.</summary>
+    /// <summary>Whether a removal should stop waiting for a silent node. Unlike <see cref="IsGone"/>, this always has a timeout.</summary>
     public bool IsGivenUp(NodeId node) => Of(node) >= RemovalTimeoutOf(node) && !IsInMaintenance(node);
 
-    /// <summary>Whether a node is given up, and has not worked for a moment in all that time.</summary>
+    /// <summary>Whether a node outside maintenance has been silent for the whole removal timeout, without interruption.</summary>
     public bool IsDead(NodeId node) => UnbrokenOf(node) >= RemovalTimeoutOf(node) && !IsInMaintenance(node);
 
     /// <summary>Whether a node now runs with another data directory than this one.</summary>
@@ -118,7 +118,7 @@ internal sealed class Silences(
         return before.Boot is null ? before.History.AfterDowntime(ms) : before.History.AfterUptime(ms, stableMs);
     }
 
-    // Placement may see the returned node before the next look does. A node that keeps returning says nothing about its zone.
+    // Placement may see the returned node before the next tick does. A node that keeps returning says nothing about its zone.
     private bool IsZoneBack(NodeId node) => _nodes.Any(other =>
         other.Value.Ms >= goneAfter(other.Key)?.TotalMilliseconds
         && !other.Value.History.IsUnstable

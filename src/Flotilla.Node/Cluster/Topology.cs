@@ -17,7 +17,8 @@ internal sealed class Topology(ClusterState cluster)
     private readonly Dictionary<ShardKey, ShardItem> _own = [];
     private readonly Dictionary<ShardKey, IReadOnlyList<NodeId>> _first = [];
     private readonly Dictionary<ShardKey, ShardRoute> _routes = [];
-    private readonly Dictionary<ShardKey, ShardDescriptor> _followed = []; // From these the routes have their members and facts.
+    // The descriptors from which the routes got their members and facts.
+    private readonly Dictionary<ShardKey, ShardDescriptor> _followed = [];
     private readonly HashSet<ShardKey> _notMemberOf = [];
     private Dictionary<ShardKey, SlotSet> _slots = [];
 

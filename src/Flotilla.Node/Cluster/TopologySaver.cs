@@ -3,8 +3,8 @@ using Flotilla.Topology.Gossip;
 namespace Flotilla.Node.Cluster;
 
 /// <summary>
-/// Writes the gossip table to the disk in the background: once a second, and at once after a change of users. A node that starts
-/// alone goes by those users. Thread-safe.
+/// Writes the gossip table to the disk in the background: once a second, and at once after a change of users, because a node that starts
+/// alone relies on the stored users. Thread-safe.
 /// </summary>
 /// <param name="write">Replaces the file.</param>
 internal sealed class TopologySaver(Action<byte[]> write) : PeriodicTask(What)
@@ -18,7 +18,7 @@ internal sealed class TopologySaver(Action<byte[]> write) : PeriodicTask(What)
     /// <summary>Sets the table to write.</summary>
     public void Offer(GossipTable table, ulong clusterId) => Volatile.Write(ref _due, Tuple.Create(table, clusterId));
 
-    /// <summary>Writes the last table at a clean stop, after this task has ended.</summary>
+    /// <summary>Writes the last table during a graceful shutdown, after this task has stopped.</summary>
     public void KeepAtEnd() => Obstacles.Try(What, Write);
 
     /// <inheritdoc/>
@@ -33,7 +33,7 @@ internal sealed class TopologySaver(Action<byte[]> write) : PeriodicTask(What)
         if (Volatile.Read(ref _due) is { } due)
         {
             write(TableCodec.Encode(due.Item1, due.Item2));
-            Interlocked.CompareExchange(ref _due, null, due); // Keeps a newer table.
+            Interlocked.CompareExchange(ref _due, null, due); // A newer table that was offered meanwhile stays due.
         }
     }
 }

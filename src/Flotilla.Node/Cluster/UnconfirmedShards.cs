@@ -12,7 +12,7 @@ namespace Flotilla.Node.Cluster;
 /// <param name="kept">The stored table.</param>
 internal sealed class UnconfirmedShards(GossipTable kept)
 {
-    /// <summary>After this time routers get the shards anyway. Without a majority there is no leader to wait for.</summary>
+    /// <summary>After this time, routers get the unconfirmed shards anyway. Without a majority there is no leader to wait for.</summary>
     private const int TimeoutMs = 3000;
 
     private readonly Instant _began = NodeClock.Now;
@@ -21,7 +21,7 @@ internal sealed class UnconfirmedShards(GossipTable kept)
     /// <summary>No replica has met its leader yet.</summary>
     public bool AreOpen => _kept is not null;
 
-    /// <summary>Adds these shards to a table.</summary>
+    /// <summary>Adds the unconfirmed shards to a table.</summary>
     public GossipTable With(GossipTable table) => _kept is { Count: > 0 } kept ? table.Merge(kept, out _) : table;
 
     /// <summary>A replica has met its leader: returns the shards to publish. The second call returns none.</summary>
@@ -32,11 +32,12 @@ internal sealed class UnconfirmedShards(GossipTable kept)
         return confirmed;
     }
 
-    /// <summary>Another data directory is the member instead of a replica here.</summary>
+    /// <summary>Discards the unconfirmed shards, because another data directory is the member instead of a local replica.</summary>
     public void Drop() => _kept = _kept is null ? null : [];
 
     /// <summary>
-    /// Answers a digest until then. A difference without shards would mean that there are none, so the answer is of the kind news.
+    /// Answers a digest while the shards are unconfirmed. The answer is a <c>News</c> message, because a difference without shards would
+    /// mean that there are none.
     /// </summary>
     public GossipMessage Answer(Hello requester, ulong clusterId, GossipTable table) => new GossipMessage.News(
         clusterId, [.. requester.IsRouter && NodeClock.Now.MsSince(_began) >= TimeoutMs ? With(table).Items() : table.Nodes]);

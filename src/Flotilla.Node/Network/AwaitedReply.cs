@@ -27,7 +27,7 @@ internal readonly record struct Forwarded(ForwardOutcome Outcome, CallReply Repl
 /// </summary>
 internal sealed class AwaitedReply(IRoute route, bool anyReplica, Instant deadline) : Completion<Forwarded>
 {
-    /// <summary>The shard asked.</summary>
+    /// <summary>The shard that the request is for.</summary>
     public IRoute Route => route;
 
     /// <summary>Any replica may serve the request, and not only the leader.</summary>
@@ -42,9 +42,9 @@ internal sealed class AwaitedReply(IRoute route, bool anyReplica, Instant deadli
     /// <summary>Since when another node is known to lead the shard; default if none is. Only the sweeper uses it.</summary>
     public Instant DeposedAt { get; set; }
 
-    /// <summary>Completes it with the other node's answer.</summary>
+    /// <summary>Completes the request with the other node's answer.</summary>
     public void Complete(in CallReply reply) => Set(new Forwarded(ForwardOutcome.Answered, reply));
 
-    /// <summary>Completes it without an answer.</summary>
+    /// <summary>Completes the request without an answer.</summary>
     public void Fail(ForwardOutcome outcome) => Set(new Forwarded(outcome, default));
 }

@@ -6,21 +6,19 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Network;
 
-/// <content>
-/// What other nodes send waits in one queue for a task of its own, because the threads that receive it also receive Raft's messages. A
-/// message that does not fit into the queue is reported as missing.
-/// </content>
+/// <content>Publications from other nodes wait in one queue for a dedicated task, because the threads that receive them also receive Raft
+/// messages. A message that does not fit into the queue is reported as missing.</content>
 internal sealed partial class Broadcast
 {
     /// <summary>The most bytes of messages that wait for <see cref="Deliver"/>.</summary>
     private const long MaxWaitingBytes = 32 << 20;
 
-    /// <summary>More than all names of channels at a node can have, and than any command.</summary>
+    /// <summary>The limit for a question or answer. It exceeds the size of all channel names at a node, and of any command.</summary>
     private const int MaxAnswerBytes = 64 << 20;
 
     /// <summary>
-    /// After so many checks in which nothing has come from a node, subscribers wait no longer for its releases. Its stream may stay open
-    /// much longer. A node that is heard may itself be waiting for a third one.
+    /// After this many checks without traffic from a node, subscribers stop waiting for its releases, since its stream may stay open much
+    /// longer. A node that still sends traffic is not given up: it may itself be waiting for a third node.
     /// </summary>
     internal const int ChecksOfSilentPublisher = 30;
 
@@ -31,10 +29,10 @@ internal sealed partial class Broadcast
     private readonly Publishers _publishers = new();
     private readonly ConcurrentQueue<Arrival> _waiting = new();
     private long _waitingBytes;
-    private volatile bool _isLastMiss; // No message is in the queue behind a report of missing ones, which was not passed on yet.
-    private volatile bool _hasMissed; // A release has said so since the last CloseMissed.
+    private volatile bool _isLastMiss; // A report of missing messages is queued, and no message is queued behind it.
+    private volatile bool _hasMissed; // A subscriber may have missed a message since the last CloseMissed.
 
-    // Only the task uses these.
+    // Only the delivery task uses these.
     private readonly Dictionary<IPublicationStream, Incoming> _incoming = [];
     private readonly List<Question> _done = [];
     private Instant _checkedAt;
@@ -128,7 +126,7 @@ internal sealed partial class Broadcast
                 _questions.Check(_done);
             }
 
-            // It stays awake for a while, so that not each question has to wake it.
+            // The task stays awake for a while, so that not every question has to wake it.
             _rests = now.MsSince(_requestedAt) > RestMs && !_questions.Any && !holds;
             pauseMs = count == AtOnce ? 0 : _rests ? RestMs : OpenQuestions.CheckMs - now.MsSince(_checkedAt);
         }
@@ -159,7 +157,7 @@ internal sealed partial class Broadcast
         }
     }
 
-    /// <summary>It looks at all subscribers, so one call serves many missed messages.</summary>
+    /// <summary>Disconnects subscribers that missed a message. This scans all subscribers, so one call covers many messages.</summary>
     private void CloseMissed()
     {
         if (_hasMissed)
@@ -169,7 +167,7 @@ internal sealed partial class Broadcast
         }
     }
 
-    /// <summary>Subscribers should not see a new message while earlier ones are missing, or probably so after a cut.</summary>
+    /// <summary>Keeps subscribers from seeing a new message while earlier ones are missing, or likely missing after a partition.</summary>
     private void ReportBeforeMessage()
     {
         CloseMissed();
@@ -189,7 +187,7 @@ internal sealed partial class Broadcast
     {
         if (arrival.From is not { } from)
         {
-            _isLastMiss &= arrival.Age != default; // Before the call, so that it stands for all that was missing until then.
+            _isLastMiss &= arrival.Age != default; // Before the call, so that the report covers all losses until then.
             Miss(arrival.Missing!, arrival.Age, subscribers);
         }
         else if (arrival.Publication is not { } publication)
@@ -298,7 +296,7 @@ internal sealed partial class Broadcast
     private Incoming IncomingOf(IPublicationStream stream) =>
         _incoming.TryGetValue(stream, out var known) ? known : _incoming[stream] = new Incoming();
 
-    /// <summary>A publication; without one, the end of a stream; without a stream, why messages are missing.</summary>
+    /// <summary>A publication, the end of a stream (<c>Publication</c> is null), or a report of a loss (<c>From</c> is null).</summary>
     private readonly record struct Arrival(
         IPublicationStream? From, Publication? Publication, string? Missing = null, TimeSpan Age = default);
 
@@ -312,7 +310,7 @@ internal sealed partial class Broadcast
         public bool HasSubscribers => Counts.Exists(static count => count > 0);
     }
 
-    /// <summary>What one stream has begun and not finished.</summary>
+    /// <summary>The unfinished work of one stream: held messages, and parts of a question or answer.</summary>
     private sealed class Incoming
     {
         private Instant _heard;
@@ -329,14 +327,14 @@ internal sealed partial class Broadcast
         /// <summary>Subscribers may be waiting for a release.</summary>
         public bool Holds => Held.Count > 0 || Open is { Release.Task.IsCompleted: false };
 
-        /// <summary>One check: returns for how many in a row messages were held and nothing arrived.</summary>
+        /// <summary>Counts this check, and returns for how many checks in a row messages were held and nothing arrived.</summary>
         public int CountSilence(Instant heard)
         {
             (_silentChecks, _heard) = (Holds && heard == _heard ? _silentChecks + 1 : 0, heard);
             return _silentChecks;
         }
 
-        /// <summary>The subscribers of the held messages miss them, even if a release still comes.</summary>
+        /// <summary>Marks the held messages as missed for their subscribers, even if a release still arrives.</summary>
         public void GiveUp(string reason)
         {
             foreach (var batch in Held.Values.Append(Open))
@@ -347,7 +345,9 @@ internal sealed partial class Broadcast
             Held.Clear();
         }
 
-        /// <summary>Returns the counts of the open messages. Without subscribers the answer is empty, and gets no release.</summary>
+        /// <summary>
+        /// Holds the open messages and returns their subscriber counts. An empty answer (no subscribers) gets no release.
+        /// </summary>
         public ReadOnlyMemory<byte> Hold(ulong number)
         {
             (var batch, Open) = (Open, null);

@@ -6,19 +6,19 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// Sends the messages that clients publish here to all connected nodes, and passes on those of other nodes. <see cref="Publishers"/> argues
-/// when subscribers learn that messages may be missing. Thread-safe.
+/// Pub/sub between nodes: sends the messages that clients publish here to all connected nodes, and delivers those of other nodes.
+/// <see cref="Publishers"/> explains when subscribers learn that messages may be missing. Thread-safe.
 /// </summary>
 /// <remarks>
 /// <para>Why no message overtakes one that <see cref="PublishInOrderAsync"/> has answered, or that a subscriber has seen:</para>
-/// <para>1. <b>A node answers the question behind held messages when they are in the queues of its subscribers.</b> Whatever is published
-/// after that answer is behind them there.</para>
-/// <para>2. <b>The publisher and all subscribers wait until each node has answered or was given up.</b> Only then the messages are
+/// <para>1. <b>A node answers the question that follows held messages once they are in its subscribers' queues.</b> Whatever is published
+/// after that answer is queued behind them.</para>
+/// <para>2. <b>The publisher and all subscribers wait until each node has answered or was given up.</b> Only then are the messages
 /// released.</para>
-/// <para>3. <b>A node that was given up gets no release.</b> When it is told so, or the stream ends or stays silent, it disconnects the
+/// <para>3. <b>A node that was given up gets no release.</b> When it is notified, or the stream ends or stays silent, it disconnects the
 /// subscribers of the held messages. So none of them sees a message too late, whatever the clocks and the network do.</para>
-/// <para>4. <b>A node that is not asked gets no message</b>, only its channel, and disconnects the subscribers of that.</para>
-/// <para>Releases before 1.8.0 answer no questions. They get the messages at once, and their subscribers are not counted.</para>
+/// <para>4. <b>A node that is not asked gets only a message's channel name</b>, and disconnects that channel's subscribers.</para>
+/// <para>Versions before 1.8.0 answer no questions. They get the messages at once, and their subscribers are not counted.</para>
 /// </remarks>
 internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
 {
@@ -27,16 +27,16 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
     private readonly Lock _sending = new();
     private readonly OpenQuestions _questions = new();
     private readonly TaskCompletionSource _allMet = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private Task _start = Task.CompletedTask; // Until the other nodes are connected, or have had their time for it.
+    private Task _start = Task.CompletedTask; // Completes when the other nodes are connected, or the wait for them has timed out.
     private volatile ISubscribers? _subscribers;
     private volatile Action<ReadOnlyMemory<byte>>? _hear;
     private ulong _published;
     private Instant _quietSince = ProcessStart();
     private Instant _requestedAt;
-    private bool _rests = true; // Questions are not checked.
+    private bool _rests = true; // The delivery task is idle, and does not check questions.
     private bool _hasEnded;
 
-    /// <summary>Creates it for the open streams of a node. A stream must have left them before <see cref="Part"/>.</summary>
+    /// <summary>Creates the broadcast over a node's open streams. A stream must leave that list before <see cref="Part"/>.</summary>
     public Broadcast(Func<IEnumerable<IPublicationStream?>> streams)
     {
         _streams = streams;
@@ -133,7 +133,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
         return requested.Answers.ConvertAll(static answer => answer.Bytes);
     }
 
-    /// <summary>Nothing is published here any more. Tells the other nodes, so that they do not miss this one.</summary>
+    /// <summary>Tells the other nodes that this one publishes nothing more, so that they do not report its messages as missing.</summary>
     public void End()
     {
         lock (_sending)
@@ -175,7 +175,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
         }
     }
 
-    /// <summary>Stops, and lets all go on who still wait.</summary>
+    /// <summary>Stops the broadcast, and wakes everything that still waits.</summary>
     public async ValueTask DisposeAsync()
     {
         await _delivery.DisposeAsync();
@@ -260,7 +260,7 @@ internal sealed partial class Broadcast : IBroadcast, IAsyncDisposable
             release.SetResult(null);
         }
 
-        Flush(); // First, so that a crash after the client's answer seldom takes the release with it.
+        Flush(); // Flush first, so that a crash right after the answer to the client rarely loses the release.
         question.Set(true);
     }
 

@@ -7,17 +7,17 @@ namespace Flotilla.Node.Network;
 /// <summary>A pure function that finds the clocks that are wrong.</summary>
 public static class ClockComparison
 {
-    /// <summary>Clocks may differ by this much. NTP keeps them within some milliseconds.</summary>
+    /// <summary>The tolerated clock skew. NTP keeps clocks within a few milliseconds of each other.</summary>
     public const long LimitMs = PeerClocks.ToleranceMs;
 
-    /// <summary>Starts the service that sets a clock.</summary>
+    /// <summary>The shell command that enables time synchronization.</summary>
     public const string Command = "timedatectl set-ntp true";
 
     /// <summary>
-    /// A problem for each wrong clock. If most clocks agree, the others are wrong. If not, it can't tell which one is, and the first one
-    /// stands for all.
+    /// Returns a problem for each wrong clock. If a majority of the clocks agrees, the others are wrong. Without a majority it is unknown
+    /// which clock is wrong, so a single problem is returned, under the name of the clock that is furthest behind.
     /// </summary>
-    /// <param name="clocks">How far each process's clock is ahead of the same one.</param>
+    /// <param name="clocks">How far each process's clock is ahead of a common reference clock.</param>
     public static IReadOnlyList<(string Name, StatusProblem Problem)> Of(IEnumerable<(string Name, long AheadMs)> clocks)
     {
         var sorted = clocks.OrderBy(static clock => clock.AheadMs).ThenBy(static clock => clock.Name, StringComparer.Ordinal).ToArray();

@@ -55,7 +55,7 @@ internal sealed class ClockMonitor(NodeId self, PeerTransport transport, Cluster
 
     private void LogStep()
     {
-        // A process that has lost its peers agrees with itself, but nobody has set a clock.
+        // A process that has lost its peers trivially agrees with itself. That does not mean that a clock was corrected.
         var isAlone = agreed.Peers.OriginsMs.Count == 0 && transport.Links.Any(static link => !link.IsRouter);
         if (isAlone || agreed.Vote is not { Agreement: ClockAgreement.Agreed, OriginMs: var originMs })
         {

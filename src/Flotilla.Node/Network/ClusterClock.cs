@@ -14,7 +14,7 @@ internal sealed class ClusterClock(NodeId self, PeerTransport transport) : TimeP
     private readonly Lock _gate = new();
     private volatile Measurement _last = new(PeerClocks.None, OwnOriginMs: 0, default);
 
-    /// <summary>The clocks of the connected nodes. It is another object once one of them, or this process's own, has changed.</summary>
+    /// <summary>The clocks of the connected nodes. The object is replaced whenever one of them, or the local clock, has changed.</summary>
     public PeerClocks Peers => _last.Peers;
 
     /// <summary>The result of the last comparison.</summary>

@@ -25,7 +25,7 @@ internal sealed class ClusterGuard
     public Func<NodeId, Incarnation> DirectoryOf { get; set; } = static _ => default;
 
     /// <summary>
-    /// The node whose status has told a router of the cluster. A router takes its bootstrap id only from this node, since a second
+    /// The node from whose status a router learned of the cluster. A router takes its bootstrap id only from this node, since a second
     /// bootstrap may answer at the other addresses. None if any node will do.
     /// </summary>
     public NodeId Introducer

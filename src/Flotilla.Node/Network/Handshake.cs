@@ -10,7 +10,7 @@ namespace Flotilla.Node.Network;
 /// <summary>The other process can't be a peer. The message gives the reason for both operators' logs.</summary>
 internal class HandshakeException(string message) : Exception(message)
 {
-    /// <summary>The status with which the other process is refused.</summary>
+    /// <summary>The RPC status with which the other process is refused.</summary>
     public RpcStatus ToStatus() => this switch
     {
         SecondProcessException => RpcStatus.WithCode(RpcCode.FailedPrecondition, SecondProcessException.Code, Message),

@@ -33,23 +33,23 @@ internal interface IPeerEvents
     /// <summary>A heartbeat of another node's loop has arrived. It replaces the heartbeats of the loop's quiet groups.</summary>
     void OnHeartbeat(Hello from, uint loop);
 
-    /// <summary>How late this process reacts, in milliseconds. Other nodes are told when it changes.</summary>
+    /// <summary>This process's event loop lag, in milliseconds. Other nodes are notified when it changes.</summary>
     int LoopLagMs { get; }
 
     /// <summary>The other side's <see cref="LoopLagMs"/> has changed.</summary>
     void OnLoopLag(Hello from, int ms);
 
-    /// <summary>The other side of a stream has told its time (<see cref="PeerSession.Clock"/>).</summary>
+    /// <summary>The other side of a stream has reported its time (<see cref="PeerSession.Clock"/>).</summary>
     void OnClock();
 
     /// <summary>A message about a move of slots has arrived.</summary>
     /// <exception cref="PeerFormatException">The message can't be read; the stream is closed.</exception>
     void OnMove(in MoveEnvelope envelope);
 
-    /// <summary>A message that a client has published at the other side, or how many there were.</summary>
+    /// <summary>A pub/sub message, or the count of such messages, has arrived from the other side.</summary>
     void OnPublication(PeerSession from, in Publication publication);
 
-    /// <summary>The other side asks for this node's report, with the past since <paramref name="from"/>, in seconds since 1970.</summary>
+    /// <summary>The other side requests this node's report, with the history since <paramref name="from"/> (Unix seconds).</summary>
     void OnReportRequested(PeerSession session, long from);
 
     /// <summary>A requested report has arrived.</summary>

@@ -9,7 +9,7 @@ internal interface IPublicationStream
     /// <summary>The process at the other end.</summary>
     Hello Remote { get; }
 
-    /// <summary>When something last arrived from it.</summary>
+    /// <summary>When something last arrived from the other process.</summary>
     Instant LastHeard { get; }
 
     /// <summary>Adds a publication to the queue. A full queue drops messages, and sends their number.</summary>

@@ -15,13 +15,13 @@ namespace Flotilla.Node.Network;
 /// <param name="OnlyShard">The shard of a process for one shard that waits to be added.</param>
 internal sealed record NodeProbe(NodeId Node, string Rpc, ShardId? OnlyShard)
 {
-    /// <summary>It belongs to no cluster yet.</summary>
+    /// <summary>Whether the node is waiting to join, and belongs to no cluster yet.</summary>
     public bool Waits { get; init; }
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
 
-    /// <summary>Asks an address for its node. Never throws.</summary>
-    /// <returns>The node; or null and a reason, and whether a node may be there that starts or is too busy to answer.</returns>
+    /// <summary>Asks which node listens at an address. Never throws.</summary>
+    /// <returns>The node; or null with a reason, and whether there may be a node that is still starting or too busy to answer.</returns>
     public static async Task<(NodeProbe? Node, string Reason, bool IsLate)> ProbeAsync(HostPort address, Credentials? credentials = null)
     {
         using var http = Machine.Current.HttpClient(Timeout, credentials);

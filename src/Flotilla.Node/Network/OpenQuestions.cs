@@ -9,13 +9,15 @@ namespace Flotilla.Node.Network;
 /// </summary>
 internal sealed class OpenQuestions
 {
-    /// <summary>The time between two calls of <see cref="Check"/>. Calls are counted, so a pause of this process blames no other.</summary>
+    /// <summary>
+    /// The interval of <see cref="Check"/>. Timeouts count checks, so that a pause of this process is not blamed on a peer.
+    /// </summary>
     public const double CheckMs = 50;
 
-    /// <summary>After so many checks without an answer, nobody waits for a node from which nothing else arrives either.</summary>
+    /// <summary>The number of checks without an answer after which a node is given up, if nothing else arrives from it either.</summary>
     public const int ChecksOfSilent = 15;
 
-    /// <summary>After so many, nobody waits for an overloaded node either. Client libraries give up after about 3 s.</summary>
+    /// <summary>The number of checks after which even an overloaded node is given up. Client libraries time out after about 3 s.</summary>
     public const int ChecksOfBusy = 30;
 
     /// <summary>How long a silent node is waited for.</summary>
@@ -43,10 +45,10 @@ internal sealed class OpenQuestions
     /// <summary>The node was too late, and has not answered its last question yet. It gets no new one until then.</summary>
     public bool IsBehind(IPublicationStream stream) => _respondents.TryGetValue(stream, out var known) && known.IsBehind;
 
-    /// <summary>Makes a question, which nobody was asked yet.</summary>
+    /// <summary>Creates a question, without sending it to any node yet.</summary>
     public Question Begin(bool holdsMessages) => new(++_lastNumber, holdsMessages);
 
-    /// <summary>Asks a node that is not behind.</summary>
+    /// <summary>Sends a question to a node, which must not be behind (<c>IsBehind</c>).</summary>
     public void Request(IPublicationStream stream, Question question, ReadOnlyMemory<byte> bytes)
     {
         if (!_respondents.TryGetValue(stream, out var respondent))
@@ -138,7 +140,7 @@ internal sealed class OpenQuestions
 
         public ulong LastRequested { get; set; }
 
-        /// <summary>The checks since its last answer, while questions were open.</summary>
+        /// <summary>The number of checks since the node's last answer, while questions were open.</summary>
         public int Checks { get; set; }
 
         public bool IsBehind { get; set; }
@@ -148,10 +150,10 @@ internal sealed class OpenQuestions
 /// <summary>A question to all nodes. Completes when none is waited for any more.</summary>
 internal sealed class Question(ulong number, bool holdsMessages) : Completion<bool>
 {
-    /// <summary>Its number in this process.</summary>
+    /// <summary>The question's number, unique in this process.</summary>
     public ulong Number => number;
 
-    /// <summary>Lets the subscribers here see its messages; null if it has none.</summary>
+    /// <summary>Releases the question's held messages to the local subscribers; null if it holds no messages.</summary>
     public TaskCompletionSource<string?>? Release { get; } =
         holdsMessages ? new(TaskCreationOptions.RunContinuationsAsynchronously) : null;
 

@@ -20,7 +20,7 @@ internal sealed class OutboundQueue(int maxBytes)
     private const int MaxPublicationBytes = 16 << 20;
 
     /// <summary>
-    /// A frame takes more publications until it has so many bytes of them. The rest waits, so that what is urgent does not.
+    /// A frame takes publications until it holds this many bytes of them. The rest wait, so that urgent messages are not delayed.
     /// </summary>
     private const int PublicationBytesOfFrame = 1 << 20;
 
@@ -115,8 +115,8 @@ internal sealed class OutboundQueue(int maxBytes)
     }
 
     /// <summary>
-    /// Adds a publication. If a message does not fit, drops it and all others, and only tells their number. Questions and answers stay, and
-    /// need no limit: a node that does not answer gets no more questions.
+    /// Adds a publication. If a message does not fit, all queued messages are dropped with it, and only their number is sent. Questions and
+    /// answers stay, and need no limit: a node that does not answer gets no more questions.
     /// </summary>
     public void Add(in Publication publication)
     {

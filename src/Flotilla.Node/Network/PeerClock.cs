@@ -3,9 +3,9 @@ using Flotilla.Shards.Hosting;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// The wall clock at the other side of a stream, as the answers to pings prove it. The other side read its clock between the ping and its
-/// answer. So the round trip says how exact a result is, and the last one stays while it is possible: a slow network makes no clock look
-/// wrong. Any thread may read it; the session's lock guards the changes.
+/// Estimates the peer's wall clock from pings. The peer read its clock between the ping and the answer, so the round trip bounds the error.
+/// The previous estimate is kept as long as it lies within these bounds, so a slow network never makes a clock look wrong. Any thread may
+/// read it; the session's lock guards the changes.
 /// </summary>
 internal sealed class PeerClock
 {

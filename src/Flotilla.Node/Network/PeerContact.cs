@@ -26,7 +26,7 @@ internal sealed record PeerContact(NodeId Node, string Address, bool IsHttp = fa
     }
 
     /// <summary>Returns the RPC address. For an HTTP address it asks the node there.</summary>
-    /// <exception cref="FormatException">No node told its RPC address.</exception>
+    /// <exception cref="FormatException">No node reported its RPC address.</exception>
     public async Task<string> RpcAsync(Credentials? credentials)
     {
         if (!IsHttp)

@@ -20,10 +20,10 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     /// <summary>The other process.</summary>
     public NodeId Peer => peer;
 
-    /// <summary>It has no replicas.</summary>
+    /// <summary>Whether the peer is a router, which has no replicas.</summary>
     public bool IsRouter => isRouter;
 
-    /// <summary>Its RPC address (<c>HOST:PORT</c>), or null if not known.</summary>
+    /// <summary>The peer's RPC address (<c>HOST:PORT</c>), or null if not known.</summary>
     public string? Address
     {
         get => Volatile.Read(ref _address);
@@ -55,8 +55,8 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
     public bool IsDialled => Volatile.Read(ref _dialling) != 0;
 
     /// <summary>
-    /// Notes why the peer can't be reached, and returns true if that is news. A machine that is off gives two reasons in turn:
-    /// no answer, and no route.
+    /// Records why the peer can't be reached, and returns true if the reason is new. A machine that is powered off alternates between two
+    /// reasons: no answer, and no route.
     /// </summary>
     public bool Complain(string reason)
     {
@@ -65,16 +65,16 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
         return !known.Contains(reason);
     }
 
-    /// <summary>A stream has opened, so every reason is news again.</summary>
+    /// <summary>Clears the recorded reasons once a stream has opened, so that each counts as new again.</summary>
     public void ForgetComplaints() => _complaints = [];
 
     /// <summary>Returns true the first time: the caller then becomes the dialler.</summary>
     public bool BeginDialling() => Interlocked.Exchange(ref _dialling, 1) == 0;
 
-    /// <summary>What was last found out about the process.</summary>
+    /// <summary>The latest result of checking whether the peer's process runs.</summary>
     public Presence Presence => _presence;
 
-    /// <summary>Passes on what was found out about the process. While a stream is open, it is present.</summary>
+    /// <summary>Reports whether the peer's process runs. While a stream is open, the process counts as present.</summary>
     public void Report(Presence presence, IPeerEvents events)
     {
         lock (_gate)
@@ -87,7 +87,9 @@ internal sealed class PeerLink(NodeId peer, bool isRouter)
         }
     }
 
-    /// <summary>Returns true if the process was not found at the last attempt. The caller must then look for it, and report.</summary>
+    /// <summary>
+    /// Returns true if the process was not found at the last attempt. The caller must then probe it and report the result.
+    /// </summary>
     public bool BeginCall(IPeerEvents events)
     {
         lock (_gate)

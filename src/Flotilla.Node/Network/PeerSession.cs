@@ -12,7 +12,7 @@ namespace Flotilla.Node.Network;
 /// </summary>
 internal sealed partial class PeerSession : IPublicationStream
 {
-    /// <summary>A longer silence is never put down to an overload.</summary>
+    /// <summary>The longest silence that overload can excuse.</summary>
     private const int MaxSilenceMs = 10_000;
 
     private const int JustSentMs = 150;
@@ -39,9 +39,9 @@ internal sealed partial class PeerSession : IPublicationStream
     private volatile int _memoryPercent;
     private long _memoryBudget;
     private long _diskSpace = long.MaxValue;
-    private long _reportedRoom;
+    private long _reportedDiskSpace;
     private int _reportedPercent;
-    private int _reportedLateness;
+    private int _reportedLoopLag;
 
     private volatile int _loopLag;
 
@@ -113,7 +113,7 @@ internal sealed partial class PeerSession : IPublicationStream
         }
     }
 
-    /// <summary>An answer to the other side is not sent yet, or a published message.</summary>
+    /// <summary>Whether an answer or a pub/sub message for the other side is still unsent.</summary>
     public bool OwesAnswers
     {
         get
@@ -129,7 +129,7 @@ internal sealed partial class PeerSession : IPublicationStream
     public void Enqueue(GroupId group, Message message) =>
         Queue((group, message), static (queue, sent) => queue.Add(sent.group, sent.message));
 
-    /// <summary>Likewise for a register message; dropped unless the other side has this data directory.</summary>
+    /// <summary>Queues a register message, or drops it if the other side does not run with the given data directory.</summary>
     public void Enqueue(Incarnation receiver, in RegisterEnvelope register)
     {
         lock (_gate)
@@ -142,7 +142,7 @@ internal sealed partial class PeerSession : IPublicationStream
         }
     }
 
-    /// <summary>Likewise for the answer to a request of the other side.</summary>
+    /// <summary>Queues the answer to a request of the other side. <c>FlushIfDirty</c> wakes the sender.</summary>
     public void Enqueue(in CallReply reply) => Queue(reply, static (queue, reply) => queue.Add(reply));
 
     /// <summary>
@@ -178,20 +178,20 @@ internal sealed partial class PeerSession : IPublicationStream
     {
         lock (_gate)
         {
-            if (_closed || (_reportedPercent == percent && Math.Abs(diskSpace - _reportedRoom) <= diskSpace / 32))
+            if (_closed || (_reportedPercent == percent && Math.Abs(diskSpace - _reportedDiskSpace) <= diskSpace / 32))
             {
                 return;
             }
 
-            (_reportedPercent, _reportedRoom) = (percent, diskSpace);
+            (_reportedPercent, _reportedDiskSpace) = (percent, diskSpace);
             _queue.SetSpace(percent, budget, diskSpace);
         }
 
         _signal.Set();
     }
 
-    /// <summary>Asks for the other side's report. Older releases do not answer.</summary>
-    /// <param name="from">The beginning of the report's past, in seconds since 1970; above 0.</param>
+    /// <summary>Requests the other side's report. Older releases do not answer.</summary>
+    /// <param name="from">The start of the report's history, in Unix seconds; above 0.</param>
     public void RequestReport(long from) => Say((ulong)from, static (queue, from) => queue.RequestReport(from));
 
     /// <summary>Answers with this node's report.</summary>
@@ -235,7 +235,7 @@ internal sealed partial class PeerSession : IPublicationStream
         return answered.IsCompleted;
     }
 
-    /// <summary>Asks for the other side's time. Earlier releases do not tell it.</summary>
+    /// <summary>Requests the other side's time. Earlier releases do not report it.</summary>
     public void CompareClocks()
     {
         lock (_gate)
@@ -439,10 +439,10 @@ internal sealed partial class PeerSession : IPublicationStream
                 _signal.Set(); // This task sends the rest next.
             }
 
-            if (_events.LoopLagMs is var late && late != _reportedLateness)
+            if (_events.LoopLagMs is var late && late != _reportedLoopLag)
             {
                 frame.LoopLagMs = (uint)Math.Max(1, late);
-                _reportedLateness = late;
+                _reportedLoopLag = late;
             }
 
             frame.ClockMs = frame.Pong > 0 ? (ulong)NodeClock.Read().WallMs : 0;

@@ -11,7 +11,7 @@ internal sealed partial class PeerTransport
         var now = NodeClock.Now;
         if (now.MsSince(_watched) is var passed and < WatchMs)
         {
-            return WatchMs - passed; // A request began after a rest.
+            return WatchMs - passed; // A new request woke this check from its idle interval.
         }
 
         _watched = now;
@@ -41,14 +41,14 @@ internal sealed partial class PeerTransport
             }
         }
 
-        // A request may have begun meanwhile, and seen the old pace.
+        // A request may have begun meanwhile and seen the old value of _rests, so check again after the barrier.
         _rests = !waits;
         Interlocked.MemoryBarrier();
         _rests = _rests && !Links.Any(static link => link.Session is { HasForwards: true });
         return _rests ? RestMs : WatchMs;
     }
 
-    /// <summary>After the own certificate was replaced, the streams begin anew, one after the other.</summary>
+    /// <summary>Reopens the streams, one at a time, after this process's certificate was replaced.</summary>
     private double Renew()
     {
         var certificate = Credentials!.Set.Thumbprint;

@@ -9,9 +9,9 @@ namespace Flotilla.Node.Network;
 
 /// <summary>Connects to peers, and finds those that have moved.</summary>
 /// <remarks>
-/// The dialler uses the address that a peer has told last. While some node does not answer, the addresses from this start's flags
-/// are tried too, and the handshake tells which node is there. So nodes find each other after all of them have moved. A wrong
-/// address only costs an attempt.
+/// The dialler uses the address that a peer last announced. While some node does not answer, the addresses from this start's flags are
+/// tried too, and the handshake tells which node is there. So nodes find each other after all of them have moved. A wrong address only
+/// costs an attempt.
 /// </remarks>
 internal sealed partial class PeerTransport
 {
@@ -22,7 +22,7 @@ internal sealed partial class PeerTransport
     /// <summary>Whether nobody expects a node back. It is dialled only once a minute then. If it does return, it dials itself.</summary>
     public Func<NodeId, bool> IsForgotten { get; set; } = static _ => false;
 
-    /// <summary>Why another node refuses this process, in its words; null while any connection stands.</summary>
+    /// <summary>The reason that another node gave for refusing this process; null while any stream is open.</summary>
     public string? Refusal => Links.Any(static link => link.Session is not null) ? null : _refusal;
 
     private async Task DialAsync(PeerLink link, Hello self)
@@ -55,7 +55,7 @@ internal sealed partial class PeerTransport
             }
             catch (Exception e)
             {
-                // Try again after any exception, because without a dialler this peer would be cut off for good.
+                // Retry after any exception, because without a dialler this peer would stay unreachable forever.
                 _refusal = e is HandshakeException ? e.Message : _refusal;
                 var before = link.Presence;
                 Report(link, DialFailures.PresenceAfter(e));
@@ -68,7 +68,7 @@ internal sealed partial class PeerTransport
 
             if (isNewDoubt)
             {
-                // Replicas give a doubtful witness up sooner than the longest pause ends. One broken connection must not decide that.
+                // Replicas give up on a doubtful witness before the longest backoff ends. One broken connection must not cause that.
                 pauseMs = _options.MinBackoffMs;
             }
             else if (NodeClock.Now.MsSince(started) > 1000)
@@ -190,7 +190,7 @@ internal sealed partial class PeerTransport
         }
     }
 
-    /// <summary>Runs a stream to a node that was found while another one was looked for.</summary>
+    /// <summary>Runs a stream to a node that answered while the dialler was searching for another one.</summary>
     private void Welcome(PeerSession session, string address)
     {
         var link = LinkTo(session.Remote.Node, isRouter: false);

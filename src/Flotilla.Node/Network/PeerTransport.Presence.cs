@@ -5,10 +5,8 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Node.Network;
 
-/// <content>
-/// Finds out whether the process of a node runs. A decision that may lose data must not take a slow process for a dead one. So it asks
-/// the node's port, and does not go by <see cref="IsAlive"/>.
-/// </content>
+/// <content>Finds out whether a node's process is running. A decision that may lose data must not mistake a slow process for a dead one, so
+/// this code probes the node's port instead of relying on <see cref="IsAlive"/>.</content>
 internal sealed partial class PeerTransport
 {
     private const int DoubtfulAttempts = 3;
@@ -23,7 +21,7 @@ internal sealed partial class PeerTransport
             || (link.Address is { } address && await MayRunAtAsync(node, address, hello => hello.Node == node))
             || link.Session is not null);
 
-    private async Task<bool> MayRunAtAsync(NodeId node, string address, Func<Hello, bool> isMeant)
+    private async Task<bool> MayRunAtAsync(NodeId node, string address, Func<Hello, bool> isExpected)
     {
         if (Links.Any(other => other.Peer != node && other.Session?.Remote.Rpc == address)
             || await KnockAsync(address) != Presence.Present)
@@ -44,7 +42,7 @@ internal sealed partial class PeerTransport
                 try
                 {
                     var session = await ShakeHandsAsync(address, await _started.Task);
-                    if (isMeant(session.Remote))
+                    if (isExpected(session.Remote))
                     {
                         Welcome(session, address);
                         return true;
@@ -69,7 +67,7 @@ internal sealed partial class PeerTransport
         ? Task.FromResult(Presence.Absent)
         : TcpProbe.CallAsync(address, _options.CallTimeout);
 
-    /// <summary>Where a node may be: at the address that it has told last, or at one from this start's flags.</summary>
+    /// <summary>Where a node may be: at the address that it last announced, or at one from this start's flags.</summary>
     private string[] AddressesOf(PeerLink link) =>
     [
         .. _options.Contacts.Where(contact => contact.Node == link.Peer).Select(static contact => contact.Address)
@@ -88,7 +86,8 @@ internal sealed partial class PeerTransport
     }
 
     /// <summary>
-    /// A stream has opened, so a replica here may soon find a majority. Nodes that were not found may have started or become reachable too.
+    /// Probes the missing nodes again after a stream has opened: a local replica may soon find a majority, and those nodes may have started
+    /// or become reachable too.
     /// </summary>
     private void CallAgain()
     {

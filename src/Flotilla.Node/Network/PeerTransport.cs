@@ -48,7 +48,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     /// <summary>All links; an immutable snapshot.</summary>
     public IEnumerable<PeerLink> Links => Volatile.Read(ref _links).Values;
 
-    /// <summary>What this process shows and trusts; null for no TLS.</summary>
+    /// <summary>The certificates that this process presents and trusts; null without TLS.</summary>
     public Credentials? Credentials => _options.Credentials;
 
     /// <summary>Refuses the processes of other clusters.</summary>
@@ -57,11 +57,11 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     /// <summary>The approximate bytes that wait to be sent.</summary>
     public long QueuedBytes => Links.Sum(static link => link.Session?.QueuedBytes ?? 0);
 
-    /// <summary>Starts to serve and check streams, unless it has started already.</summary>
+    /// <summary>Starts serving and checking streams, unless the transport has already started.</summary>
     /// <param name="self">This process's Hello.</param>
-    /// <param name="events">Gets all that arrives.</param>
-    /// <param name="obstacles">Gets the failures of checks.</param>
-    /// <param name="fatal">Ends the process after a defect; null to try again.</param>
+    /// <param name="events">Receives everything that arrives.</param>
+    /// <param name="obstacles">Receives the failures of checks.</param>
+    /// <param name="fatal">Terminates the process after a bug; null to retry instead.</param>
     public void Start(Hello self, IPeerEvents events, Obstacles obstacles, Action<Exception>? fatal)
     {
         _events = events;
@@ -269,8 +269,8 @@ internal sealed partial class PeerTransport : IAsyncDisposable
             throw new HandshakeException(reason);
         }
 
-        // The other node has connected although this one should, and a stream is open. If the new stream replaced it, requests
-        // would be cut off. A restarted process needs a new stream.
+        // The other node has dialled although that is this node's role, and a stream is already open. Replacing that stream would abort its
+        // requests. A restarted process, however, needs a new stream.
         if (!remote.IsRouter && self.Node.CompareTo(remote.Node) < 0 && LinkOf(remote.Node)?.Session is { } stands
             && stands.Remote.Name == remote.Name && stands.Remote.BootNumber == remote.BootNumber)
         {
@@ -289,7 +289,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
             + $"to make it a separate node, start it with an empty data directory, another --node-id and --join {self.Rpc}");
     }
 
-    /// <exception cref="HandshakeException">The lab has cut this process off.</exception>
+    /// <exception cref="HandshakeException">The lab has partitioned this process from all others.</exception>
     private void ThrowIfCutOff()
     {
         if (_options.IsPartitioned())

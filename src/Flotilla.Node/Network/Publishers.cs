@@ -6,28 +6,29 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Node.Network;
 
 /// <summary>
-/// The nodes whose clients publish messages, and how many messages of each have arrived here. Says when one may be missing. Not
-/// thread-safe.
+/// Tracks the nodes whose clients publish messages, and how many messages of each have arrived here. Reports when a message may be missing.
+/// Not thread-safe.
 /// </summary>
 /// <remarks>
 /// <para>Each process numbers its messages from 1. Invariants:</para>
 /// <para>1. <b>A process sends each message to a receiver at most once, in the order of the numbers.</b> It chooses one stream for each
 /// message, and a later message never takes an earlier stream.</para>
-/// <para>2. <b>Messages that do not come are told by number.</b> Each stream begins with the number so far, and a queue that drops
-/// messages sends the last one's number in their place.</para>
-/// <para>3. <b>The number here only grows, and by more than one only with a report.</b> What comes behind its number, from a stream that
-/// was replaced, was reported before, and is dropped. So while a process lives and is connected, every message has either arrived in its
-/// order, or was reported as missing. This holds for any number of streams, whichever side opened them.</para>
-/// <para>What a process published last may be lost with it, and nobody can ask it. So there is a report too when</para>
-/// <para>4. another process has taken the place of a node's last one, or of one that was never connected here, as the boot number shows,
+/// <para>2. <b>The numbers reveal messages that are not sent.</b> Each stream begins with the sender's current number, and a queue that
+/// drops messages sends the last one's number in their place.</para>
+/// <para>3. <b>The receiver's number only grows, and every jump by more than one is reported.</b> A message that arrives late, from a
+/// stream that was replaced, has already been reported and is dropped. So while a process is alive and connected, every message has either
+/// arrived in order or been reported as missing. This holds for any number of streams, whichever side opened them.</para>
+/// <para>The last messages of a process may be lost when it dies, and it can't be asked about them. So a loss is also reported when</para>
+/// <para>4. a new process has replaced a node's previous one, even one that was never connected here (the boot number shows that),
 /// or</para>
-/// <para>5. a node has had no stream for some seconds. There is another one if the node then returns with a higher number or a new process,
-/// because clients may have subscribed meanwhile. A node that was expected at the start counts as away since then.</para>
-/// <para>6. A process that has lost all its streams was probably cut off or frozen. Its next message brings the report of 5 forward.</para>
-/// <para>Certainly nothing is missing if a stream ends and the next one begins with the expected number; after a stop in good order, if the
-/// process's last number arrived and was the expected one; and from routers and earlier releases, which publish nothing.</para>
-/// <para>A stream also begins with the time for which its process has published nothing. Newer subscribers miss nothing of that node, so
-/// those who come while this node starts usually stay.</para>
+/// <para>5. a node has had no stream for some seconds. It is reported again if the node then returns with a higher number or a new process,
+/// because clients may have subscribed meanwhile. A node that was expected at startup counts as absent since then.</para>
+/// <para>6. A process that has lost all its streams was probably partitioned or frozen. It makes the report of rule 5 early, before it
+/// delivers its next message.</para>
+/// <para>Nothing is missing if a stream ends and the next one begins with the expected number; after a graceful shutdown, if the process's
+/// last number arrived and was the expected one; or from routers and earlier releases, which publish nothing.</para>
+/// <para>A stream also begins with the time for which its process has published nothing. Subscribers newer than that have missed nothing
+/// from that node, so those that connect while this node is starting usually stay connected.</para>
 /// </remarks>
 internal sealed class Publishers
 {
@@ -43,7 +44,7 @@ internal sealed class Publishers
     /// <summary>A node that is expected has neither connected nor been reported.</summary>
     public bool ExpectsAny => _expected.Count > 0;
 
-    /// <summary>These nodes should connect from now on.</summary>
+    /// <summary>Registers the nodes that are expected to connect from now on.</summary>
     public void Expect(IEnumerable<NodeId> nodes, Instant now)
     {
         foreach (var node in nodes.Where(node => !_known.ContainsKey(node)))
@@ -64,7 +65,7 @@ internal sealed class Publishers
         if (_known.TryGetValue(from.Node, out var known) && known.Process == from.Name)
         {
             known.Streams++;
-            (known.IsReported, known.IsCutOff) = (false, false);
+            (known.IsReported, known.IsPartitioned) = (false, false);
             return null;
         }
 
@@ -83,7 +84,7 @@ internal sealed class Publishers
             {
                 foreach (var other in _known.Values)
                 {
-                    other.IsCutOff = true;
+                    other.IsPartitioned = true;
                 }
             }
         }
@@ -105,7 +106,7 @@ internal sealed class Publishers
         var expected = known.Number + (isMessage ? 1UL : 0);
         if (publication.Number < expected)
         {
-            return false; // A stream that was replaced still brings it.
+            return false; // A late arrival from a stream that was replaced.
         }
 
         missing = publication.Number > expected ? $"messages of node {from.Node} did not arrive"
@@ -145,7 +146,7 @@ internal sealed class Publishers
         string? missing = null;
         foreach (var known in _known.Values)
         {
-            if (known is { IsCutOff: true, HasEnded: false, IsReported: false })
+            if (known is { IsPartitioned: true, HasEnded: false, IsReported: false })
             {
                 known.IsReported = true;
                 missing = "this node has lost its connections to all others";
@@ -168,16 +169,16 @@ internal sealed class Publishers
 
         public Instant AloneSince { get; set; }
 
-        /// <summary>Its absence was reported.</summary>
+        /// <summary>Whether the node's absence was already reported.</summary>
         public bool IsReported { get; set; }
 
-        /// <summary>It has had no stream since a moment at which no node had one.</summary>
-        public bool IsCutOff { get; set; }
+        /// <summary>Whether the node has had no stream since this process lost the streams to all nodes.</summary>
+        public bool IsPartitioned { get; set; }
 
         /// <summary>The node had earlier processes, which were never connected here, and this one has sent nothing yet.</summary>
         public bool HasUnknownPast { get; set; }
 
-        /// <summary>It has said that it publishes no more.</summary>
+        /// <summary>Whether the process has announced that it publishes nothing more.</summary>
         public bool HasEnded { get; set; }
 
         /// <summary>Whether no other process of the node can have been between this one and a later one.</summary>

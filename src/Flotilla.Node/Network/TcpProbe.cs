@@ -7,7 +7,7 @@ namespace Flotilla.Node.Network;
 /// <summary>A bare connect, to tell a process that is gone from one that is only slow.</summary>
 internal static class TcpProbe
 {
-    /// <summary>The kernel repeats a lost packet only after a second. So a silent machine gets this many connects.</summary>
+    /// <summary>The number of connects to a silent machine. The kernel would retransmit a lost packet only after a second.</summary>
     private const int Attempts = 3;
 
     private static readonly TimeSpan Timeout = TimeSpan.FromMilliseconds(500);
@@ -50,7 +50,7 @@ internal static class TcpProbe
         return Presence.Absent;
     }
 
-    /// <summary>Null for silence.</summary>
+    /// <summary>Makes one connection attempt. Returns null if the machine does not answer in time.</summary>
     private static async Task<Presence?> ConnectAsync(HostPort target, TimeSpan timeout)
     {
         try

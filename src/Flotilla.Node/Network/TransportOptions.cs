@@ -41,8 +41,8 @@ internal sealed record TransportOptions
     public TimeSpan CallTimeout { get; init; } = TimeSpan.FromMilliseconds(new RaftOptions().ListenMs);
 
     /// <summary>
-    /// How long to wait for the answer to a forwarded request after another node has become leader. An old leader that is alive
-    /// answers within this time. One that is stopped or cut off does not answer, so the request is unclear. Default 150 ms.
+    /// How long to wait for the answer to a forwarded request after another node has become leader. An old leader that is alive answers
+    /// within this time. One that is stopped or partitioned does not, so the request's outcome is unknown. Default 150 ms.
     /// </summary>
     public double DeposedGraceMs { get; init; } = 150;
 
@@ -72,7 +72,7 @@ internal sealed record TransportOptions
     /// <summary>The loops for the streams. Null, the default, for the shared ones.</summary>
     public EventLoops? Loops { get; init; }
 
-    /// <summary>What this process shows and trusts; null for no TLS.</summary>
+    /// <summary>The certificates that this process presents and trusts; null without TLS.</summary>
     public Credentials? Credentials { get; init; }
 
     /// <summary>Whether this process must have no streams, for trials in the lab. Default never.</summary>

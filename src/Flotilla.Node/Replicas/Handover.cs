@@ -26,7 +26,7 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         }
     }
 
-    /// <summary>Like <see cref="Begin"/>, but not where all others would decline, since a transfer holds up writes.</summary>
+    /// <summary>Like <see cref="Begin"/>, but skips shards whose other voters would all decline, since a transfer delays writes.</summary>
     public void BeginWhereOthersAreWilling()
     {
         foreach (var route in cluster.Table.Shards.Where(route => CanHandOver(route) && HasWillingVoter(route)))
@@ -35,13 +35,13 @@ internal sealed class Handover(ClusterState cluster, PeerTransport transport, IR
         }
     }
 
-    /// <summary>Whether another voter of a shard is alive, and not reluctant to lead.</summary>
+    /// <summary>Whether another voter of a shard is alive and does not avoid leadership.</summary>
     public bool HasWillingVoter(ShardRoute route) =>
         route.Voters.Any(voter => voter != cluster.Self && transport.IsAlive(voter) && !cluster.AvoidsLeadership(voter));
 
     /// <summary>
     /// Hands over every shard that another living voter can lead. Returns when the new leaders are known, or after
-    /// <paramref name="timeout"/>. The caller must have made this node's replicas reluctant, or they might be elected again.
+    /// <paramref name="timeout"/>. The caller must have made this node avoid leadership, or its replicas might be elected again.
     /// </summary>
     public async Task FinishAsync(TimeSpan timeout)
     {

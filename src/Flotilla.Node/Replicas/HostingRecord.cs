@@ -13,7 +13,7 @@ internal sealed class HostingRecord(NodeState state, ILogger log)
 {
     private const int PauseAfterFailureMs = 1000;
 
-    /// <summary>A failed write that nobody repeats for so long is not needed: the shard has found another node.</summary>
+    /// <summary>A failed write that is not retried within this time is no longer needed: the shard has found another node.</summary>
     private const int AbandonedAfterMs = 5000;
 
     private const string Storing = "storing which shards this node hosts";

@@ -26,8 +26,8 @@ using ShardKey = Flotilla.Topology.Descriptors.ShardKey;
 namespace Flotilla.Node.Replicas;
 
 /// <summary>
-/// The replicas of this node with all that they need: the loops that step them, the log's writer, snapshots, and the watches over disk
-/// and memory. It tells <see cref="Gossip"/> and the routing table what changes in them.
+/// The replicas of this node with all that they need: the loops that step them, the log's writer, snapshots, and the disk and memory
+/// monitors. It reports their changes to <see cref="Gossip"/> and the routing table.
 /// </summary>
 internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
 {
@@ -118,16 +118,16 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>The replicas.</summary>
     public ReplicaHost Host { get; }
 
-    /// <summary>Deletes them.</summary>
+    /// <summary>Deletes replicas from this node.</summary>
     public ReplicaEraser Eraser { get; }
 
-    /// <summary>The room on the disk.</summary>
+    /// <summary>Monitors the free disk space.</summary>
     public DiskMonitor Disk => _disk;
 
     /// <summary>How long the writes of the log take.</summary>
     public SyncTimes SyncTimes => _wal.SyncTimes;
 
-    /// <summary>Their records on disk.</summary>
+    /// <summary>The replicas' records on disk.</summary>
     public LocalRecords Records { get; }
 
     /// <summary>How full this node's memory is, and that of others.</summary>
@@ -136,13 +136,13 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>The clocks of this node and the others.</summary>
     public ClusterClock Clock { get; }
 
-    /// <summary>The pace of snapshots, moves and backups.</summary>
+    /// <summary>The throttle for snapshots, moves and backups.</summary>
     public BulkThrottle Throttle { get; } = new();
 
     /// <summary>Hands over the leadership of this node's shards.</summary>
     public Handover Handover { get; }
 
-    /// <summary>What happened to the replicas here and the console should show. Whoever reports it takes it out.</summary>
+    /// <summary>Incidents at the local replicas that the console should show. The code that reports an incident dequeues it.</summary>
     public ConcurrentQueue<Incident> Incidents { get; } = new();
 
     /// <inheritdoc/>
@@ -164,7 +164,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <inheritdoc/>
     public string? StalledBecause => _progress.Problem ?? _disk.Stall?.Cause;
 
-    /// <summary>How late this process reacts, in milliseconds.</summary>
+    /// <summary>This process's event loop lag, in milliseconds.</summary>
     public int LoopLagMs => _loopLag.OwnMs;
 
     MemoryLevels ILoopHost.Memory => Memory.Levels;
@@ -188,7 +188,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         _wal.Start(_network.Send, new WalRelief(LetGo, Host.RequestCheckpoint, () => _snapshots.IsWriting, _snapshots.Write));
         foreach (var node in _cluster.Nodes.Keys)
         {
-            NotePresence(node, Presence.Unknown); // No time counts against a node before the network has called it.
+            NotePresence(node, Presence.Unknown); // A node does not count as absent until the transport has probed it.
         }
 
         foreach (var loop in Host.Loops)
@@ -219,14 +219,14 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     /// <summary>Syncs and ends the log. Call it after <see cref="StopLoopsAsync"/>; the log may be closed afterwards.</summary>
     public Task StopLogAsync() => _wal.StopAsync();
 
-    /// <summary>Ends like a crash: nothing more is written.</summary>
+    /// <summary>Stops as in a crash: nothing more is written.</summary>
     public async Task AbortAsync()
     {
         await _wal.AbortAsync();
         await StopLoopsAsync();
     }
 
-    /// <summary>Ends the checks of disk and memory.</summary>
+    /// <summary>Stops the disk and memory monitors.</summary>
     public async ValueTask DisposeAsync()
     {
         await _disk.DisposeAsync();
@@ -239,7 +239,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
     public void Hear(Hello from, uint loop) =>
         _heard.Hear(from.Node, new Pulse(from.Incarnation, from.BootNumber, loop), NodeClock.Now);
 
-    /// <summary>Another node says how late it reacts.</summary>
+    /// <summary>Records the event loop lag that another node has reported.</summary>
     public void HearLoopLag(Hello from, int ms) => _loopLag.Record(from.Node, ms);
 
     /// <summary>A message about a move has arrived.</summary>
@@ -264,7 +264,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
         }
     }
 
-    /// <summary>A Raft message has arrived. A node that checks for a rollback is told if there is no replica to answer it.</summary>
+    /// <summary>Delivers a Raft message. If no replica here can answer it, a sender that is checking for a rollback is notified.</summary>
     public void Receive(Hello from, in PeerEnvelope envelope)
     {
         if (envelope.Message is EmptyRequest && Host.Of(envelope.Group) is null)
@@ -411,7 +411,7 @@ internal sealed class LocalReplicas : ILoopHost, IAsyncDisposable
             return;
         }
 
-        // A transfer that all decline would also hold up the swaps that bring room.
+        // A leadership transfer that all voters decline would also delay the replica swaps that free space.
         Handover.BeginWhereOthersAreWilling();
         _wal.Reclaimer.Shorten();
     }

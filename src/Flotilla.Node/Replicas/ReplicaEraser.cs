@@ -11,10 +11,10 @@ namespace Flotilla.Node.Replicas;
 /// <summary>Deletes replicas from the node's memory and disk. Thread-safe.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A deletion is stored durably before any data goes. After a crash the next start finishes it, and does not take the rest for a
-/// replica.</item>
-/// <item>A removed replica ends before its <see cref="Tombstone"/> is stored, so it promises nothing that the tombstone lacks.</item>
-/// <item>A shard returns only once the log, the files and the records have durably lost the old replica.</item>
+/// <item>A deletion is recorded durably before any data is removed. After a crash the next start finishes it, and does not mistake the
+/// remains for a replica.</item>
+/// <item>A removed replica stops before its <see cref="Tombstone"/> is stored, so it promises nothing that the tombstone lacks.</item>
+/// <item>A shard can return to this node only once the old replica is durably erased from the log, the files and the records.</item>
 /// </list>
 /// </remarks>
 internal sealed class ReplicaEraser(ReplicaHost host, WalWriter wal, SnapshotWorker snapshots, LocalRecords records, ILogger log)

@@ -296,12 +296,12 @@ internal sealed class ReplicaHost
     }
 
     /// <summary>
-    /// Creates a shard: empty, with this node as its only voter. Idempotent. Returns null if the node can't continue, if its disk
-    /// has no room, or if the shard was created here and its replica was deleted.
+    /// Creates a shard: empty, with this node as its only voter. Idempotent. Returns null if the node can't continue, if its disk has no
+    /// free space, or if the shard was created here and its replica was deleted.
     /// </summary>
     /// <remarks>
-    /// The group id follows from this data directory. So the shard is created only once here, and a shard of the same number on
-    /// another node has another group id, which gossip reveals. The replica votes only after the creation is durable.
+    /// The group id follows from this data directory. So the shard is created only once here, and a shard of the same number on another
+    /// node has another group id, which gossip reveals. The replica votes only after the creation is durable.
     /// </remarks>
     public HostedReplica? Create(ShardId number)
     {
@@ -347,7 +347,7 @@ internal sealed class ReplicaHost
         return true;
     }
 
-    /// <summary>The disk has nothing of an ended replica any more.</summary>
+    /// <summary>Allows a group to get a new replica here, once nothing of the old one is left on the disk.</summary>
     public void AllowReturn(GroupId group)
     {
         lock (_gate)

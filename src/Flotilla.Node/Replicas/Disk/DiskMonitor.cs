@@ -9,8 +9,8 @@ namespace Flotilla.Node.Replicas.Disk;
 /// <summary>
 /// Guards against a full disk (hazard 16). Checks the free space once a second, and ten times as often when there is little.
 /// - Below the reserve the disk is <em>low</em>. The node hands over leadership and accepts no new records. Its followers still
-///   store entries of other leaders, and its registers those of others. This reserve includes room for the next checkpoints, and for
-///   merges of the records' files, without which deletes would free nothing.
+///   store entries of other leaders, and its registers still store writes of other nodes. This reserve includes space for the next
+///   checkpoints, and for compactions of the record files, without which deletes would free nothing.
 /// - Below half of the log's reserve it is <em>full</em>. Replicas store no new entries or register writes, and no snapshot or
 ///   segment begins that would reduce the free space below that. The rest is for what a replica must always be able to write:
 ///   terms, votes and no-ops, and a segment for them.
@@ -54,16 +54,16 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>Returns the size of the records' files.</summary>
     public Func<long> MeasureRecords { get; init; } = static () => 0;
 
-    /// <summary>That size at the last check.</summary>
+    /// <summary>The size of the record files at the last check.</summary>
     public long RecordBytes { get; private set; }
 
     /// <summary>Returns about the size of the changes that wait for a checkpoint.</summary>
     public Func<long> MeasureUnwritten { get; init; } = static () => 0;
 
-    /// <summary>Returns the most bytes that the merges under way write.</summary>
+    /// <summary>Returns an upper bound for the bytes that the running compactions write.</summary>
     public Func<long> MeasureCompacting { get; init; } = static () => 0;
 
-    /// <summary>The space that the records and their merges may share. It does not change with their garbage.</summary>
+    /// <summary>The space available to the records and their compactions together. It does not depend on the amount of garbage.</summary>
     public long RecordSpace { get; private set; }
 
     /// <summary>The <see cref="RecordSpace"/> that a disk would have without the files of other programs.</summary>
@@ -73,13 +73,13 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>How many bytes may be written before the disk is low.</summary>
     public long UsableSpace => Math.Max(0, FreeBytes - LowBytes);
 
-    /// <summary>The disk is nearly low: its room is below both a tenth of the records' space and the size of a merge.</summary>
+    /// <summary>Whether the disk is nearly low: its usable space is below both a tenth of the records' space and one compaction.</summary>
     public bool IsShort => UsableSpace < Math.Min(RecordSpace / 10, IRecordDisk.CompactionBytes);
 
     /// <summary>How large the records may be before the disk is low; 0 if the log can't grow.</summary>
     public long Capacity => _refused ? 0 : Math.Max(0, Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - LowBytes);
 
-    /// <summary>Told at each check whether the disk is low.</summary>
+    /// <summary>Called at each check, with whether the disk is low.</summary>
     public Action<bool> Tell { get; init; } = static _ => { };
 
     /// <summary>The node accepts no new writes.</summary>
@@ -98,7 +98,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <summary>The free bytes at the last check.</summary>
     public long FreeBytes { get; private set; } = long.MaxValue;
 
-    /// <summary>Why the node accepts no new writes, for clients and operators; null while there is room.</summary>
+    /// <summary>Why the node accepts no new writes, for clients and operators; null while there is enough free space.</summary>
     public string? Refusal => _trouble?.Refusal;
 
     /// <summary>The warning for <c>status</c> while the node accepts no new writes; otherwise null.</summary>
@@ -122,7 +122,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
 
     private long Floor => reserve / 2;
 
-    // A merge may take the room that is reserved for it.
+    // A running compaction may use the space that is reserved for it.
     private long LowBytes =>
         reserve + _unwrittenBytes + Math.Max(0, Math.Min(RecordBytes + _unwrittenBytes, IRecordDisk.CompactionBytes) - _compactingBytes);
 
@@ -133,8 +133,8 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
     /// <param name="handOver">Hands over leadership, and shortens the log. Called at each check while the disk is low.</param>
     /// <param name="prepareSpare">Prepares the log's next segment. Called once a second while that fails.</param>
     /// <param name="logIsHalfWritten">Returns whether half of the log's current segment is written.</param>
-    /// <param name="obstacles">Gets the failures of checks.</param>
-    /// <param name="fatal">Ends the node after a defect.</param>
+    /// <param name="obstacles">Receives the failures of checks.</param>
+    /// <param name="fatal">Terminates the node after a bug.</param>
     public void Start(
         Action handOver, Action prepareSpare, Func<bool> logIsHalfWritten, Obstacles obstacles, Action<Exception> fatal)
     {
@@ -144,7 +144,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         Start(obstacles, fatal, here: true);
     }
 
-    /// <summary>Reports that the log's next segment is ready (null), or that there was no room for it. Any thread.</summary>
+    /// <summary>Reports that the log's next segment is ready (null), or that there was no space for it. Any thread.</summary>
     public void SpareTried(IOException? refusal)
     {
         _noSpace = refusal;
@@ -245,7 +245,7 @@ internal sealed class DiskMonitor(NodeId node, Func<long> freeBytes, long reserv
         _unwrittenBytes = MeasureUnwritten();
         _compactingBytes = Math.Max(compacting, MeasureCompacting());
 
-        // How much a merge has written so far is not known. Meanwhile the last figure stays, if it may still be right.
+        // How much a running compaction has written is unknown, so keep the last figure as long as it may still be correct.
         var least = Math.Min(FreeBytes, long.MaxValue / 2) + RecordBytes - reserve;
         RecordSpace = Math.Clamp(RecordSpace, least, least + _compactingBytes);
     }

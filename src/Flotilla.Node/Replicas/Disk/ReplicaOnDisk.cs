@@ -3,7 +3,7 @@ using Flotilla.Registers;
 
 namespace Flotilla.Node.Replicas.Disk;
 
-/// <summary>What of a replica is on the disk. Only the log's writer uses it.</summary>
+/// <summary>Tracks which writes of a replica have reached the disk. Only the log's writer uses it.</summary>
 internal sealed class ReplicaOnDisk
 {
     /// <summary>The newest persist appended.</summary>

@@ -5,13 +5,13 @@ using Flotilla.Storage.Segments;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Asks groups to free the oldest segment, one at a time as <see cref="LogUpkeep"/> decides. It only asks. Other threads
-/// take and write snapshots. The thread pool reads the entries that are appended again, for one group at a time.
+/// Asks groups to free the oldest segment, one at a time as <see cref="LogUpkeep"/> decides. It only asks. Other threads take and write
+/// snapshots. The thread pool reads the entries that are appended again, for one group at a time.
 /// </summary>
 /// <param name="wal">The log.</param>
 /// <param name="upkeep">Decides which group frees old segments, and when.</param>
 /// <param name="submit">Gives the log's writer a batch.</param>
-/// <param name="fail">Ends the node, and the writes.</param>
+/// <param name="fail">Stops the writes and terminates the node.</param>
 internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob> submit, Action<Exception> fail)
 {
     private volatile bool _isTooLong;
@@ -34,7 +34,8 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     }
 
     /// <summary>
-    /// Takes a step to bring the log down to its length. Usually writes drive that, but a node that lacks room has none. Any thread.
+    /// Takes a step to shrink the log to its target length. Writes usually drive that, but a node that is out of space has none. Any
+    /// thread.
     /// </summary>
     public void Shorten()
     {
@@ -43,7 +44,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         submit(job);
     }
 
-    /// <summary>Asks the next group, if that is due. After a batch, on the thread that writes.</summary>
+    /// <summary>Asks the next group to free the oldest segment, if that is due. Called after a batch, on the writing thread.</summary>
     public void Relieve(WalRelief relief, bool shortens)
     {
         var (length, written, groups) = (wal.LengthBytes, wal.WrittenBytes, wal.GroupCount);
@@ -92,7 +93,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
         }
     }
 
-    /// <summary>Takes its part of a batch, on the thread that writes.</summary>
+    /// <summary>Handles the parts of a batch that concern freeing segments. Called on the writing thread.</summary>
     public void KeepUp(WalJob job)
     {
         foreach (var kept in job.Rewrites)
@@ -113,7 +114,7 @@ internal sealed class SegmentReclaimer(Wal wal, LogUpkeep upkeep, Action<WalJob>
     {
         try
         {
-            _ = wal.Read(kept); // If it fails, so does the rewrite.
+            _ = wal.Read(kept); // If this read fails, so does the rewrite.
             var job = WalJob.Rent();
             job.Rewrites.Add(kept);
             submit(job);

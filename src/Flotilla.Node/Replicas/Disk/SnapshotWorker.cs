@@ -19,9 +19,9 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Disk;
 
 /// <summary>
-/// Handles the snapshot files of groups that can't stream yet: writes images, reads and stores pieces, and imports complete
-/// files. It also writes checkpoints of registers to their own files. It has three threads, so that transfers wait for neither images
-/// nor imports. Each result goes to the replica's loop as an input. If the disk fails here, only a snapshot is lost.
+/// Handles the snapshot files of groups that can't stream yet: writes images, reads and stores chunks, and imports complete files. It also
+/// writes checkpoints of registers to their own files. It has three threads, so that transfers wait for neither images nor imports. Each
+/// result goes to the replica's loop as an input. If the disk fails here, only a snapshot is lost.
 /// </summary>
 internal sealed class SnapshotWorker : IAsyncDisposable
 {
@@ -73,16 +73,16 @@ internal sealed class SnapshotWorker : IAsyncDisposable
     /// <summary>The records that snapshots come from and go to.</summary>
     public required LocalRecords Records { get; init; }
 
-    /// <summary>The pace of the node's bulk work.</summary>
+    /// <summary>The throttle for the node's bulk work.</summary>
     public BulkThrottle Throttle { get; init; } = new();
 
-    /// <summary>Whether the log has outgrown its limit. Snapshots then ignore the pace, because the log waits for them.</summary>
+    /// <summary>Whether the log has outgrown its limit. Snapshots then bypass the throttle, because the log waits for them.</summary>
     public Func<bool> IsLogTooLong { get; init; } = static () => false;
 
     /// <summary>For operators: why a snapshot has failed lately, or null. Any thread.</summary>
     public string? Warning => _failure is (var text, var at) && NodeClock.Now.MsSince(at) < WarningMs ? text : null;
 
-    /// <summary>Why the work on a snapshot does not end, or null. Work that fails is noted at its replica. Any thread.</summary>
+    /// <summary>Why the work on a snapshot is stalled, or null. Failures are recorded at the replica instead. Any thread.</summary>
     public Stall? Stall => _images.Hangs || _transfers.Hangs || _imports.Hangs ? Stall.Hangs("the work on a snapshot") : _compactions.Stall;
 
     /// <summary>An image or a checkpoint is being written, or waits to be. Any thread.</summary>
@@ -156,7 +156,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         hosted.Tell((_, _) => hosted.EndCheckpoint(failed));
     });
 
-    /// <summary>Reads a piece to send.</summary>
+    /// <summary>Reads a chunk of a snapshot to send.</summary>
     public void Read(HostedReplica hosted, Effect.ReadSnapshot read) => _transfers.Add(async () =>
     {
         var data = Array.Empty<byte>();
@@ -183,15 +183,15 @@ internal sealed class SnapshotWorker : IAsyncDisposable
         await ThrottleAsync(_transfers, data.Length / SentBytesPerCost);
     });
 
-    /// <summary>Stores a received piece. After the last one, the snapshot is verified, made durable and imported.</summary>
+    /// <summary>Stores a received chunk. After the last one, the snapshot is verified, made durable and imported.</summary>
     public void Store(HostedReplica hosted, Effect.StoreSnapshot store) => _transfers.Add(async () =>
     {
         var id = store.Snapshot.Id;
         hosted.Progress.SnapshotImport.Continue();
-        _transfers.BeginStep(store.Snapshot.Bytes); // The first piece reserves the whole file, and the last one verifies it.
+        _transfers.BeginStep(store.Snapshot.Bytes); // The first chunk reserves the whole file, and the last one verifies it.
         try
         {
-            // The file needs room, and so does its import.
+            // The file needs disk space, and so does its import.
             var receiver = _underWay.ReceiverOf(hosted.Genesis.Group, store.Snapshot, bytes => Records.RequireSpace(2 * bytes));
             _ = receiver.Write(store.Offset, store.Data.Span, store.Crc); // NextOffset contains the result.
             var next = receiver.NextOffset;
@@ -349,7 +349,7 @@ internal sealed class SnapshotWorker : IAsyncDisposable
             replica.Saves.InstallFile(loaded.Meta, loaded.Machine, loaded.Configuration, clock);
             unused = replica.Cache == before ? unused : before;
         });
-        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused))); // Also if the replica is gone.
+        hosted.Loop.Inbox.Post(LoopInput.ForRun(() => Records.Writer.Abandon(unused))); // This runs even if the replica is gone.
     }
 
     private void Failed(Exception e) => _fatal(e as NodeFailedException ?? new NodeFailedException(

@@ -10,13 +10,13 @@ internal sealed class SyncLatency
     private static readonly TimeSpan Quick = TimeSpan.FromMilliseconds(1);
     private static readonly TimeSpan VerySlow = TimeSpan.FromMilliseconds(10);
 
-    // The quick writes less the slow ones. It begins below zero, since nothing is known of the disk.
+    // The number of quick writes minus the number of slow ones. It starts below zero, since nothing is known about the disk yet.
     private int _balance = -Memory;
 
     /// <summary>A loop should write the next batch itself.</summary>
     public bool IsQuick => _balance > 0;
 
-    /// <summary>A write with its sync has taken this long.</summary>
+    /// <summary>Records the duration of a write, including its sync.</summary>
     public void Note(TimeSpan took) =>
         _balance = took > VerySlow ? -Memory : Math.Clamp(_balance + (took <= Quick ? 1 : -1), -Memory, Memory);
 }

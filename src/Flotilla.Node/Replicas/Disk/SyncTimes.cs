@@ -7,7 +7,7 @@ internal sealed class SyncTimes
     private long _sumUs;
     private long _longestUs;
 
-    /// <summary>A write with its sync has taken so many milliseconds.</summary>
+    /// <summary>Records the duration of a write, including its sync, in milliseconds.</summary>
     public void Add(double ms)
     {
         Interlocked.Add(ref _sumUs, (long)(ms * 1000));
@@ -15,10 +15,12 @@ internal sealed class SyncTimes
         Volatile.Write(ref _longestUs, Math.Max(_longestUs, (long)(ms * 1000)));
     }
 
-    /// <summary>The longest since the last result, in microseconds. For one caller.</summary>
+    /// <summary>Returns the duration of the slowest write since the last call, in microseconds. For a single caller.</summary>
     public long TakeLongestUs() => Interlocked.Exchange(ref _longestUs, 0);
 
-    /// <summary>The mean since the last result, in milliseconds; null if nothing was written. For one caller.</summary>
+    /// <summary>
+    /// Returns the mean duration of writes since the last call, in milliseconds; null without writes. For a single caller.
+    /// </summary>
     public double? TakeMeanMs() =>
         Interlocked.Exchange(ref _count, 0) is > 0 and var count ? Interlocked.Exchange(ref _sumUs, 0) / 1000.0 / count : null;
 }

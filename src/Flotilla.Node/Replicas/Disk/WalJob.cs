@@ -33,13 +33,13 @@ internal sealed class WalJob
     /// <summary>Entries that are no longer needed because a snapshot contains them; after the writes.</summary>
     public List<(HostedReplica Hosted, LogIndex Through)> Releases { get; } = [];
 
-    /// <summary>Groups that this node no longer hosts, after the rest; each with who waits until that is durable.</summary>
+    /// <summary>Groups that this node no longer hosts, deleted last; each with a task to complete once the deletion is durable.</summary>
     public List<(GroupId Group, TaskCompletionSource Done)> Forgets { get; } = [];
 
     /// <summary>Messages to send after this batch and all earlier ones are durable.</summary>
     public List<OutboundMessage> Sends { get; } = [];
 
-    /// <summary>The loop that has time to write it; null if the log's own thread should.</summary>
+    /// <summary>The loop that has time to write this batch; null if the log's own thread should.</summary>
     public EventLoop? Loop { get; set; }
 
     /// <summary>The log should become shorter, although nobody may write to it soon.</summary>

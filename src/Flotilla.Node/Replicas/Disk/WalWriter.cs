@@ -54,8 +54,7 @@ internal sealed partial class WalWriter
     /// <summary>Creates a writer for an open log.</summary>
     /// <param name="wal">The log. Only the writer may use it until <see cref="StopAsync"/> has ended.</param>
     /// <param name="fatal">Called once, when the disk fails.</param>
-    /// <param name="mayPrepare">Whether the disk has room for a segment in advance. If not, the segment is created when it is
-    /// needed.</param>
+    /// <param name="mayPrepare">Whether the disk has space to preallocate a segment. If not, the segment is created on demand.</param>
     /// <param name="upkeep">Decides which group frees old segments, and when.</param>
     public WalWriter(Wal wal, Action<Exception> fatal, Func<bool> mayPrepare, LogUpkeep upkeep)
     {
@@ -78,7 +77,9 @@ internal sealed partial class WalWriter
         Ended,
     }
 
-    /// <summary>Called after each attempt to prepare the next segment, with null or the reason why there was no room. Any thread.</summary>
+    /// <summary>
+    /// Called after each attempt to prepare the next segment, with null or the reason why there was no space. Any thread.
+    /// </summary>
     public Action<IOException?> SpareTried { get; set; } = static _ => { };
 
     /// <summary>Frees old segments.</summary>
@@ -205,7 +206,9 @@ internal sealed partial class WalWriter
         Finish();
     }
 
-    /// <summary>Syncs what was appended. If the disk has no room for the next segment, the batch waits: nothing of it is written.</summary>
+    /// <summary>
+    /// Syncs what was appended. If the disk has no space for the next segment, the batch waits: nothing of it is written.
+    /// </summary>
     private void Finish()
     {
         _awaitsSpace = false;

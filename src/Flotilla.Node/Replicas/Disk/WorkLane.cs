@@ -23,7 +23,7 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
     /// <summary>Cancelled when the lane should end. Long work items check it.</summary>
     public CancellationToken Stopping => _stop.Token;
 
-    /// <summary>A work item that awaits it continues on the lane's thread.</summary>
+    /// <summary>The lane's thread. A work item that awaits this executor continues on that thread.</summary>
     public Executor Thread => _thread;
 
     /// <summary>A work item runs or waits.</summary>
@@ -43,7 +43,7 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
         return Task.CompletedTask;
     });
 
-    /// <summary>The same for an item that waits in between, with <see cref="WaitAsync"/> or <see cref="PauseAsync"/>.</summary>
+    /// <summary>Adds an asynchronous work item, which may wait with <see cref="WaitAsync"/> or <see cref="PauseAsync"/>.</summary>
     public void Add(Func<Task> work)
     {
         lock (_gate)
@@ -63,7 +63,7 @@ internal sealed class WorkLane(string name, Action<Exception> failed) : IAsyncDi
         Stopping.ThrowIfCancellationRequested();
     }
 
-    /// <summary>The same for a time, if it is above zero.</summary>
+    /// <summary>Waits for the given time if it is above zero, and continues on the lane's thread.</summary>
     public Task PauseAsync(TimeSpan time)
     {
         BeginStep();

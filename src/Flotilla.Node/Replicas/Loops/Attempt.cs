@@ -24,13 +24,13 @@ internal abstract class Attempt(in ReplicaRequest request)
     /// <summary>When the answer is due.</summary>
     public Instant Deadline { get; set; } = request.Deadline;
 
-    /// <summary>When its replica got it. Never for a blocked Redis client, whose wait says nothing about the node.</summary>
+    /// <summary>When the replica received the attempt. Unset for a blocked Redis client, whose wait says nothing about the node.</summary>
     public Instant BeganAt { get; set; }
 
-    /// <summary>The number of its requests. Only a <see cref="BatchAttempt"/> has several.</summary>
+    /// <summary>The number of requests in this attempt. Only a <see cref="BatchAttempt"/> has several.</summary>
     public virtual int Count => 1;
 
-    /// <summary>Its part of the inbox's limit, in bytes.</summary>
+    /// <summary>The bytes that this attempt counts against the inbox's limit.</summary>
     public long Cost
     {
         get
@@ -46,16 +46,16 @@ internal abstract class Attempt(in ReplicaRequest request)
         }
     }
 
-    /// <summary>The command of one of its requests.</summary>
+    /// <summary>The command of the request at this position in the attempt.</summary>
     public virtual Command CommandAt(int position) => _request.Command;
 
-    /// <summary>Answers all its requests that have no answer yet.</summary>
+    /// <summary>Answers all requests of this attempt that have no answer yet.</summary>
     public abstract void Complete(in Outcome outcome);
 
-    /// <summary>Answers one of its requests.</summary>
+    /// <summary>Answers the request at this position in the attempt.</summary>
     public virtual void Complete(int position, in Outcome outcome) => Complete(in outcome);
 
-    /// <summary>Answers it with an error code. Only writes and gets also get the text.</summary>
+    /// <summary>Answers the attempt with an error code. Only writes and gets also receive the text.</summary>
     public void Fail(ResultCode code, string? detail = null) => Fail(Outcome.Of(code, detail));
 
     /// <summary>Answers the attempt with a refusal. A scan gets only its code.</summary>

@@ -3,13 +3,13 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// The deadlines of a loop's replicas. A pass of the loop steps only the replicas that are due, and need not look at all. Only the
+/// The deadlines of a loop's replicas, so that a pass of the loop can step the replicas that are due without scanning all of them. Only the
 /// loop uses it.
 /// </summary>
 /// <remarks>
-/// Most deadlines move to a later time before they are reached. The replica then keeps its place in the heap, and gets a later one
-/// only when it reaches the top. A new entry is added only for an earlier deadline. <see cref="HostedReplica.ComesUp"/> tells which
-/// entry counts.
+/// Most deadlines move to a later time before they are reached. The replica then keeps its place in the heap, and gets a later one only
+/// when it reaches the top. A new entry is added only for an earlier deadline. <see cref="HostedReplica.ComesUp"/> tells which entry
+/// counts.
 /// </remarks>
 internal sealed class Deadlines
 {

@@ -8,8 +8,8 @@ namespace Flotilla.Node.Replicas.Loops;
 internal static class DiskRules
 {
     /// <summary>
-    /// Why a shard takes no more records here; null while it does. A leader with room would fill the low disks of its followers, and a full
-    /// majority stores no deletes either.
+    /// Why a shard accepts no more records here; null while it does. The followers' disks count too: a leader with free space would
+    /// otherwise fill them, and a majority with full disks can't even store deletes.
     /// </summary>
     public static string? LackOfSpace(HostedReplica target, LoopServices services) =>
         services.Host.NoWritesBecause ?? (target.Replica.Capacity.LowMajority is [_, ..] low
@@ -18,7 +18,7 @@ internal static class DiskRules
             : null);
 
     /// <summary>
-    /// Whether another node is about to lead the shard, and will take the records for which this one has no room. The gateway repeats a
+    /// Whether another node is about to lead the shard, and will accept the records for which this one has no space. The gateway retries a
     /// write that gets <see cref="ResultCode.NoQuorum"/>, and so finds that leader.
     /// </summary>
     public static bool HandsOver(HostedReplica target, LoopServices services) =>
@@ -43,7 +43,7 @@ internal static class DiskRules
         var leads = target.Replica.Raft.Role == Role.Leader;
         if (stall is not null && (target.Replica.IsHeldUp || services.Wal.Hangs(now)))
         {
-            // In the log the write would end in doubt. The gateway repeats it until its deadline, and so finds the next leader.
+            // Once in the log, the write would be indeterminate. The gateway retries it until its deadline, and so finds the next leader.
             return Outcome.Of(leads ? ResultCode.NoQuorum : ResultCode.NotLeader, stall);
         }
 

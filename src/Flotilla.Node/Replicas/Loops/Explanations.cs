@@ -4,10 +4,10 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Node.Replicas.Loops;
 
-/// <summary>What clients are told of the reason for a refusal.</summary>
+/// <summary>The texts that explain a refusal to clients.</summary>
 internal static class Explanations
 {
-    /// <summary>Null if the code of the reason says enough.</summary>
+    /// <summary>Returns the explanation of a refusal; null if the reason's code says enough.</summary>
     public static string? Of(HostedReplica hosted, Reason reason) => reason switch
     {
         Reason.ReplicasDiffer => $"the replicas of shard {hosted.Genesis.Shard} differ, so it takes no writes. Nothing was written. "

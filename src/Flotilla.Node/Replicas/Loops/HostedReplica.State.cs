@@ -12,16 +12,16 @@ internal sealed partial class HostedReplica
     /// <summary>New becomes Idle once. Idle and Touched alternate with the passes of the loop. Gone is final.</summary>
     private enum Life
     {
-        /// <summary>The loop takes it with its first input, whichever thread posts that.</summary>
+        /// <summary>The loop adopts the replica with its first input, whichever thread posts that.</summary>
         New,
 
-        /// <summary>The loop steps it, and has flushed it since its last input.</summary>
+        /// <summary>The loop steps the replica, and has flushed it since its last input.</summary>
         Idle,
 
-        /// <summary>It got an input in this pass, so the pass must flush it.</summary>
+        /// <summary>The replica got an input in this pass, so the pass must flush it.</summary>
         Touched,
 
-        /// <summary>It was deleted: the loop no longer steps it, and drops its inputs.</summary>
+        /// <summary>The replica was deleted: the loop no longer steps it, and drops its inputs.</summary>
         Gone,
     }
 

@@ -39,7 +39,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     private Refusing? _refusing;
     private RefusedWrites? _refused;
 
-    /// <summary>Other threads may use it as soon as it exists, so it has its loop from the beginning.</summary>
+    /// <summary>Creates the hosted replica. It needs its loop from the start, because other threads may use it at once.</summary>
     public HostedReplica(ShardLoop loop, ShardGenesis genesis, NodeId self, Replica replica)
     {
         _self = self;
@@ -71,7 +71,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>The replica.</summary>
     public Replica Replica { get; }
 
-    /// <summary>The loop that owns it.</summary>
+    /// <summary>The loop that owns this replica.</summary>
     public ShardLoop Loop { get; }
 
     /// <summary>The events for watches. Any thread.</summary>
@@ -81,8 +81,8 @@ internal sealed partial class HostedReplica : ILocalReplica
     public CallTable Calls { get; } = new();
 
     /// <summary>
-    /// The mode for the answers of a pass. If the mode changed during the pass from or to async, it is async, because some answers
-    /// may come from there.
+    /// The replication mode for the answers of a pass. If the mode changed from or to async during the pass, it is async, because some
+    /// answers may have been produced in that mode.
     /// </summary>
     public ShardMode AnswersIn { get; private set; } = ShardMode.Raft;
 
@@ -117,7 +117,7 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>See <see cref="Shards.Drivers.ReplicaClocks.SkewMs"/>. Any thread.</summary>
     public long SkewMs => Volatile.Read(ref _skewMs);
 
-    /// <summary>It had parts or decisions after its last flush. Any thread.</summary>
+    /// <summary>Whether the replica held parts or decisions of transactions after its last flush. Any thread.</summary>
     public bool HasTransactions => _hasTransactions;
 
     /// <summary>
@@ -136,28 +136,29 @@ internal sealed partial class HostedReplica : ILocalReplica
         }
     }));
 
-    /// <summary>The size and the limit of its cache. Any thread.</summary>
+    /// <summary>The size and the limit of the replica's cache. Any thread.</summary>
     public CacheGauge Cache { get; } = new();
 
-    /// <summary>What stalls it. Any thread.</summary>
+    /// <summary>Tracks the work that may stall this replica. Any thread.</summary>
     public ReplicaProgress Progress { get; }
 
-    /// <summary>What of it is on the disk. Only for the log's writer.</summary>
+    /// <summary>Which writes of the replica have reached the disk. Only for the log's writer.</summary>
     public ReplicaOnDisk OnDisk { get; } = new();
 
-    /// <summary>What the other nodes are told of its shard.</summary>
+    /// <summary>What this node reports to other nodes about the replica's shard.</summary>
     public ShardNews News { get; }
 
     /// <summary>
-    /// The replica has learned that another data directory is the member, or that its own was rolled back, and the view does not
-    /// show it yet.
+    /// Whether the replica has learned that another data directory is the member, or that its own was rolled back, and <c>Status</c> does
+    /// not show that yet.
     /// </summary>
     public bool LostItsMembership =>
         (Replica.Raft.MembershipIsTaken && !_status.MembershipIsTaken) || (Replica.Raft.IsRolledBack && !_status.IsRolledBack);
 
     /// <summary>
-    /// The replica has begun or ended to be quiet, or to wait for witnesses, and the view does not show it yet. It may not be stepped
-    /// again for long. Or it has caught up, saved a snapshot or taken new quotas, which an operator is told at once.
+    /// Whether <c>Status</c> lacks a change that must be published now. Either the replica has started or stopped being quiet or waiting
+    /// for witnesses, and may not be stepped again for a long time. Or it has caught up, saved a snapshot or adopted new quotas, which
+    /// operators should see at once.
     /// </summary>
     public bool IsStatusBehind =>
         Replica.Raft.IsQuiet != _status.IsQuiet || Replica.Raft.IsListening != (_status.AwaitedWitnesses.Count > 0)
@@ -170,10 +171,13 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>The members with their data directories, also those that are known without a log entry. Any thread.</summary>
     public Configuration Members => _members;
 
-    /// <summary>A recent view of this replica. Any thread.</summary>
+    /// <summary>A recent status of this replica. Any thread.</summary>
     public ReplicaStatus Status => _status;
 
-    /// <summary>Its records outside Redis databases after the last pass, and those of them with an expiry. Any thread.</summary>
+    /// <summary>
+    /// The replica's record counts after the last pass: the records outside Redis databases, those of them with an expiry, and the sizes of
+    /// the databases. Any thread.
+    /// </summary>
     public (long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases) Counts =>
         (Volatile.Read(ref _keys) + (_status.Epoch?.Keys ?? 0), Volatile.Read(ref _expiring), _databases);
 
@@ -200,7 +204,7 @@ internal sealed partial class HostedReplica : ILocalReplica
         Loop.Inbox.Post(LoopInput.ForAct(this, (_, clock) => News.TellBeyond(version, isUrgent, clock)));
 
     /// <summary>
-    /// In the modes sync and chain: the last time for which this leader refused writes, once it is over. Returned once. Any thread.
+    /// In the modes sync and chain: the last finished period in which this leader refused writes. Returned only once. Any thread.
     /// </summary>
     public RefusedWrites? TakeRefused() => Interlocked.Exchange(ref _refused, null);
 
@@ -216,7 +220,7 @@ internal sealed partial class HostedReplica : ILocalReplica
             _refusing = null;
             var ended = refusing.End(now);
 
-            // One is told a second. A moment of lateness must not replace the long pause before it.
+            // Only one period is reported per second. A brief delay must not replace the long pause before it.
             if (ended.Ms >= (Volatile.Read(ref _refused)?.Ms ?? 0))
             {
                 Volatile.Write(ref _refused, ended);

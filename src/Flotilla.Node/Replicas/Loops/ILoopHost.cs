@@ -14,10 +14,10 @@ internal interface ILoopHost
     /// <summary>Why the node accepts no new writes, for clients; null while it does.</summary>
     string? NoWritesBecause { get; }
 
-    /// <summary>Likewise for writes to registers.</summary>
+    /// <summary>Why the node accepts no new writes to registers, for clients; null while it does.</summary>
     string? NoRegisterWritesBecause { get; }
 
-    /// <summary>The replicas of this node would rather not lead.</summary>
+    /// <summary>Whether the replicas of this node avoid leadership.</summary>
     bool AvoidsLeadership { get; }
 
     /// <summary>The replicas of this node can't store new entries.</summary>

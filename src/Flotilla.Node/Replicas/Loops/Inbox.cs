@@ -134,8 +134,8 @@ internal sealed class Inbox(InboxBound calls, InboxBound messages, InboxBound re
 }
 
 /// <summary>The limit for one kind of input.</summary>
-/// <param name="MaxItems">The most inputs.</param>
-/// <param name="MaxBytes">Their most bytes. If none waits, one is accepted whatever its size.</param>
+/// <param name="MaxItems">The maximum number of waiting inputs.</param>
+/// <param name="MaxBytes">Their maximum total size. If none is waiting, one is accepted whatever its size.</param>
 internal readonly record struct InboxBound(int MaxItems, long MaxBytes);
 
 /// <summary>The result of adding an input that may be refused.</summary>

@@ -4,10 +4,11 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// How late this process reacts, as its loops measure it, and the other nodes, as they say with their frames. Thread-safe.
+/// Tracks the event loop lag of this process, as its loops measure it, and of the other nodes, as they report it in their frames.
+/// Thread-safe.
 /// </summary>
 /// <param name="self">This node.</param>
-/// <param name="log">Gets the long pauses.</param>
+/// <param name="log">The log for long pauses.</param>
 internal sealed class LoopLagMonitor(NodeId self, ILogger log)
 {
     private readonly Lock _gate = new();
@@ -17,13 +18,13 @@ internal sealed class LoopLagMonitor(NodeId self, ILogger log)
     private volatile LoopLag _all = LoopLag.None;
     private volatile int _ownMs;
 
-    /// <summary>All nodes, for the replicas here. Another object once something has changed.</summary>
+    /// <summary>The event loop lag of all nodes, for the local replicas. The object is replaced whenever a value changes.</summary>
     public LoopLag All => _all;
 
-    /// <summary>This process, in milliseconds.</summary>
+    /// <summary>This process's event loop lag, in milliseconds.</summary>
     public int OwnMs => _ownMs;
 
-    /// <summary>A loop has done something this much later than it meant to, or took this long for it.</summary>
+    /// <summary>Records that a loop ran this much later than scheduled, or took this long for a pass.</summary>
     public void Note(double ms, Instant now)
     {
         lock (_gate)
@@ -38,7 +39,7 @@ internal sealed class LoopLagMonitor(NodeId self, ILogger log)
         }
     }
 
-    /// <summary>Another node says how late it is.</summary>
+    /// <summary>Records the event loop lag that another node has reported.</summary>
     public void Record(NodeId node, int ms)
     {
         lock (_gate)

@@ -29,9 +29,9 @@ internal readonly record struct LoopLimits(InboxBound Calls, InboxBound Messages
 /// <param name="Incoming">Imports the streams of followers.</param>
 /// <param name="Records">Reads records, and writes checkpoints.</param>
 /// <param name="Heard">The heartbeats from other nodes.</param>
-/// <param name="LoopLag">How late this process and the others react.</param>
-/// <param name="Throttle">Is told how long clients wait.</param>
-/// <param name="Host">All else.</param>
+/// <param name="LoopLag">The event loop lag of this process and the others.</param>
+/// <param name="Throttle">Receives the latencies of client requests.</param>
+/// <param name="Host">Everything else that the loop needs from the node.</param>
 internal sealed record LoopServices(
     WalWriter Wal, SnapshotWorker Snapshots, OutgoingStreams Outgoing, IncomingStreams Incoming, LocalRecords Records, HeardPulses Heard,
     LoopLagMonitor LoopLag, BulkThrottle Throttle, ILoopHost Host);

@@ -42,7 +42,7 @@ internal sealed class MoveBook
 
     /// <summary>Updates the statistics after each flush.</summary>
     /// <param name="replica">The replica.</param>
-    /// <param name="leads">It leads, so metrics count the changes.</param>
+    /// <param name="leads">Whether the replica leads. Only then do the metrics count the changes.</param>
     /// <param name="now">The monotonic clock.</param>
     public void Note(Replica replica, bool leads, Instant now)
     {

@@ -9,7 +9,7 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <param name="AvoidsLeadership">See <see cref="ILoopHost.AvoidsLeadership"/>.</param>
 /// <param name="IsFull">See <see cref="ILoopHost.IsFull"/>.</param>
 /// <param name="Memory">See <see cref="ILoopHost.Memory"/>.</param>
-/// <param name="LoopLag">How late the nodes react.</param>
+/// <param name="LoopLag">The event loop lag of the nodes.</param>
 /// <param name="Clocks">See <see cref="ILoopHost.Clocks"/>.</param>
 internal readonly record struct NodeCondition(bool AvoidsLeadership, bool IsFull, MemoryLevels Memory, LoopLag LoopLag, PeerClocks Clocks)
 {

@@ -8,10 +8,10 @@ namespace Flotilla.Node.Replicas.Loops;
 /// <param name="log">The node's log.</param>
 internal sealed class PauseLog(ILogger log)
 {
-    /// <summary>With the 50 ms between two heartbeats, such a pause comes near the election timeout of 300 ms.</summary>
+    /// <summary>The shortest logged pause. With the 50 ms heartbeat interval, it comes near the election timeout of 300 ms.</summary>
     private const int LongMs = 200;
 
-    /// <summary>For this time after a line, only a pause that is a quarter longer is logged. All loops notice the same pause.</summary>
+    /// <summary>For this long after a log message, only a pause that is 25 % longer is logged. All loops notice the same pause.</summary>
     private const int QuietMs = 10_000;
 
     private readonly Machine _machine = Machine.Current;
@@ -25,7 +25,7 @@ internal sealed class PauseLog(ILogger log)
         var collected = _machine.CollectionPauses;
         if (ms >= (now < _quietUntil ? 1.25 * _loggedMs : LongMs))
         {
-            // A collection may also have run before the pause, while the loop had nothing to do.
+            // A garbage collection may also have run before the pause, while the loop was idle.
             var pauseMs = (long)ms;
             var collectionMs = Math.Min(pauseMs, (long)(collected - _collected).TotalMilliseconds);
             log.Paused(pauseMs, collectionMs);

@@ -97,7 +97,7 @@ internal sealed class QuietShards(NodeId self, RaftOptions options, uint loop, H
         }
     }
 
-    /// <summary>A node runs this process: wakes the replicas that relied on an earlier one.</summary>
+    /// <summary>Wakes the replicas that relied on an earlier process of a node, now that the node runs the given one.</summary>
     public void ProcessIs(Hello process, Instant now, Action<HostedReplica> touch) =>
         Wake(_groups.TakeOutlived(process.Node, process.Incarnation, process.BootNumber), now, touch);
 

@@ -3,9 +3,10 @@ using Flotilla.Raft;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// A time in which a shard refuses writes. Living replicas may be late for a moment too, so it names the one that was silent longest.
+/// A period in which a shard refuses writes. Healthy replicas may be briefly late too, so the result names the replica that was silent
+/// longest.
 /// </summary>
-/// <param name="since">When it began.</param>
+/// <param name="since">When the period began.</param>
 internal sealed class Refusing(Instant since)
 {
     private readonly Dictionary<NodeId, double> _silentMs = [];

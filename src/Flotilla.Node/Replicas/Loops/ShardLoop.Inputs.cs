@@ -109,7 +109,7 @@ internal sealed partial class ShardLoop
         {
             _replicas.Add(replica);
             replica.Replica.Turns = _turns;
-            _reported = default; // The number of replicas is the same if another one has just ended.
+            _reported = default; // Force an update: the number of replicas is unchanged if another one has just ended.
         }
 
         return isNew;

@@ -49,9 +49,9 @@ internal sealed partial class ShardLoop
     }
 
     /// <summary>
-    /// Refuses requests that another voter can serve better. These are writes for which this node has no memory, and in mode async
-    /// reads while the disk is full, because new writes are missing here. During a stall they are all requests. Stale reads are served.
-    /// A low disk takes no puts, so that deletes find room. Registers check for a full one themselves.
+    /// Refuses requests that another voter can serve better: writes for which this node has no memory; in mode async, reads while the disk
+    /// is full, because new writes are missing here; and all requests during a stall. Stale reads are always served. A low disk accepts no
+    /// puts, so that space remains for deletes. Registers check for a full disk themselves.
     /// </summary>
     private bool FailsInRegisters(HostedReplica target, Attempt call)
     {

@@ -185,7 +185,7 @@ internal sealed partial class ShardLoop : ILoopWork
     /// <inheritdoc/>
     int ILoopWork.WaitMs()
     {
-        // The loop has not looked at its sockets and timers since it meant to wake, or since something woke it earlier.
+        // The loop has not polled its sockets and timers since its scheduled wake-up, or since something woke it earlier.
         var now = NodeClock.Now;
         _services.LoopLag.Note(Math.Max(now.MsSince(_wakesAt), _loop.SincePassBegan.TotalMilliseconds), now);
 

@@ -9,8 +9,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Replicas.Loops;
 
 /// <summary>
-/// What this node tells of a shard, from its replica here: the descriptor for gossip, and who led until when. Only for the thread of the
-/// replica's loop, except where a member says otherwise.
+/// What this node reports about a shard, based on its local replica: the descriptor for gossip, and who led until when. Only for the thread
+/// of the replica's loop, except where a member says otherwise.
 /// </summary>
 /// <param name="genesis">The shard as it began.</param>
 /// <param name="replica">The replica.</param>
@@ -22,7 +22,7 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     private readonly MoveBook _moves = new();
     private volatile ShardState _state = replica.Ownership.State;
     private volatile bool _needsAllowance;
-    private ulong _home; // The digest of the ring by which all slots are on the right shard; 0 for none. One writer.
+    private ulong _home; // The digest of the ring under which no slots have to move; 0 for none. One writer.
     private LogIndex _reportedCommitted;
     private Announcement? _reported;
     private LogIndex? _tellBeyond;
@@ -39,16 +39,18 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     /// <summary>The shard's recent state as applied here. Any thread.</summary>
     public ShardState State => _state;
 
-    /// <summary>This replica leads, and has work for a move or a purge that follows the node's pace. Any thread.</summary>
+    /// <summary>
+    /// Whether this replica leads, and has work for a move or a purge that is subject to the node's throttle. Any thread.
+    /// </summary>
     public bool NeedsAllowance => _needsAllowance;
 
-    /// <summary>By this ring no slots have to move, and nothing has changed since that was checked. Any thread.</summary>
+    /// <summary>Whether no slots have to move under this ring, and nothing has changed since that was checked. Any thread.</summary>
     public bool IsAtHome(Ring ring) => Volatile.Read(ref _home) == ring.Digest && ring.Shards.Count > 0;
 
-    /// <summary>Stores the result of that check; on the loop's thread.</summary>
+    /// <summary>Stores whether no slots have to move under this ring, for <c>IsAtHome</c>. On the loop's thread.</summary>
     public void NoteHome(Ring ring, bool isHome) => Volatile.Write(ref _home, isHome ? ring.Digest : 0);
 
-    /// <summary>A new configuration is in force, and the node was not told yet.</summary>
+    /// <summary>Whether a new configuration is in force and the node has not been notified yet.</summary>
     public bool Reconfigured { get; set; }
 
     /// <summary>True once for every configuration that comes into force, and once more when it is committed.</summary>
@@ -92,12 +94,13 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
             IsUrgent = isUrgent,
 
             // Registers take writes without a leader.
-            TakenOver = begins ? new TakenOver(ledUntil <= LongAgo
-                || replica.Registers.ServesByRegisters ? null : now.MsSince(ledUntil)) : null,
+            TakenOver = begins
+                ? new TakenOver(ledUntil <= LongAgo || replica.Registers.ServesByRegisters ? null : now.MsSince(ledUntil))
+                : null,
         };
     }
 
-    /// <summary>At this time the shard had a leader, and a majority heard it.</summary>
+    /// <summary>Records that at this time the shard had a leader in contact with a majority.</summary>
     public void WasLedAt(Instant at) => _ledUntil = at >= _ledUntil ? at : _ledUntil;
 
     /// <summary>
@@ -141,8 +144,8 @@ internal sealed class ShardNews(ShardGenesis genesis, Replica replica)
     }
 
     /// <summary>
-    /// Has the shard told again with a newer version than this one, if the replica still leads in that term. A descriptor's version is an
-    /// entry's, so there must be another entry.
+    /// Republishes the shard's descriptor with a version above the given one, if the replica still leads in that term. A descriptor has the
+    /// version of a log entry, so this needs another entry.
     /// </summary>
     public void TellBeyond(DescriptorVersion version, bool isUrgent, ClockReading clock)
     {

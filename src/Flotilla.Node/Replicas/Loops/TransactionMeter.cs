@@ -16,7 +16,7 @@ internal sealed class TransactionMeter
     {
         var (table, oldest) = (replica.Transactions, replica.Transactions.Oldest);
 
-        // Only leaders count, so that the counts of all nodes add up. A new one may first apply what others have counted.
+        // Only leaders count, so that the counts of all nodes add up. A new leader may first apply what others have counted.
         _committed += _seen.Led && _seen.Table == table ? table.Commits - _seen.Commits : 0;
         _seen = (table, table.Commits, replica.Raft.Role == Role.Leader);
         _oldest = oldest is null || oldest.Index == _oldest.Index ? _oldest : (oldest.Index, now);

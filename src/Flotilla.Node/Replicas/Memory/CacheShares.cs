@@ -6,13 +6,13 @@ namespace Flotilla.Node.Replicas.Memory;
 /// <summary>Divides a node's cache among its replicas: in equal shares, but what a small one does not need goes to the others.</summary>
 internal sealed class CacheShares
 {
-    /// <summary>All replicas evict in the same pass of their loop. So one division takes no more than this from them.</summary>
+    /// <summary>The most bytes that one redistribution evicts, because all replicas evict in the same pass of their loop.</summary>
     private const long MaxEvictedBytes = 16 << 20;
 
-    /// <summary>Even an empty replica gets this part of an equal share, for the records that come before the next division.</summary>
+    /// <summary>Even an empty replica gets 1/32 of an equal share, for the records that arrive before the next redistribution.</summary>
     private const int LeastPart = 32;
 
-    /// <summary>A cache has more than it should, so the next division must follow soon.</summary>
+    /// <summary>Whether a cache still holds more than its share, so that the next redistribution must follow soon.</summary>
     public bool AreShrinking { get; private set; }
 
     /// <summary>Sets the limits of all caches, and wakes those that must evict or can warm up.</summary>

@@ -8,8 +8,8 @@ using Flotilla.Topology;
 namespace Flotilla.Node.Replicas.Memory;
 
 /// <summary>
-/// Remembers how much memory for data other nodes have, also across a restart. An absent member must be able to apply what is committed
-/// meanwhile. Thread-safe.
+/// Remembers how much working memory other nodes have, even across a restart, because an absent member must be able to apply what is
+/// committed meanwhile. Thread-safe.
 /// </summary>
 /// <remarks>The file has a line with its version and the CRC-32C of the rest, and then a line <c>NODE BYTES</c> for each node.</remarks>
 internal sealed class MemberBudgets : PeriodicTask

@@ -38,10 +38,12 @@ public sealed record MemoryBudget(long HeapBytes)
     /// </summary>
     public int PeerQueueBytes => (int)AtMost(64L << 20, 12);
 
-    /// <summary>See <see cref="WorkingMemory"/>.</summary>
+    /// <summary>The bytes that the unfinished commands of all replicas share. See <see cref="WorkingMemory"/>.</summary>
     internal long WorkingBytes => HeapBytes / 32;
 
-    /// <summary>What one entry may hold: all memory for data, and a part of the reserve. The node must still be able to answer.</summary>
+    /// <summary>
+    /// The memory that one entry may hold: all working memory, and a part of the reserve. The node must still be able to answer.
+    /// </summary>
     internal long EntryBytes => DataBytes + Math.Min(LeastReserve, HeapBytes / 4 * 3);
 
     /// <summary>What to do if the heap is exhausted, and nobody knows how much is lacking.</summary>

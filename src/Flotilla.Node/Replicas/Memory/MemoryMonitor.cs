@@ -62,7 +62,7 @@ internal sealed class MemoryMonitor : PeriodicTask
     /// <summary>The bytes in use, and their limit. Any thread.</summary>
     public MemoryStatus Status => _status;
 
-    /// <summary>The least memory for data among this node, the connected ones, and the absent members of its shards. Any thread.</summary>
+    /// <summary>The least working memory among this node, the connected ones, and the absent members of its shards. Any thread.</summary>
     public long SmallestBudget { get => Volatile.Read(ref field); private set; }
 
     /// <summary>The budget of the smallest member of this node's shards; null if none is smaller than this node. Any thread.</summary>
@@ -85,7 +85,7 @@ internal sealed class MemoryMonitor : PeriodicTask
             : Math.Min(diskSpace / 2, Math.Max(0, MemoryLevels.FullPercent - percent) * (budget / 100));
     }
 
-    /// <summary>A warning for operators; null while there is room. Any thread.</summary>
+    /// <summary>A warning for operators; null while there is enough free memory. Any thread.</summary>
     public string? Warning => _percent < MemoryLevels.WarningPercent
         ? null
         : $"node {_node} uses {_percent} % of its working memory ({_budget >> 20} MiB){(_levels.Full.Contains(_node)
@@ -113,7 +113,7 @@ internal sealed class MemoryMonitor : PeriodicTask
                 if (_transport.IsAlive(link.Peer))
                 {
                     reports.Add((link.Peer, session.MemoryPercent));
-                    low.AddRange(session.DiskSpace == 1 ? [link.Peer] : []); // A frame says 1 for none.
+                    low.AddRange(session.DiskSpace == 1 ? [link.Peer] : []); // A frame encodes "no free space" as 1.
                 }
             }
         }
@@ -168,7 +168,7 @@ internal sealed class MemoryMonitor : PeriodicTask
         bytes += earlier.Sum(static cache => cache.WholeBytes);
         var percent = PercentOf(bytes);
 
-        // An idle node never collects by itself, so the garbage of a burst would keep the cache small.
+        // An idle node never runs a garbage collection by itself, so the garbage of a burst would keep the cache small.
         var isCacheSqueezed = accounts.Heap > _plan.UsualHeap && caches.Sum(static cache => cache.WholeBytes) > accounts.Cache;
         if (percent >= MemoryLevels.RecoveredPercent || isCacheSqueezed)
         {

@@ -20,10 +20,10 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
 
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>A client whose answer has waited so long is disconnected, rather than a request of another one refused.</summary>
+    /// <summary>A client whose answer has been unread for this long is disconnected if that avoids refusing another's request.</summary>
     private static readonly TimeSpan StalledForRefusal = TimeSpan.FromSeconds(2);
 
-    /// <summary>Likewise, rather than another client disconnected.</summary>
+    /// <summary>A client whose answer has been unread for this long is disconnected if that avoids disconnecting another.</summary>
     private static readonly TimeSpan StalledForDisconnect = TimeSpan.FromMilliseconds(250);
 
     private readonly TimeProvider _clock = clock ?? Machine.Current;
@@ -44,7 +44,7 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// </summary>
     public async ValueTask<IDisposable?> BeginPageAsync(CancellationToken cancellation = default)
     {
-        // The semaphore's own wait with a time limit would leave the machine, and so would one with a token.
+        // The semaphore's own wait with a timeout or a token would bypass Machine.Current.
         var turn = _pages.WaitAsync(CancellationToken.None);
         await turn.Within(Timeout, cancellation).Quietly();
         if (turn.IsCompleted)
@@ -66,19 +66,21 @@ public sealed class RequestMemory(long maxBytes, TimeProvider? clock = null)
     /// <summary>Reserves bytes, which the caller must return. Returns false, and changes nothing, if the limit is reached.</summary>
     public bool TryTake(long bytes) => TryTake(bytes, maxBytes);
 
-    /// <summary>Likewise, with a lower limit.</summary>
+    /// <summary>Reserves bytes under a lower limit. The caller must return them. Returns false if the limit is reached.</summary>
     public bool TryTake(long bytes, long limit) => TryTake(bytes, limit, StalledForRefusal);
 
-    /// <summary>Likewise, for an answer that can't be refused any more: without memory its client is disconnected.</summary>
+    /// <summary>Reserves bytes for an answer that can no longer be refused. If that fails, its client must be disconnected.</summary>
     public bool TryTakeForAnswer(long bytes) => TryTake(bytes, maxBytes, StalledForDisconnect);
 
     /// <summary>Reserves bytes even beyond the limit, for an answer whose memory was promised before its request ran.</summary>
     public void Take(long bytes) => Interlocked.Add(ref _held, bytes);
 
-    /// <summary>An answer waits for its client, until the result is disposed.</summary>
-    /// <param name="bytes">Says how much the client has reserved. Any thread calls it.</param>
-    /// <param name="disconnect">Makes the client return that soon. Any thread calls it, but not after the result is disposed.</param>
-    /// <param name="isSpared">It is not disconnected for others, as long as such clients leave them half of the memory.</param>
+    /// <summary>Registers an answer that is waiting for its client to read it, until the result is disposed.</summary>
+    /// <param name="bytes">Returns how much the client has reserved. Called from any thread.</param>
+    /// <param name="disconnect">Makes the client free those bytes soon. Called from any thread, but not after the result is
+    /// disposed.</param>
+    /// <param name="isSpared">Exempts the client from being disconnected for others, as long as all exempt clients leave half of the memory
+    /// to the others.</param>
     public IDisposable AwaitClient(Func<long> bytes, Action disconnect, bool isSpared = false)
     {
         lock (_gate)

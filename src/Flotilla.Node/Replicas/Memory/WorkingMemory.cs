@@ -2,14 +2,14 @@ using Flotilla.Shards.Hosting.Memory;
 
 namespace Flotilla.Node.Replicas.Memory;
 
-/// <summary>Lets replicas with long commands take turns, in the order of their arrival, once they hold too much together.</summary>
-/// <param name="sharedBytes">What all may hold beside the one whose turn it is.</param>
+/// <summary>Makes replicas with long commands take turns, in order of arrival, once they hold too much memory together.</summary>
+/// <param name="sharedBytes">The bytes that all replicas together may hold, not counting the one whose turn it is.</param>
 internal sealed class WorkingMemory(long sharedBytes) : IWorkingMemory
 {
     private readonly Lock _gate = new();
     private readonly Dictionary<object, long> _held = [];
-    private readonly List<object> _line = []; // The first has the turn.
-    private readonly HashSet<object> _needTurn = []; // The others in line only wait until the memory is no longer overdrawn.
+    private readonly List<object> _queue = []; // It is the turn of the first holder.
+    private readonly HashSet<object> _needTurn = []; // Other queued holders wait only until the memory is no longer overdrawn.
     private long _bytes;
     private volatile bool _isOverdrawn;
 
@@ -28,17 +28,17 @@ internal sealed class WorkingMemory(long sharedBytes) : IWorkingMemory
 
             if (!_isOverdrawn && !_needTurn.Contains(holder))
             {
-                _line.Remove(holder);
+                _queue.Remove(holder);
                 return MemoryGrant.Shared;
             }
 
-            if (!_line.Contains(holder))
+            if (!_queue.Contains(holder))
             {
-                _line.Add(holder);
+                _queue.Add(holder);
                 _ = Measure();
             }
 
-            return _line[0] == holder ? MemoryGrant.Turn : MemoryGrant.None;
+            return _queue[0] == holder ? MemoryGrant.Turn : MemoryGrant.None;
         }
     }
 
@@ -47,16 +47,16 @@ internal sealed class WorkingMemory(long sharedBytes) : IWorkingMemory
         lock (_gate)
         {
             _bytes -= _held.Remove(holder, out var bytes) ? bytes : 0;
-            _line.Remove(holder);
+            _queue.Remove(holder);
             _needTurn.Remove(holder);
             _ = Measure();
         }
     }
 
-    // Returns what is held without the turn.
+    // Returns the bytes held by all except the holder whose turn it is.
     private long Measure()
     {
-        var bytes = _bytes - (_line.Count > 0 ? _held[_line[0]] : 0);
+        var bytes = _bytes - (_queue.Count > 0 ? _held[_queue[0]] : 0);
         _isOverdrawn = bytes > 2 * sharedBytes;
         return bytes;
     }

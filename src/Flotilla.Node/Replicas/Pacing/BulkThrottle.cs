@@ -8,10 +8,10 @@ namespace Flotilla.Node.Replicas.Pacing;
 /// </summary>
 internal sealed class BulkThrottle
 {
-    /// <summary>More is paid in parts, so that other workers get their turns in between.</summary>
+    /// <summary>Larger amounts are paid in installments, so that other workers get their turns in between.</summary>
     private const long MaxPaymentBytes = 64 << 10;
 
-    /// <summary>Unused time is kept up to this, because timers are late.</summary>
+    /// <summary>The most unused time that is carried over, to make up for late timers.</summary>
     private const double CreditMs = 20;
 
     private readonly Lock _gate = new();
@@ -23,7 +23,7 @@ internal sealed class BulkThrottle
     private long _requests;
     private long _waitedUs;
 
-    /// <summary>All requests that the loops have answered so far.</summary>
+    /// <summary>The total latency of all requests that the loops have answered so far.</summary>
     public Latencies Waited => new(Interlocked.Read(ref _requests), Interlocked.Read(ref _waitedUs));
 
     /// <summary>The present rate, in bytes a second.</summary>

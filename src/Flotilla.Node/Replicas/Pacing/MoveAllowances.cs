@@ -3,7 +3,10 @@ using Flotilla.Raft;
 
 namespace Flotilla.Node.Replicas.Pacing;
 
-/// <summary>Moves and purges run on the loops, which can't wait. So this waits for the pace in their place. One thread at a time.</summary>
+/// <summary>
+/// Throttles moves and purges. They run on the loops, which must not block, so this class waits for the throttle on their behalf. One
+/// thread at a time.
+/// </summary>
 internal sealed class MoveAllowances(BulkThrottle throttle)
 {
     /// <summary>A byte of small records passes the log of every replica, and so costs about as much as 32 bytes of a snapshot.</summary>

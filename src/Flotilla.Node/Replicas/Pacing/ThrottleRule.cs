@@ -5,18 +5,19 @@ namespace Flotilla.Node.Replicas.Pacing;
 /// <summary>Decides the rate of a node's bulk work from the latency of its clients (docs/internals/overload.md). Not thread-safe.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>The rate is never below <see cref="LeastRate"/>, so all work ends. Without clients it is <see cref="FullRate"/>.</item>
-/// <item>A <em>probe</em> is a window at the least rate. It shows the latency that clients cause themselves. Probes repeat, because
-/// their load changes. The median of the last ones counts, since merges and collections outlast the work that has caused them.</item>
+/// <item>The rate is never below <see cref="LeastRate"/>, so all work finishes. Without clients it is <see cref="FullRate"/>.</item>
+/// <item>A <em>probe</em> is a window at the lowest rate. It shows the latency that clients cause themselves. Probes repeat, because the
+/// clients' load changes. The median of the last probes counts, since compactions and garbage collections outlast the work that caused
+/// them.</item>
 /// <item>In other windows the rate halves if the latency is well above that of the probes, and grows otherwise.</item>
 /// </list>
 /// </remarks>
 internal sealed class ThrottleRule
 {
-    /// <summary>Bytes a second that take about a tenth of a processor.</summary>
+    /// <summary>The lowest rate, in bytes per second. It takes about a tenth of a CPU core.</summary>
     public const double LeastRate = 8 << 20;
 
-    /// <summary>More bytes a second than a thread can handle.</summary>
+    /// <summary>The highest rate, in bytes per second. It is more than a thread can handle.</summary>
     public const double FullRate = 1 << 30;
 
     /// <summary>The time between two decisions.</summary>
@@ -27,7 +28,7 @@ internal sealed class ThrottleRule
     private const double LittleWaitingShare = 0.2;
     private const int KeptProbes = 5;
 
-    /// <summary>Clients that have got no answers for a shorter time may be waiting for them.</summary>
+    /// <summary>Clients count as gone after this long without an answer. Until then they may still be waiting for one.</summary>
     private const double GoneAfterMs = 1000;
 
     private const double ToleratedFactor = 1.3;

@@ -5,22 +5,23 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Node.Replicas.Progress;
 
 /// <summary>
-/// The one rule for a node that makes no progress, whatever the cause (docs/internals/storage.md). Such a node still sends heartbeats,
-/// so no other node would replace it.
+/// The one rule for a node that makes no progress, whatever the cause (docs/internals/storage.md). Such a node still sends heartbeats, so
+/// no other node would replace it.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>Each part repeats its own work, and reports a <see cref="Stall"/> while that keeps failing or hangs. Slow work is none.</item>
+/// <item>Each part retries its own work, and reports a <see cref="Stall"/> while that keeps failing or hangs. Slow work is not a
+/// stall.</item>
 /// <item>During a stall the node hands over its leaderships, accepts none, is not ready, and names the cause.</item>
 /// <item>All that ends when the work succeeds.</item>
 /// <item>A lack of space on a low disk is left to <see cref="DiskMonitor"/>. That node stays ready, because deletes must reach it.</item>
 /// </list>
 /// </remarks>
-/// <param name="cluster">Gets this node's reluctance to lead.</param>
+/// <param name="cluster">Records whether this node avoids leadership.</param>
 /// <param name="disk">Says whether the disk is low.</param>
 /// <param name="handover">Hands over leaderships.</param>
-/// <param name="stalls">Returns the stall of each part, or null for it, causes before their consequences. It must not block.</param>
-/// <param name="log">Gets the beginning and the end of a stall.</param>
+/// <param name="stalls">Returns each part's stall or null, causes before their consequences. It must not block.</param>
+/// <param name="log">The log for the beginning and the end of a stall.</param>
 internal sealed class ProgressMonitor(
     ClusterState cluster, DiskMonitor disk, Handover handover, Func<IEnumerable<Stall?>> stalls, ILogger log)
     : PeriodicTask("the check of the node's progress")
@@ -44,7 +45,7 @@ internal sealed class ProgressMonitor(
     {
         var stall = stalls().OfType<Stall>().FirstOrDefault(one => !(one.LacksSpace && disk.IsLow));
 
-        // Two checks in a row must find one, since all work looks overdue right after a pause of the whole process.
+        // Two checks in a row must find a stall, since all work appears overdue just after a pause of the whole process.
         var problem = stall is not null && _isSuspected ? $"node {cluster.Self} makes no progress: {stall.Cause}" : null;
         _isSuspected = stall is not null;
         if (problem is not null && _problem is null)

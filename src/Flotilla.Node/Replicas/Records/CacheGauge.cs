@@ -46,17 +46,17 @@ internal sealed class CacheGauge
     /// <summary>Writes have been waiting for checkpoints for several seconds.</summary>
     public bool LagsLong => NodeClock.Now.Microseconds > Volatile.Read(ref _lagsLongAtUs);
 
-    /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
+    /// <summary>The number of reads so far that were served from memory, and of those that waited for the disk.</summary>
     public (long Hits, long Misses) Lookups { get; private set; }
 
-    /// <summary>On the loop, before a flush.</summary>
+    /// <summary>Applies the current limits to the cache. Called on the loop, before a flush.</summary>
     public void Limit(Data.Cache.CachedStore cache)
     {
         cache.MaxBytes = MaxBytes;
         cache.Records.MaxLongBytes = MaxLongBytes;
     }
 
-    /// <summary>On the loop, after a flush.</summary>
+    /// <summary>Updates the figures from the replica. Called on the loop, after a flush.</summary>
     public void Note(Replica replica, Instant now)
     {
         var cache = replica.Cache!;

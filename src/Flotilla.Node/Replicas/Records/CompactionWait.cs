@@ -5,26 +5,27 @@ using Flotilla.Raft;
 
 namespace Flotilla.Node.Replicas.Records;
 
-/// <summary>Holds up the commits of one lane while too many files wait for merges, and tells slow merges from stalled ones.</summary>
+/// <summary>Delays the commits of one lane while too many files await compaction, and tells slow compactions from stalled ones.</summary>
 /// <remarks>
-/// The backlog may stay high for a minute, since a compaction of all files keeps the new ones from being merged. Clients do not wait so
-/// long. So a commit goes ahead after a few seconds if some merge advances, until the backlog is full or the disk is nearly low.
+/// The backlog may stay high for a minute, since a compaction of all files keeps the new ones from being compacted. Clients do not wait
+/// that long. So a commit goes ahead after a few seconds if some compaction is advancing, until the backlog is full or the disk is nearly
+/// low.
 /// </remarks>
 internal sealed class CompactionWait
 {
-    /// <summary>The merges, to begin a sentence with.</summary>
+    /// <summary>The name of this work, as the subject of a message.</summary>
     public const string What = "the compaction of the records";
 
     private const double CheckEveryMs = 1000;
 
-    /// <summary>Less than the usual deadline of a write.</summary>
+    /// <summary>How long a commit waits for compactions that are advancing. Less than the usual deadline of a write.</summary>
     private const double GoesAheadAfterMs = 4000;
 
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(20);
 
     private volatile Stall? _stall;
 
-    /// <summary>Why the merges for which the lane waits make no progress, or null. Any thread.</summary>
+    /// <summary>Why the compactions for which the lane waits make no progress, or null. Any thread.</summary>
     public Stall? Stall => _stall;
 
     /// <summary>How long the lane has been waiting; 0 if it does not. Any thread.</summary>
@@ -32,9 +33,9 @@ internal sealed class CompactionWait
 
     /// <summary>Returns once a commit may follow. Call it in a work item of the lane.</summary>
     /// <param name="disk">The records.</param>
-    /// <param name="space">The room on their disk.</param>
+    /// <param name="space">The free space on their disk.</param>
     /// <param name="lane">The lane.</param>
-    /// <param name="queuedAt">Since when the commit waits, also behind others.</param>
+    /// <param name="queuedAt">When the commit began to wait, including the time behind other commits.</param>
     public async Task WaitAsync(IRecordDisk disk, DiskMonitor space, WorkLane lane, Instant queuedAt)
     {
         if (disk.Backlog == CompactionBacklog.Usual)
@@ -46,7 +47,7 @@ internal sealed class CompactionWait
         var checkedAt = beganAt;
         var advancedAt = beganAt;
         var bytes = 0L;
-        _ = TryMeasure(disk, ref bytes); // Merges advance if this changes.
+        _ = TryMeasure(disk, ref bytes); // A change of this figure shows that compactions are advancing.
         while (disk.Backlog != CompactionBacklog.Usual)
         {
             await lane.PauseAsync(Pause);

@@ -36,17 +36,17 @@ internal sealed class LocalRecords : IAsyncDisposable
 
     public RecordWriter Writer { get; }
 
-    /// <summary>About the bytes of deleted replicas that the files still have.</summary>
+    /// <summary>The approximate bytes that deleted replicas still occupy in the files.</summary>
     public long UnreclaimedBytes => _upkeep.UnreclaimedBytes;
 
-    /// <summary>The most changes of one loop for which the disk has room in each checkpoint.</summary>
+    /// <summary>The most bytes of one loop's changes for which the disk has space in each checkpoint.</summary>
     public long MaxCheckpointBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); } = long.MaxValue;
 
     /// <summary>Starts the upkeep.</summary>
     public void Start() => _upkeep.Start(_obstacles, _fatal);
 
-    /// <summary>Checks that a snapshot of so many bytes fits. If deleted records are in its way, a compaction follows.</summary>
-    /// <exception cref="IOException">The disk has no room now, or its free space can't be read.</exception>
+    /// <summary>Checks that a snapshot of this size fits. If deleted records occupy the needed space, a compaction follows.</summary>
+    /// <exception cref="IOException">The disk has too little free space now, or its free space can't be read.</exception>
     public void RequireSpace(long bytes)
     {
         if (Space.HasSpaceFor(bytes))
@@ -74,9 +74,9 @@ internal sealed class LocalRecords : IAsyncDisposable
     }
 
     /// <summary>
-    /// Deletes the records of a replica that has ended, and frees their space soon. False if the disk has no room for it.
+    /// Deletes the records of a replica that has ended, and frees their space soon. False if the disk is too full for that.
     /// </summary>
-    /// <param name="group">Its group.</param>
+    /// <param name="group">The replica's group.</param>
     /// <param name="hosted">The replica; null if it ended before this start.</param>
     public async Task<bool> TryRemoveAsync(GroupId group, HostedReplica? hosted)
     {
@@ -90,7 +90,7 @@ internal sealed class LocalRecords : IAsyncDisposable
         return isRemoved;
     }
 
-    /// <summary>Ends the node, and says what to do.</summary>
+    /// <summary>Terminates the node, with a message that tells the operator what to do.</summary>
     public void Fail(Exception cause) => _fatal(new NodeFailedException(
         cause switch
         {

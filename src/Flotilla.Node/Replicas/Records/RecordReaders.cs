@@ -10,7 +10,7 @@ using Flotilla.Storage.Records;
 namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>
-/// Threads that read records for the loops. A failed read is repeated, so it never counts as a missing record. A damaged file ends the
+/// Threads that read records for the loops. A failed read is retried, so it never counts as a missing record. A damaged file terminates the
 /// node. Thread-safe.
 /// </summary>
 internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Action<Exception> failed) : IDisposable
@@ -29,7 +29,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
 
     /// <summary>
     /// A shorter answer counts as this much, so about 64 wait at most. The loop takes them all in one pass, applies the writes that waited
-    /// for them, and may have to share its processor with the next reads.
+    /// for them, and may have to share its CPU core with the next reads.
     /// </summary>
     private const int LeastAnswerBytes = 32 << 10;
 
@@ -129,7 +129,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
             }
             catch (IOException) when (stores.IsDropped(job.Value.Reads[0].Cache.Store!.Number))
             {
-                End(job); // Its replica has another store by now, or is gone.
+                End(job); // The job's replica has another store by now, or is gone.
             }
             catch (IOException e) when (e is not DamagedRecordsException)
             {
@@ -172,7 +172,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
             }
             catch (OutOfMemoryException e)
             {
-                // Of threads that allocate long values at the heap's limit, one may fail although a collection makes room.
+                // When threads allocate large values at the heap limit, one may fail even though a garbage collection frees enough.
                 throw new IOException($"There was no memory for a record. If that lasts: {MemoryBudget.OfProcess.AdviceToGrow}", e);
             }
         }
@@ -197,7 +197,7 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
         }
     }
 
-    // One by one, so that a bad block holds up only those who need it.
+    // Retries the reads one by one, so that a bad block delays only the reads that need it.
     private async Task RepeatAsync(LinkedListNode<Job> job, IOException failure)
     {
         lock (_gate)
@@ -234,13 +234,13 @@ internal sealed class RecordReaders(RecordStores stores, Obstacles obstacles, Ac
     {
         public required ArraySegment<RecordRead> Reads { get; set; }
 
-        /// <summary>When a thread began to read; null while it waits for one.</summary>
+        /// <summary>When a thread began to run the job; null while the job waits for a thread.</summary>
         public Instant? TakenAt { get; set; }
 
-        /// <summary>Why its last attempt has failed, or null.</summary>
+        /// <summary>Why the job's last attempt failed, or null.</summary>
         public IOException? Failure { get; set; }
 
-        /// <summary>When its first attempt has failed, or null.</summary>
+        /// <summary>When the job first failed, or null.</summary>
         public Instant? FailsSince { get; set; }
 
         public bool HasFailed => Failure is not null;

@@ -8,13 +8,13 @@ using Flotilla.Storage.Records;
 namespace Flotilla.Node.Replicas.Records;
 
 /// <summary>
-/// Gets the space of deleted records back, which RocksDB does only while it gets writes. And reads all records slowly, once a day, to
-/// find a damaged file while the other replicas are still whole.
+/// Reclaims the space of deleted records, which RocksDB by itself does only while it receives writes. Also scrubs all records slowly, once
+/// a day, to find a damaged file while the other replicas are still intact.
 /// </summary>
 /// <param name="stores">The records.</param>
-/// <param name="writer">Says whether they change.</param>
+/// <param name="writer">Says whether the records change.</param>
 /// <param name="disk">Says whether the disk is nearly full.</param>
-/// <param name="failed">Gets damage.</param>
+/// <param name="failed">Called when damage is found.</param>
 internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, DiskMonitor disk, Action<Exception> failed)
     : PeriodicTask("the check of the records on disk")
 {
@@ -90,7 +90,7 @@ internal sealed class RecordUpkeep(RecordStores stores, RecordWriter writer, Dis
         await thread.Run(work);
     }
 
-    // A compaction may rewrite everything. So it must free a third, unless records were deleted to make room.
+    // A compaction may rewrite everything. So it must free a third, unless records were deleted to free space.
     private bool IsCompactionDue()
     {
         var (changes, live) = (writer.Changes, stores.LiveBytes);

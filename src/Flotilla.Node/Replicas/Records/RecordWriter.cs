@@ -14,17 +14,20 @@ namespace Flotilla.Node.Replicas.Records;
 /// <summary>Writes the checkpoints of all replicas, on one thread and in the order of the calls. Thread-safe.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A replica hears of its checkpoint only after the commit has returned. So its log is released only behind durable state.</item>
-/// <item>After a lack of room the replica takes another checkpoint. Any other failure ends the node, as one of the log does.</item>
-/// <item>A view that a loop asks for has none of that loop's later checkpoints.</item>
-/// <item>Checkpoints that wait directly behind each other become one commit. So more loops add no more files to a backlog.</item>
+/// <item>A replica is notified of its checkpoint only after the commit has returned. So it frees its log only up to durable state.</item>
+/// <item>After a lack of space the replica takes another checkpoint. Any other failure terminates the node, as a failure of the log
+/// does.</item>
+/// <item>A view of the records that a loop requests contains none of that loop's later checkpoints.</item>
+/// <item>Checkpoints that are adjacent in the queue become one commit. So more loops add no more files to a backlog.</item>
 /// </list>
 /// </remarks>
 internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstacles obstacles, Action<Exception> failed) : IAsyncDisposable
 {
     private const string Writing = "writing records to the disk";
 
-    /// <summary>How long the lag is reported after a checkpoint went ahead of merges. It bridges the time to the next one.</summary>
+    /// <summary>
+    /// How long the lag is still reported after a checkpoint stopped waiting for compactions. This bridges the time to the next checkpoint.
+    /// </summary>
     private const double LagsOnForMs = 10_000;
 
     private readonly Lock _gate = new();
@@ -36,7 +39,10 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     private long _lagsUntilUs = long.MinValue;
     private int _waitingCheckpoints;
 
-    /// <summary>Makes releases below a format level refuse the directory, before a head needs it. False if it has failed.</summary>
+    /// <summary>
+    /// Makes releases below a format level refuse the data directory, before a checkpoint's head needs that level. Returns false on
+    /// failure.
+    /// </summary>
     public Func<int, bool> KeepLevel { get; set; } = static _ => true;
 
     /// <summary>Rises whenever there may be more garbage on the disk.</summary>
@@ -45,13 +51,13 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     /// <summary>The views from <see cref="Open"/>.</summary>
     public OpenViews Views { get; } = new();
 
-    /// <summary>Why no checkpoint ends, or null. Those that fail are noted at their replicas.</summary>
+    /// <summary>Why checkpoints are stalled, or null. Failed checkpoints are recorded at their replicas instead.</summary>
     public Stall? Stall => _lane.Hangs ? Stall.Hangs("writing a checkpoint") : _compactions.Stall;
 
-    /// <summary>How long the next checkpoint or import has been waiting for merges; 0 if it does not.</summary>
+    /// <summary>How long the next checkpoint or import has been waiting for compactions; 0 if it is not waiting.</summary>
     public double WaitedForCompactionsMs => _compactions.WaitedMs;
 
-    /// <summary>A wait of several seconds for merges holds up a checkpoint, or did so just now.</summary>
+    /// <summary>Whether a checkpoint has been waiting several seconds for compactions, or did so recently.</summary>
     public bool LagsLong =>
         (WaitedForCompactionsMs > CacheGauge.LongLagMs && Volatile.Read(ref _waitingCheckpoints) > 0)
         || NodeClock.Now.Microseconds < Volatile.Read(ref _lagsUntilUs);
@@ -74,7 +80,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
         }
     }
 
-    /// <summary>Writes a part of an import, of about so many bytes. Returns why the disk had no room for it, or null.</summary>
+    /// <summary>Writes a part of an import, of about this many bytes. Returns why the disk had no space for it, or null.</summary>
     public Task<IOException?> WriteAsync(ReplicaCheckpoint part, long bytes)
     {
         var ended = new TaskCompletionSource<IOException?>(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -113,7 +119,9 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     /// <summary>Makes the records of an image readable until the result is disposed. Call it on the loop that has just taken it.</summary>
     public Task<IDisposable> OpenAsync(StateImage image) => OpenAsync(image.Changes!);
 
-    /// <summary>The same for the records alone.</summary>
+    /// <summary>
+    /// Makes the records of a checkpoint readable until the result is disposed. Call it on the loop that has just taken it.
+    /// </summary>
     public Task<IDisposable> OpenAsync(StoreCheckpoint changes)
     {
         var opened = new TaskCompletionSource<IDisposable>(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -140,7 +148,7 @@ internal sealed class RecordWriter(RecordStores stores, DiskMonitor disk, Obstac
     public void Tidy() => Add(() => TryCommit([]));
 
     /// <summary>
-    /// Deletes the records of a replica that is gone, and its store if that is known. False if the disk has no room for it.
+    /// Deletes the records of a replica that is gone, and its store if that is known. False if the disk is too full for that.
     /// </summary>
     public Task<bool> TryRemoveAsync(GroupId group, uint? store)
     {

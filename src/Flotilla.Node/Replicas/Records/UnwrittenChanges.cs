@@ -14,10 +14,12 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     /// <summary>The changes may be so many times those of one checkpoint.</summary>
     public const int MaxCheckpoints = 3;
 
-    /// <summary>Larger checkpoints leave less to merge, but more records to read from the disk after a crash.</summary>
+    /// <summary>
+    /// The usual file size of a checkpoint. Larger ones need less compaction, but more records must be read from the disk after a crash.
+    /// </summary>
     private const long UsualFileBytes = 48 << 20;
 
-    /// <summary>The rate at which changes may grow when a wait for merges begins.</summary>
+    /// <summary>The rate at which changes may grow when a wait for compactions begins.</summary>
     private const double FirstBytesPerMs = 10 << 10;
 
     private readonly Dictionary<HostedReplica, Backlog> _noted = [];
@@ -25,7 +27,7 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     private long _bytesBeforeWait;
     private double _withheldBytes;
 
-    /// <summary>The size of changes at which checkpoints are due because the disk has no room for larger files.</summary>
+    /// <summary>The size of changes at which checkpoints are due because the disk has no space for larger files.</summary>
     public long DiskBytes { get; set; } = long.MaxValue;
 
     /// <summary>Whether checkpoints should begin.</summary>
@@ -51,8 +53,8 @@ internal sealed class UnwrittenChanges(long memoryBytes)
     }
 
     /// <summary>
-    /// Deals out the room for changes ever more slowly while a checkpoint waits for merges. A large merge takes longer than a client
-    /// waits, so writes that filled the room at once would then be refused.
+    /// Releases the capacity for changes more and more slowly while a checkpoint waits for compactions. A large compaction takes longer
+    /// than a client waits, so if writes used up the capacity at once, later ones would be refused.
     /// </summary>
     public void Throttle(double waitedForCompactionsMs)
     {
@@ -63,7 +65,7 @@ internal sealed class UnwrittenChanges(long memoryBytes)
             return;
         }
 
-        // A hyperbola: it withholds all room at first, and never quite none.
+        // A hyperbola: it withholds all capacity at first, and approaches zero without reaching it.
         var space = Math.Max(0, WritableBytes - _bytesBeforeWait);
         _withheldBytes = space * space / (space + (FirstBytesPerMs * waitedForCompactionsMs));
     }

@@ -66,12 +66,12 @@ internal sealed class IncomingStreams(LocalRecords records, BulkThrottle throttl
             _waiting.RemoveAt(0);
             try
             {
-                // An import begins only if all can end.
+                // An import begins only if the disk has space to finish it and all running ones.
                 records.RequireSpace(first.Snapshot.Bytes + _running.Sum(static running => running.MissingBytes));
             }
             catch (IOException e)
             {
-                records.Writer.Tidy(); // The store of an import before the last start may be in the way.
+                records.Writer.Tidy(); // The store of an import from before the last start may be occupying the space.
                 Refuse(hosted, first.Stream, e);
                 continue;
             }

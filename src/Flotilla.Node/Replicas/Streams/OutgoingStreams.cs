@@ -19,7 +19,7 @@ internal sealed class OutgoingStreams(LocalRecords records, BulkThrottle throttl
     private readonly List<Source> _open = []; // Only for the lane.
     private readonly ArrayBufferWriter<byte> _buffer = new();
 
-    /// <summary>Why a read does not end, or null. One that fails is noted at its replica.</summary>
+    /// <summary>Why a read is stalled, or null. A failed read is recorded at its replica instead.</summary>
     public Stall? Stall => _lane.Hangs ? Stall.Hangs("reading a snapshot") : null;
 
     /// <summary>Opens the view of a stream, and reads its first chunk. On the loop that has just begun it.</summary>

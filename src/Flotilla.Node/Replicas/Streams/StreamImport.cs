@@ -8,10 +8,12 @@ using Flotilla.Storage.Records;
 
 namespace Flotilla.Node.Replicas.Streams;
 
-/// <summary>Writes one stream into a new store. It gathers a sorted file while the last one is being written. Only for its lane.</summary>
+/// <summary>
+/// Writes one stream into a new store. It builds the next sorted file while the previous one is being written. Only for its lane.
+/// </summary>
 internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, LocalRecords records, WorkLane lane)
 {
-    /// <summary>Checkpoints wait while a file is written.</summary>
+    /// <summary>The size limit of a file, because checkpoints wait while one is written.</summary>
     private const long MaxFileBytes = 16 << 20;
 
     private readonly long _fileBytes = Math.Min(MaxFileBytes, MemoryBudget.OfProcess.CheckpointBytes / (2 * IncomingStreams.MaxRunning));
@@ -31,7 +33,7 @@ internal sealed class StreamImport(HostedReplica hosted, SnapshotMeta snapshot, 
     public bool IsUrgent { get; private set; }
 
     /// <summary>Adds the next chunk. Returns the state after the last one, and null before.</summary>
-    /// <exception cref="IOException">The chunk is malformed, or the disk has no room.</exception>
+    /// <exception cref="IOException">The chunk is malformed, or the disk has no free space.</exception>
     public async Task<LoadedState?> AddAsync(Effect.ImportChunk chunk)
     {
         _import.Add(chunk.Data);

@@ -47,12 +47,12 @@ public sealed class Head
         Level = machine.Ownership.Time == default ? Level : FormatLevel.AgreedTime;
     }
 
-    /// <summary>The format level that a program must know to read it.</summary>
+    /// <summary>The format level that a release must support to read this head.</summary>
     public int Level { get; }
 
     private bool HasSections => Level >= FormatLevel.HeadSections;
 
-    /// <summary>The complete image of a head and its store. It reads no records.</summary>
+    /// <summary>Builds the complete image from the parts of a head and its store, without reading any records.</summary>
     /// <exception cref="MalformedImageException">A part is malformed.</exception>
     public static ImageReader Read(IEnumerable<byte[]> parts, CachedStore store)
     {
@@ -222,9 +222,9 @@ public sealed class Head
     }
 }
 
-/// <summary>What brings a replica's store on disk to the state after an entry.</summary>
-/// <param name="Index">The entry.</param>
-/// <param name="Term">Its term.</param>
+/// <summary>The data that a checkpoint writes to bring a replica's store on disk to the state after an entry.</summary>
+/// <param name="Index">The index of the entry.</param>
+/// <param name="Term">The term of the entry.</param>
 /// <param name="Changes">The changed records and indexes.</param>
-/// <param name="Head">Null below <see cref="FormatLevel.RecordsOnDisk"/>, where the store ends with the process.</param>
+/// <param name="Head">Null below <see cref="FormatLevel.RecordsOnDisk"/>, where the store does not survive a restart.</param>
 public sealed record StateCheckpoint(LogIndex Index, Term Term, StoreCheckpoint Changes, Head? Head);

@@ -17,12 +17,12 @@ namespace Flotilla.Shards.Image;
 ///               in format 7: checksum:varint (not 0; ChecksummedStore)
 ///               if versions were renewed: modeEpoch:varint  id:varint (not 0)  eventsFrom:varint (only since format level 6)
 /// slots       = runs of (epoch:varint  count:varint), 16384 slots in all; epoch 0: not owned
-/// ownership   = OwnershipCodec, in one or more pieces
-/// transactions = TransactionImage, in any number of pieces
-/// guards      = ScriptGuards, in any number of pieces
+/// ownership   = OwnershipCodec, in one or more blocks
+/// transactions = TransactionImage, in any number of blocks
+/// guards      = ScriptGuards, in any number of blocks
 /// sessions    = SessionBlocks
 /// keys        = KeyBlocks
-/// records     = RecordBlocks; a large record and its pieces stand among the others, in the order of keys
+/// records     = RecordBlocks; a large record and its fragments are stored among the others, in key order
 /// end         = nothing
 /// </code>
 /// The meaning of images in earlier formats:
@@ -81,13 +81,15 @@ internal enum BlockKind : byte
     End = 8,
 
     /// <summary>
-    /// The state of the shard, its moves and their traces, in one or more blocks after the slots. Since format 3.
+    /// The shard's state, its moves and what it remembers of past moves, in one or more blocks after the slots. Since format 3.
     /// </summary>
     Ownership = 9,
 
-    /// <summary>Parts and decisions, in any number of blocks after the ownership. Since format level 8.</summary>
+    /// <summary>The parts and decisions of transactions, in any number of blocks after the ownership. Since format level 8.</summary>
     Transactions = 10,
 
-    /// <summary>The marks and holds of slots, in any number of blocks after the transactions. Since format level 9.</summary>
+    /// <summary>
+    /// The slot marks and holds that guard scripts, in any number of blocks after the transactions. Since format level 9.
+    /// </summary>
     Guards = 11,
 }

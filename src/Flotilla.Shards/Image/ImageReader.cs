@@ -69,11 +69,11 @@ public sealed class ImageReader
     }
 
     /// <summary>
-    /// Creates a reader that checks an image of any size without keeping its records and idempotency keys. It has no
+    /// Creates a reader that checks an image of any size without keeping its records and idempotency keys. The reader has no
     /// <see cref="Machine"/>. During <see cref="Read(ReadOnlyMemory{byte})"/> it passes each record of an owned slot to
-    /// <paramref name="handler"/>, and each idempotency key of one to <paramref name="keyHandler"/>. These are only
-    /// valid if the image turns out to be complete. The rest of a key's life begins at <paramref name="nowMs"/>, if that is later than
-    /// the image.
+    /// <paramref name="handler"/>, and each idempotency key of an owned slot to <paramref name="keyHandler"/>. These are only valid if the
+    /// image turns out to be complete. A key's remaining lifetime is counted from <paramref name="nowMs"/>, if that is later than the time
+    /// of the image.
     /// </summary>
     public static ImageReader Passing(ImageRecordHandler? handler, Action<RestoredKey>? keyHandler = null, long nowMs = 0) =>
         new(handler, keyHandler, nowMs);
@@ -105,7 +105,7 @@ public sealed class ImageReader
     /// </summary>
     public SlotSet FrozenSlots => _ownership?.Frozen ?? SlotSet.Empty;
 
-    /// <summary>The users and rights in the shard's log. Known once <see cref="KnowsOwnership"/> is true.</summary>
+    /// <summary>The users and permissions in the shard's log. Known once <see cref="KnowsOwnership"/> is true.</summary>
     public AccessPages Access => _ownership?.Access ?? AccessPages.Empty;
 
     /// <summary>Whether all facts about slots are known. A caller that only needs these can stop reading.</summary>
@@ -138,8 +138,8 @@ public sealed class ImageReader
         _isBroken = false;
     }
 
-    /// <summary>Says that no block about slots follows, if the caller has only those before the records.</summary>
-    /// <exception cref="MalformedImageException">One is missing.</exception>
+    /// <summary>Declares that no more ownership blocks follow, for a caller that has only the blocks before the records.</summary>
+    /// <exception cref="MalformedImageException">A block is missing.</exception>
     public void EndOwnership()
     {
         _ownership ??= _header.Format < 3

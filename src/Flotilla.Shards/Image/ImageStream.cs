@@ -4,10 +4,10 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Image;
 
-/// <summary>The chunks of a stream to a follower. Each is one block of an image. One thread at a time, which may block.</summary>
-/// <param name="snapshot">The stream.</param>
-/// <param name="image">Its content. The host must make the records readable first.</param>
-/// <param name="chunkBytes">A chunk takes no further record once it is this long.</param>
+/// <summary>Streams a snapshot to a follower, one block of the image per chunk. For one thread at a time; calls may block.</summary>
+/// <param name="snapshot">The metadata of the stream.</param>
+/// <param name="image">The content of the stream. The host must make the records readable first.</param>
+/// <param name="chunkBytes">No more records are added to a chunk once it has this length.</param>
 public sealed class ImageStream(SnapshotMeta snapshot, StateImage image, int chunkBytes)
 {
     private ImageWriter? _blocks;

@@ -6,7 +6,7 @@ using Flotilla.Shards.State.ExactlyOnce;
 
 namespace Flotilla.Shards.Image;
 
-/// <summary>Returns a number that differs if a record does.</summary>
+/// <summary>Returns a hash of a record, which differs if the record differs.</summary>
 public delegate ulong RecordFingerprint(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs);
 
 /// <summary>
@@ -34,7 +34,7 @@ public sealed class ImageWriter
     private readonly long _recordCount;
     private readonly long _keyCount;
     private int _next; // in Order
-    private ReadOnlyMemory<byte> _ownership; // what is left of it
+    private ReadOnlyMemory<byte> _ownership; // the bytes that are not written yet
     private ReadOnlyMemory<byte> _transactions; // likewise
     private ReadOnlyMemory<byte> _guards; // likewise
     private long _number;
@@ -60,10 +60,10 @@ public sealed class ImageWriter
     /// <summary>If set, each record is written with the 8 bytes of its fingerprint instead of its value.</summary>
     public RecordFingerprint? Fingerprint { get => _records.Fingerprint; init => _records.Fingerprint = value; }
 
-    /// <summary>The bytes of the keys and values that the last block of records stands for.</summary>
+    /// <summary>The original size in bytes of the keys and values in the last block of records.</summary>
     public int ScannedBytes => _records.ScannedBytes;
 
-    /// <summary>A block takes no further record once it stands for so many bytes of keys and values.</summary>
+    /// <summary>No more records are added to a block once its keys and values have this original size in bytes.</summary>
     internal int RecordBlockBytes { get => _records.EnoughBytes; init => _records.EnoughBytes = value; }
 
     /// <summary>About how many bytes these records take in an image.</summary>
@@ -92,7 +92,7 @@ public sealed class ImageWriter
                 BlockKind.Keys => _keys.Write(block.Span, at),
                 BlockKind.Records => _records.Write(block, at),
                 BlockKind.End => WriteEnd(block.Span, at),
-                _ => 0, // Large records and their pieces are written with the records.
+                _ => 0, // Large records and their fragments are written with the records.
             };
             if (end > 0)
             {

@@ -119,8 +119,8 @@ internal sealed class KeyBlocksReader(KeyHandler handler, byte format, long logT
     }
 
     // item = key:bytes (slot:u16 big-endian, idempotency key)  version  expiry:varint  value:bytes (digest:16 × u8  code:u8  text)
-    // Items are ordered by key. They contain all that the name and the record need, except the requested life. The remaining
-    // life replaces it: it also places the key in a lane by its expiry time.
+    // Items are ordered by key. They contain everything that the name and the record need, except the requested lifetime. The remaining
+    // lifetime is used instead, which also places the key in a lane by its expiry time.
     private KeyRecord ReadOfFormat1(ref EncodedReader<MalformedImageException> reader, out int lane)
     {
         var key = reader.Bytes().Span;

@@ -12,7 +12,7 @@ namespace Flotilla.Shards.Image;
 /// <remarks><code>
 /// record      = key:bytes  version  expiry:varint (ms; 0 = never)  value:bytes
 /// LargeRecord = key:bytes  version  expiry:varint  value's length:varint  and as much of the value as fits
-/// Piece       = as much of the rest as fits
+/// Fragment    = as much of the rest as fits
 /// </code></remarks>
 internal sealed class RecordBlocks(IRecordView view, long shiftMs)
 {

@@ -38,7 +38,7 @@ internal sealed class RecordLoader(IRecordStore store, bool passes = false, Imag
     /// <summary>The store.</summary>
     public IRecordStore Store => store;
 
-    /// <summary>Names the shard's moves, before the first record.</summary>
+    /// <summary>Passes the shard's moves to the loader. Call it before the first record.</summary>
     public void Expect(Ownership ownership)
     {
         _moves = [.. ownership.Incoming.Where(static move => move.IsUndecided)];

@@ -27,16 +27,16 @@ public static class AtomicBatch
     /// <summary>The most commands of one batch.</summary>
     public const int MaxCommands = 1000;
 
-    /// <summary>The most bytes of all its keys and values together.</summary>
+    /// <summary>The maximum total size of a batch's keys and values, in bytes.</summary>
     public const int MaxBytes = 1 << 20;
 
     /// <summary>The longest result of a batch, in bytes.</summary>
     internal const int MaxResultBytes = MaxCommands * (1 + Encoded.MaxVarintBytes);
 
-    /// <summary>The same if its keys have several slots.</summary>
+    /// <summary>The longest result of a batch whose keys are in several slots, in bytes.</summary>
     internal const int MaxResultBytesWithVersions = MaxResultBytes + (MaxCommands * (1 + (3 * Encoded.MaxVarintBytes)));
 
-    /// <summary>More than the other limits allow, so a larger batch can be refused before it is decoded.</summary>
+    /// <summary>An encoded size above what the other limits allow, so a larger batch can be rejected before it is decoded.</summary>
     internal const int MaxEncodedBytes = MaxBytes + (MaxCommands * 64);
 
     private const byte Written = 0;

@@ -74,7 +74,7 @@ public enum CommandKind : byte
     RedisWait = 15,
 
     /// <summary>
-    /// A <see cref="TransactionStep"/>. Logs may contain it, and the next kind, since format level
+    /// A <see cref="TransactionStep"/>. Logs may contain this kind and <c>Settle</c> since format level
     /// <see cref="FormatLevel.Transactions"/>.
     /// </summary>
     Transact = 16,
@@ -146,7 +146,7 @@ public readonly record struct Command(
     /// <summary>Removes a record.</summary>
     public static Command Delete(ReadOnlyMemory<byte> key) => new(CommandKind.Delete, key, default, default, 0, 0);
 
-    /// <summary>Writes a value over exactly one version.</summary>
+    /// <summary>Writes a value only if the record has the expected version.</summary>
     public static Command CompareAndSwap(ReadOnlyMemory<byte> key, Data.Version expected, ReadOnlyMemory<byte> value, long ttlMs = 0) =>
         new(CommandKind.CompareAndSwap, key, value, expected, ttlMs, 0);
 
@@ -154,14 +154,14 @@ public readonly record struct Command(
     public static Command PutIfAbsent(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long ttlMs = 0) =>
         new(CommandKind.PutIfAbsent, key, value, default, ttlMs, 0);
 
-    /// <summary>Adds to a counter. One without an expiry gets <paramref name="ttlMs"/>.</summary>
+    /// <summary>Adds to a counter. A counter without an expiry gets <paramref name="ttlMs"/> as its time to live.</summary>
     public static Command Increment(ReadOnlyMemory<byte> key, long delta, long ttlMs = 0) =>
         new(CommandKind.Increment, key, default, default, ttlMs, delta) { KeepsExpiry = ttlMs != 0 };
 
     /// <summary>Sets a record's time to live, or for 0 removes its expiry.</summary>
     public static Command Expire(ReadOnlyMemory<byte> key, long ttlMs) => new(CommandKind.Expire, key, default, default, ttlMs, 0);
 
-    /// <summary>Removes exactly one version.</summary>
+    /// <summary>Removes a record only if it has the expected version.</summary>
     public static Command CompareAndDelete(ReadOnlyMemory<byte> key, Data.Version expected) =>
         new(CommandKind.CompareAndDelete, key, default, expected, 0, 0);
 

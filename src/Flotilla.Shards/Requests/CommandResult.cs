@@ -11,7 +11,7 @@ public readonly record struct CommandResult(ResultCode Code, Data.Version Versio
     /// <summary>For a get: when the record expires, in milliseconds since the Unix epoch; 0 for never.</summary>
     public long ExpiresAtMs { get; init; }
 
-    /// <summary>What is known beyond the code; null for a success, and if the code says it all.</summary>
+    /// <summary>Details beyond the result code; null for a success, and if the code needs no further explanation.</summary>
     public Reason? Reason => Code == ResultCode.Ok ? null : ReasonCodec.Decode(in this);
 
     /// <summary>The reason in the result of a Redis batch. Only there does a success without a value mean that nothing has run.</summary>
@@ -26,7 +26,7 @@ public readonly record struct CommandResult(ResultCode Code, Data.Version Versio
     /// <summary>The result for a reason, with the code that belongs to it.</summary>
     public static CommandResult Of(Reason reason) => ReasonCodec.Encode(reason);
 
-    /// <summary>The refusal of a request that got no turn.</summary>
+    /// <summary>The result for a request that a busy shard did not run.</summary>
     public static CommandResult Of(BusyCause cause) => Of(new Reason.Busy(cause));
 
     /// <summary>The answer to a <see cref="WriteIdentity.NameWanted"/>.</summary>

@@ -79,10 +79,10 @@ internal ref struct Digest128
     }
 
     /// <summary>Adds the number of bytes, then the bytes, padded with zeros to a full word.</summary>
-    [MethodImpl(MethodImplOptions.NoInlining | MethodImplOptions.AggressiveOptimization)] // Inlined, it leaves no budget for its rounds.
+    [MethodImpl(MethodImplOptions.NoInlining | MethodImplOptions.AggressiveOptimization)] // If it were inlined, its rounds would not be.
     public void Add(ReadOnlySpan<byte> bytes)
     {
-        var digest = this; // A copy stays in registers.
+        var digest = this; // A local copy can stay in CPU registers.
         digest.Add((ulong)bytes.Length);
         while (bytes.Length >= sizeof(ulong))
         {

@@ -11,7 +11,7 @@ namespace Flotilla.Shards.Requests;
 /// <remarks>Errors name the default numbers, which only tests change.</remarks>
 public sealed record EntryLimits
 {
-    /// <summary>The limits of an entry that names none. They are part of the format, and never change.</summary>
+    /// <summary>The limits for an entry that specifies none. They are part of the format, and never change.</summary>
     public static EntryLimits Unnamed { get; } = new()
     {
         CommandSteps = DataRun.MaxSteps,
@@ -34,7 +34,7 @@ public sealed record EntryLimits
         BudgetBytes = 16 << 20,
     };
 
-    /// <summary>The most steps of one Redis command, since the loop waits for it. An element is one step, a search eight.</summary>
+    /// <summary>The maximum steps of one Redis command, which blocks the event loop. An element costs one step, a search eight.</summary>
     public required int CommandSteps { get; init; }
 
     /// <summary>The most bytes of pages that one Redis command reads, and of elements that it writes.</summary>
@@ -58,7 +58,7 @@ public sealed record EntryLimits
     /// <summary>The most bytes of the stored records that one batch names. They must be in memory together.</summary>
     public required long NamedBytes { get; init; }
 
-    /// <summary>The bytes of changes and replies after which an entry begins no further batch (<c>EntryBudget</c>).</summary>
+    /// <summary>Once an entry's changes and replies reach this many bytes, it starts no further batch (<c>EntryBudget</c>).</summary>
     public required long BudgetBytes { get; init; }
 
     /// <summary>
@@ -66,10 +66,10 @@ public sealed record EntryLimits
     /// </summary>
     public required long PartBytes { get; init; }
 
-    /// <summary><see cref="BatchBytes"/> as errors name it.</summary>
+    /// <summary><see cref="BatchBytes"/> in MiB, as error messages report it.</summary>
     internal int BatchMebibytes => Math.Max(BatchBytes, Unnamed.BatchBytes) >> 20;
 
-    /// <summary>With so many bytes of prepared changes, a shard prepares no more.</summary>
+    /// <summary>Once a shard holds this many bytes of prepared changes, it prepares no more transactions.</summary>
     internal long AllPartsBytes => Math.Clamp(PartBytes, 1, 8 << 20);
 
     /// <summary>Whether limits matter for a command. Other commands name one record, and write no more than one value.</summary>

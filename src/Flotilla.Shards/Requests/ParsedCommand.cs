@@ -10,8 +10,8 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Requests;
 
 /// <summary>
-/// A command with what its value contains. The gateway, the leader's admission and the entry's run each make one, and
-/// ask it instead of the bytes. For a plain command, such as a put, it allocates nothing.
+/// A command with the decoded contents of its value. The gateway, the leader's admission and the code that applies an entry each parse a
+/// command once, and then use this instead of the bytes. Parsing a plain command, such as a put, allocates nothing.
 /// </summary>
 public readonly record struct ParsedCommand
 {
@@ -40,10 +40,10 @@ public readonly record struct ParsedCommand
     /// <summary>What the command does.</summary>
     public CommandKind Kind => Command.Kind;
 
-    /// <summary>Whether it contains several commands, and so may name several records.</summary>
+    /// <summary>Whether the command contains several commands, and so may name several records.</summary>
     public bool IsBatch => Redis is not null || Atomic is not null;
 
-    /// <summary>The slot to which it is routed.</summary>
+    /// <summary>The slot to which the command is routed.</summary>
     public Slot Slot => Slot.Of(Command.Key.Span);
 
     /// <summary>The lowest format level at which logs and messages between nodes may contain the command.</summary>
@@ -95,7 +95,7 @@ public readonly record struct ParsedCommand
         }
     }
 
-    /// <summary>The keys whose records it needs, beginning with <see cref="Command.Key"/>. Some may come twice.</summary>
+    /// <summary>The keys whose records the command needs, beginning with <see cref="Command.Key"/>. May contain duplicates.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> Keys()
     {
         if (Redis is not null)
@@ -111,11 +111,11 @@ public readonly record struct ParsedCommand
         ? [Command.Key, .. Redis.Watched.Select(static one => one.Key), .. Redis.KeysToBegin().Select(static one => one.Key)]
         : Keys();
 
-    /// <summary>The slots of its keys at a replica, where only the step of a transaction has several.</summary>
+    /// <summary>The slots of the command's keys. At a replica, only a transaction step can have more than one.</summary>
     internal Slot[] Slots() => Step is null ? [Slot] : [.. Keys().Select(static key => Slot.Of(key.Span)).Distinct()];
 
-    /// <summary>Whether it may need more room for records.</summary>
-    /// <param name="exists">Whether a key has a record. It is asked only about counters, which grow only when they are new.</param>
+    /// <summary>Whether the command may increase the space that records take.</summary>
+    /// <param name="exists">Whether a key has a record. Called only for counters, which grow only when they are created.</param>
     internal bool MayGrow(Func<ReadOnlyMemory<byte>, bool> exists)
     {
         if (Redis is { Head.Prefix: var database })
@@ -127,7 +127,7 @@ public readonly record struct ParsedCommand
         return Atomic?.Exists(one => MayGrow(in one, exists)) ?? MayGrow(Command, exists);
     }
 
-    /// <summary>Whether a command that is no batch may need more room.</summary>
+    /// <summary>Whether a command that is not a batch may increase the space that records take.</summary>
     internal static bool MayGrow(in Command plain, Func<ReadOnlyMemory<byte>, bool> exists) => plain.Kind switch
     {
         CommandKind.Put or CommandKind.PutIfAbsent or CommandKind.CompareAndSwap or CommandKind.LearnKeys => true,

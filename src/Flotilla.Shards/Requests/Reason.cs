@@ -5,7 +5,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests;
 
-/// <summary>Why a command has not simply succeeded, where its <see cref="ResultCode"/> does not say it all.</summary>
+/// <summary>Why a command did not simply succeed, for cases in which its <see cref="ResultCode"/> is not specific enough.</summary>
 public abstract record Reason
 {
     private Reason()
@@ -31,10 +31,10 @@ public abstract record Reason
     /// <param name="Floor">The shard's floor for attempts; 0 if it does not matter.</param>
     public sealed record Conflict(ulong Floor = 0) : Reason;
 
-    /// <summary>The request got no turn. A retry may succeed.</summary>
+    /// <summary>The shard was too busy to run the request. A retry may succeed.</summary>
     public sealed record Busy(BusyCause Cause) : Reason
     {
-        /// <summary>What clients are told.</summary>
+        /// <summary>The error message for clients.</summary>
         public string Text => Cause switch
         {
             BusyCause.Scripts =>
@@ -55,14 +55,14 @@ public abstract record Reason
     /// <summary>These voters have no memory for more records. Their ids are joined by "and".</summary>
     public sealed record FullMemory(string Nodes) : Reason;
 
-    /// <summary>A quota has no room for the write.</summary>
-    /// <param name="Text">What clients are told. It names the quota.</param>
+    /// <summary>The write would exceed a quota.</summary>
+    /// <param name="Text">The error message for clients, which names the quota.</param>
     public sealed record OverQuota(string Text) : Reason;
 
     /// <summary>In a register mode: these voters have full disks. Their ids are joined by "and".</summary>
     public sealed record FullDisks(string Nodes) : Reason;
 
-    /// <summary>The node that answers lacks room. Only it knows whether on its disk or in memory.</summary>
+    /// <summary>The responding node is out of space. Only that node knows whether it lacks disk space or memory.</summary>
     public sealed record NoSpaceHere : Reason;
 
     /// <summary>A member that must hold every write does not answer.</summary>
@@ -77,16 +77,19 @@ public abstract record Reason
     /// <summary>The idempotency key is not valid at this wall time of the shard. An earlier attempt may have been executed.</summary>
     public sealed record KeyEnded(long LogTimeMs) : Reason;
 
-    /// <summary>The idempotency key is of a stretch of the log that is over. No attempt was executed or will be.</summary>
-    /// <param name="Present">The epochs of the present stretch; none while a register epoch runs.</param>
+    /// <summary>
+    /// The idempotency key belongs to a stretch of the log that has ended (<c>LogKeys</c>). No attempt was executed or will be.
+    /// </summary>
+    /// <param name="Present">The epochs of the current stretch; none while a register epoch runs.</param>
     public sealed record StretchEnded(Version Present) : Reason;
 
-    /// <summary>The shard takes such requests another way now: by its log instead of its registers, or the reverse.</summary>
-    /// <param name="Stretch">If a write for the registers has met the log: the epochs of the log's present stretch. Otherwise none.</param>
+    /// <summary>The shard now handles such requests on the other path: through its log instead of its registers, or the reverse.</summary>
+    /// <param name="Stretch">If a register write arrived while the log is in use: the epochs of the log's current stretch. Otherwise
+    /// none.</param>
     public sealed record OtherPath(Version Stretch) : Reason;
 
     /// <summary>
-    /// No command of a Redis batch has run, so it may be sent again under a new name. See <see cref="CommandResult.ReasonOfBatch"/>.
+    /// No command of a Redis batch has run, so the batch may be resent under a new write ID. See <see cref="CommandResult.ReasonOfBatch"/>.
     /// </summary>
     public sealed record NotRun(NotRunCause Cause) : Reason;
 }

@@ -8,8 +8,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Requests;
 
 /// <summary>
-/// How the code, the version and the value of a result hold its <see cref="Reason"/>. Sessions store only these three, and earlier
-/// releases pass only them on. So this is part of the format, and no other code knows it.
+/// Encodes a <see cref="Reason"/> in the code, version and value of a result. Sessions store only these three fields, and earlier releases
+/// forward only these. The encoding is therefore part of the format, and only this class knows it.
 /// </summary>
 internal static class ReasonCodec
 {
@@ -58,7 +58,7 @@ internal static class ReasonCodec
         };
     }
 
-    // A batch that has run has a reply. Below FormatLevel.EntryLimits one that has not names no cause.
+    // A batch that has run has at least one reply. Below FormatLevel.EntryLimits, a batch that has not run gives no cause.
     public static Reason? DecodeOfBatch(in CommandResult result) => result is { Code: ResultCode.Ok, Value.IsEmpty: true }
         ? new Reason.NotRun(IsMarked(result.Version) ? (NotRunCause)result.Version.Counter : NotRunCause.Unknown)
         : Decode(in result);
@@ -77,7 +77,7 @@ internal static class ReasonCodec
             ? new RegisterName(result.Version, expiresAtMs)
             : null;
 
-    // A number in a version that no record has.
+    // Embeds a number in a version that no record can have.
     private static Version Marked(ulong number) => Version.Never with { Counter = number };
 
     private static bool IsMarked(Version version) => version == Marked(version.Counter);

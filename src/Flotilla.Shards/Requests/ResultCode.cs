@@ -76,8 +76,8 @@ public enum ResultCode : byte
     CrossShard = 15,
 
     /// <summary>
-    /// The shard takes such requests another way now: by its log instead of its registers, or the reverse
-    /// (docs/internals/registers.md). Nothing was done. The gateway looks up the way and retries; clients never see this code.
+    /// The shard now handles such requests on the other path: through its log instead of its registers, or the reverse
+    /// (docs/internals/registers.md). Nothing was done. The gateway looks up the current path and retries; clients never see this code.
     /// </summary>
     InOtherMode = 16,
 
@@ -88,9 +88,9 @@ public enum ResultCode : byte
     UnsupportedInMode = 17,
 
     /// <summary>
-    /// In a register mode: the disks that should store the write are full, on the nodes that
-    /// <see cref="Reason.FullDisks"/> names, or this node has no memory for it. Nothing was written. Another voter
-    /// may have room. Once every voter has said this, the gateway returns <see cref="Overloaded"/> to the client.
+    /// In a register mode: the disks that should store the write are full, on the nodes that <see cref="Reason.FullDisks"/> names, or this
+    /// node has no memory for it. Nothing was written. Another voter may have free space. Once every voter has returned this code, the
+    /// gateway returns <see cref="Overloaded"/> to the client.
     /// </summary>
     NoSpace = 18,
 
@@ -101,13 +101,13 @@ public enum ResultCode : byte
     NeedsUpgrade = 19,
 
     /// <summary>
-    /// The caller has no right to do this; nothing was read or written. Only the process that the client asks decides that, so no
-    /// message between nodes has this code.
+    /// The caller lacks the permission; nothing was read or written. Only the process that receives the client's request checks
+    /// permissions, so no message between nodes has this code.
     /// </summary>
     Forbidden = 20,
 
     /// <summary>
-    /// The process that the client asks met a defect, and nothing was written. No message between nodes has this code either.
+    /// The process that received the client's request hit a bug, and nothing was written. No message between nodes has this code.
     /// </summary>
     Internal = 21,
 

@@ -19,15 +19,17 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     /// <summary>The number of all records in these slots, if it was asked for and is known without reading them.</summary>
     public long? Count { get; init; }
 
-    /// <summary>Whether the scan has met a record that a script may still renew. It must then wait for the end of the hold.</summary>
+    /// <summary>
+    /// Whether the scan found an expired record that a script may still renew. The scan must then wait until the hold ends.
+    /// </summary>
     internal bool MeetsHold { get; init; }
 
     /// <summary>An encoded <c>ShardMoment</c>, if it was asked for. Empty from earlier releases, and in the register modes.</summary>
     public ReadOnlyMemory<byte> Moment { get; init; }
 
     /// <summary>
-    /// For <see cref="ScanRequest.Keys"/>: if two pages have the same number, the missing keys were missing all the time between them.
-    /// 0 below <see cref="FormatLevel.Transactions"/>.
+    /// For <see cref="ScanRequest.Keys"/>: a hash over the missing keys. If two pages have the same hash, those keys were missing for the
+    /// whole time between the two reads. 0 below <see cref="FormatLevel.Transactions"/>.
     /// </summary>
     public ulong Absences { get; init; }
 

@@ -26,7 +26,8 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     public bool CountsNoDatabases { get; init; }
 
     /// <summary>
-    /// Only the keys and types of a range are needed. So its records stay out of the cache, and values may be cut after their first bytes.
+    /// Only the keys and types of the range are needed, so its records bypass the cache, and values may be truncated after their first
+    /// bytes.
     /// </summary>
     public bool OmitsValues { get; init; }
 
@@ -36,7 +37,7 @@ public readonly record struct ScanRequest(ReadOnlyMemory<byte> From, ReadOnlyMem
     /// <summary>A range without keys.</summary>
     public static ScanRequest Nothing { get; } = new(From: new byte[] { 1 }, Prefix: new byte[] { 0 }, Limit: 1, MaxBytes: 1);
 
-    /// <summary>False if it certainly reads and counts no record of a slot.</summary>
+    /// <summary>False if the scan certainly neither reads nor counts any record of this slot.</summary>
     internal bool MayRead(Slot slot) => Keys is { } keys
         ? keys.Any(key => Slot.Of(key.Span) == slot)
         : RedisDatabase.PrefixLength(Prefix.Span) == 0 || Slot.Of(Prefix.Span) == slot;

@@ -60,9 +60,9 @@ public abstract record WriteIdentity
     public sealed record SameWrite(Registers.RegisterName Name) : WriteIdentity;
 
     /// <summary>
-    /// A first attempt for the shard's registers only: the answer is <see cref="ResultCode.InOtherMode"/> while no
-    /// epoch runs. So a gateway with an old view of the shard never puts a write without a name into its log. Every
-    /// refusal is definite. After an unclear answer, the gateway retries with <see cref="SameWrite"/>.
+    /// A first attempt for the shard's registers only: the answer is <see cref="ResultCode.InOtherMode"/> while no epoch runs. So a gateway
+    /// with outdated information about the shard never puts a write without a name into its log. Every refusal is definite. After an
+    /// unclear answer, the gateway retries with <see cref="SameWrite"/>.
     /// </summary>
     /// <param name="Name">The name of the write, from <see cref="NameWanted"/>; null if the replica draws one.</param>
     public sealed record ByRegister(Registers.RegisterName? Name = null) : WriteIdentity;
@@ -127,7 +127,7 @@ public readonly record struct SessionTerms(long IdleMs, int Window, int MaxSessi
     /// <summary>An hour, 4096 results, 10,000 sessions, and a million results (50 MB) per shard.</summary>
     public static SessionTerms Default { get; } = new(3_600_000, 4096, 10_000, 1_000_000);
 
-    /// <summary>Whether all four are in their ranges.</summary>
+    /// <summary>Whether all four terms are within their valid ranges.</summary>
     public bool IsValid => IdleMs > 0 && Window is > 0 and <= MaxWindow && MaxSessions > 0 && MaxResults > 0;
 }
 
@@ -140,6 +140,6 @@ public readonly record struct KeyTerms(long LifeMs, long MaxBytes)
     /// <summary>An hour and 64 MiB per shard: a million keys, or 290 new ones a second.</summary>
     public static KeyTerms Default { get; } = new(3_600_000, 64 << 20);
 
-    /// <summary>Whether both are in their ranges.</summary>
+    /// <summary>Whether both terms are within their valid ranges.</summary>
     public bool IsValid => LifeMs > 0 && MaxBytes > 0;
 }

@@ -6,8 +6,9 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// Records that this shard's log wrote after an entry. Their mode epochs may differ, since a renewal may be among these entries.
-/// Records of register epochs have counters from a clock, far above all indexes, and those of other shards earlier slot epochs.
+/// Collects the records that this shard's log wrote after a given entry. Their mode epochs may differ, since a renewal may be among these
+/// entries. Other records cannot be mistaken for them: records from register epochs have clock-based counters far above all log indexes,
+/// and records from other shards have earlier slot epochs.
 /// </summary>
 internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots) : IRecordVisitor
 {
@@ -19,7 +20,7 @@ internal struct DoubtfulRecords(LogIndex after, LogIndex last, SlotEpochs slots)
 
     public List<byte[]> Keys { get; } = [];
 
-    /// <summary>The key at which it has stopped, so that a large cache does not hold the loop up; or null.</summary>
+    /// <summary>The key at which this pass stopped, so that a large cache does not block the event loop; null if it did not stop.</summary>
     public byte[]? Next { get; private set; }
 
     public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)

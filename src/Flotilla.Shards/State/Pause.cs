@@ -1,15 +1,15 @@
 namespace Flotilla.Shards.State;
 
-/// <summary>Why a state machine stands in the middle of an entry. Steps that may pause are iterators, and yield this.</summary>
+/// <summary>Why a state machine has paused in the middle of an entry. Steps that may pause are iterators that yield this value.</summary>
 public enum Pause
 {
-    /// <summary>It stands between two entries.</summary>
+    /// <summary>The state machine is not paused: it is between two entries.</summary>
     None,
 
-    /// <summary>It has done its share of <c>Work</c>.</summary>
+    /// <summary>The state machine has used up its budget of <c>Work</c>, and yields to other tasks.</summary>
     ForOthers,
 
-    /// <summary>It has requested records from the disk.</summary>
+    /// <summary>The state machine is waiting for records that it has requested from the disk.</summary>
     ForRecords,
 
     /// <summary>A script has asked other nodes how many subscribers a channel has.</summary>

@@ -5,8 +5,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State;
 
 /// <summary>
-/// A new beginning of a shard's versions and of its watch cursors, after which the shard gives none that a client may hold from
-/// data that is lost. <c>flotilla restore</c> requests one for each shard, and a recovery contains one.
+/// Starts a new range of versions and watch cursors for a shard, so that it never issues one that a client may still hold from
+/// lost data. <c>flotilla restore</c> requests a renewal for each shard, and a recovery includes one.
 /// </summary>
 /// <remarks>
 /// <para>A version is <c>slotEpoch.modeEpoch.counter.sub</c>. In one history the log never gives a version of a key twice: each slot
@@ -25,7 +25,7 @@ namespace Flotilla.Shards.State;
 /// <item><b>Moves keep 1 and 2.</b> With its slots, a renewed shard hands over its renewal (<see cref="ShardLogEntry.Accept"/>).
 /// A target with an older one adopts it. Otherwise a new shard would begin with mode epoch 0, and repeat versions that a lost shard
 /// gave for the same slot epoch.</item>
-/// <item><b>Watch positions rise too.</b> Events are counted from <see cref="EventsFrom"/>, which leaves room for more entries than any
+/// <item><b>Watch positions rise too.</b> Events are counted from <see cref="EventsFrom"/>, which allows for more entries than any
 /// log can have. So an old cursor is before the first event that is kept, however far either log has grown. The log of a target goes
 /// on, so a move does not change its positions.</item>
 /// <item><b>Stored records keep their versions.</b> They are the same records.</item>
@@ -45,7 +45,10 @@ namespace Flotilla.Shards.State;
 /// <param name="EventsFrom">The position of this log's entry 0 in watch cursors.</param>
 public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom)
 {
-    /// <summary>Leaves 268 million mode epochs for after the year 2097, and for clocks that claim to be there.</summary>
+    /// <summary>
+    /// The highest mode epoch taken from a clock. It leaves 268 million mode epochs for the time after the year 2097, and for clocks that
+    /// wrongly show such a date.
+    /// </summary>
     private const uint LastByClock = uint.MaxValue - (1 << 28);
 
     /// <summary>The highest mode epoch that a renewal can be asked to exceed.</summary>
@@ -63,7 +66,7 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// <summary>The difference between two neighbouring results of <see cref="SubOf"/>.</summary>
     public ulong SubStep => SubOf(1) - SubOf(0);
 
-    /// <summary>A part of all later versions; 0 without a renewal.</summary>
+    /// <summary>The number that is embedded in all versions after this renewal; 0 without a renewal.</summary>
     public ushort Mark => IsNone ? (ushort)0 : (ushort)(1 + (Id % ushort.MaxValue));
 
     /// <summary>The next renewal.</summary>
@@ -82,7 +85,7 @@ public readonly record struct Renewal(uint ModeEpoch, ulong Id, ulong EventsFrom
     /// <summary>The last part of the version of the command at this offset in its entry.</summary>
     public ulong SubOf(uint offset) => IsNone ? offset : ((ulong)offset << MarkBits) | Mark;
 
-    /// <summary>The new version of a record that a doubtful entry wrote. It keeps its order among the others.</summary>
+    /// <summary>The new version of a record that a doubtful entry wrote. The order of versions is preserved.</summary>
     public Version Renamed(Version version) =>
         version with { Sub = GivenSub(version) | ((ulong)Mark << RenamedShift) };
 

@@ -49,13 +49,13 @@ public sealed class StateImage
     /// <summary>The last entry in the image.</summary>
     public LogIndex LastApplied { get; }
 
-    /// <summary>The term of that entry.</summary>
+    /// <summary>The term of the last entry in the image.</summary>
     public Term LastTerm { get; }
 
     /// <summary>The log time of the image, in milliseconds since the Unix epoch.</summary>
     public long LogTimeMs { get; }
 
-    /// <summary>Is added to every log time when the image is encoded. A backup has wall times, which every release can restore.</summary>
+    /// <summary>An offset for every log time in the encoded image. A backup contains wall times, which every release can restore.</summary>
     internal long ShiftMs { get; set; }
 
     /// <summary>The group's configuration, from the caller. Not interpreted here.</summary>
@@ -70,7 +70,7 @@ public sealed class StateImage
     /// <summary>The running checksum of the applied entries; 0 for none.</summary>
     internal ulong Checksum { get; init; }
 
-    /// <summary>The parts and decisions.</summary>
+    /// <summary>The parts and decisions of transactions.</summary>
     internal TransactionImage Transactions { get; init; } = TransactionImage.Empty;
 
     /// <summary>The marks and holds of slots, encoded.</summary>
@@ -85,7 +85,7 @@ public sealed class StateImage
     /// <summary>The owned slots.</summary>
     internal SlotEpochs Slots { get; }
 
-    /// <summary>The other decisions about the shard itself, encoded.</summary>
+    /// <summary>The encoded ownership: the log's decisions about the shard itself, apart from the slots' epochs.</summary>
     internal byte[] Ownership { get; }
 
     /// <summary>The sessions, by key.</summary>

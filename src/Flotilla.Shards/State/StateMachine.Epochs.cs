@@ -17,7 +17,7 @@ namespace Flotilla.Shards.State;
 /// <para>Register epochs (docs/internals/registers.md): which log entries have an effect while an epoch runs, and how its end
 /// changes the records.</para>
 /// <list type="number">
-/// <item>While an epoch runs (<see cref="EpochState.IsRunning"/>), only its merge changes records, and log time stands still.
+/// <item>While an epoch runs (<see cref="EpochState.IsRunning"/>), only its merge changes records, and log time is paused.
 /// Commands return the stored result of an earlier execution, or <see cref="ResultCode.InOtherMode"/> (<see cref="WhileEpochRuns"/>),
 /// and change no session. Steps of moves and switches of the mode have no effect. Nothing expires.</item>
 /// <item>So the state below the overlays is the same at every replica, however much of the epoch it has applied, and
@@ -25,12 +25,12 @@ namespace Flotilla.Shards.State;
 /// <item>The end of an epoch ends all sessions. So a state within the epoch decides the outcome of an earlier attempt
 /// in a session for good. Either its result is stored, or it was not executed and never will be: until the end no
 /// command is executed, and afterwards its session is unknown.</item>
-/// <item>One step counts at any time: <see cref="ShardLogEntry.SetAccess"/>, since users and rights must also change while an epoch
-/// runs for weeks. It is outside the state that epochs need to stand still. It changes only the document and its version, and it reads only
+/// <item>One step applies at any time: <see cref="ShardLogEntry.SetAccess"/>, since users and permissions must also change while an epoch
+/// runs for weeks. It is outside the state that epochs need to be constant. It changes only the document and its version, and it reads only
 /// them and whether the shard is retired. Nothing else reads them: neither commands, moves, registers nor a merge. It never advances log
 /// time. So it has the same effect anywhere between its neighbours in the log, and 1 to 3 hold for all other state. Images and digests
 /// contain the document as of their last entry, within an epoch too.</item>
-/// <item>So do settlements of transactions. No epoch opens while the shard has parts, so they change only decisions and the floor.</item>
+/// <item>Settlements also apply at any time. No epoch opens while the shard has parts, so they change only decisions and the floor.</item>
 /// </list>
 /// </content>
 public sealed partial class StateMachine
@@ -50,11 +50,11 @@ public sealed partial class StateMachine
     /// </summary>
     public LogIndex ConfigurationIndex { get; private set; }
 
-    /// <summary>Whether that configuration is a joint one.</summary>
+    /// <summary>Whether the last applied configuration is a joint configuration.</summary>
     public bool IsConfigurationJoint { get; private set; }
 
     /// <summary>
-    /// False in a pause. Also during a merge and until its end is forgotten, because an image would lack the tombstones (hazard 51).
+    /// False while an entry is paused, and from a merge until its end is forgotten, since an image would lack the tombstones (hazard 51).
     /// </summary>
     public bool MayTakeImage => !Epochs.IsMerging && !IsPaused;
 

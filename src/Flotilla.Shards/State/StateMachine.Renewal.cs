@@ -13,11 +13,11 @@ public sealed partial class StateMachine
     /// <summary>The last renewal of versions here, or none.</summary>
     public Renewal Renewal { get; private set; }
 
-    /// <summary>Keeps events for watchers: those of its head, and all from the next entry on.</summary>
+    /// <summary>Keeps events for watchers: those restored from the head, and all from the next entry on.</summary>
     /// <param name="maxBytes">The most bytes to keep.</param>
     public void KeepEvents(long maxBytes) => (Events ??= new EventLog(maxBytes, LastApplied, Renewal.EventsFrom)).MaxBytes = maxBytes;
 
-    /// <summary>False while the record of a write must come from the disk, to tell whether a recovery has renamed its version.</summary>
+    /// <summary>False while the write's record must be read from the disk to tell whether a recovery has renamed its version.</summary>
     internal bool KnowsVersionOf(in Command command) => Renewal.IsNone || _store.Fetch(command.Key.Span);
 
     // A configuration that begins a recovery. No other entry of this log has such a term (Raft.Recovery.cs).
@@ -36,7 +36,7 @@ public sealed partial class StateMachine
         }
     }
 
-    // See the remarks of Renewal, 7.
+    // See item 7 in the remarks of Renewal.
     private IEnumerable<Pause> Rename(LogIndex confirmed, Renewal renewal)
     {
         for (byte[]? from = confirmed < LastApplied ? [] : null; from is not null;)
@@ -77,7 +77,7 @@ public sealed partial class StateMachine
             ? stored with { Version = record.Version }
             : stored;
 
-    /// <summary>Begins new versions. False if it has done so for this request, which may be in the log several times.</summary>
+    /// <summary>Renews the versions. False if this request, which may be in the log several times, has already been applied.</summary>
     internal bool Renew(uint above, ulong id, LogIndex index)
     {
         if (id == Renewal.Id)

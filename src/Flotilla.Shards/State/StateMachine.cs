@@ -91,7 +91,7 @@ public sealed partial class StateMachine
     /// <summary>The last entry applied.</summary>
     public LogIndex LastApplied { get; private set; }
 
-    /// <summary>The term of that entry; 0 before the first.</summary>
+    /// <summary>The term of the last applied entry; 0 before the first.</summary>
     public Term LastTerm { get; private set; }
 
     /// <summary>The running checksum of the applied entries and their effects; none below <see cref="FormatLevel.Checksums"/>.</summary>
@@ -102,7 +102,7 @@ public sealed partial class StateMachine
 
     /// <summary>
     /// The log time at which the next record expires, or <see cref="long.MaxValue"/>. Not above <see cref="LogTimeMs"/>
-    /// while expired records are still to be removed. Never while a register epoch runs, because log time stands still.
+    /// while expired records are still to be removed. Nothing expires while a register epoch runs, because log time is paused.
     /// </summary>
     /// <remarks>
     /// Sessions and idempotency keys do not count: see <see cref="NextTimeMs"/>.
@@ -113,7 +113,7 @@ public sealed partial class StateMachine
     public long ExpiringKeys => Expiry.Count - _store.Counts.Hidden.Expiring;
 
     /// <summary>
-    /// The log time at which the leader must enter the time, unless another entry comes before: for the next record that expires, for
+    /// The log time at which the leader must append a time entry, unless another entry comes first: for the next record that expires, for
     /// idempotency keys (<see cref="Lifetimes"/>), or for the end of a hold. <see cref="long.MaxValue"/> for never.
     /// </summary>
     public long NextTimeMs =>
@@ -137,7 +137,7 @@ public sealed partial class StateMachine
     /// <summary>The records, to change them and to fetch them from the disk.</summary>
     internal ChecksummedStore Store => _store;
 
-    /// <summary>The way of commands to the <see cref="Store"/>.</summary>
+    /// <summary>The writer through which commands change the <see cref="Store"/>.</summary>
     internal RecordWriter Writer { get; }
 
     internal ExpiryIndex Expiry { get; }
@@ -161,7 +161,7 @@ public sealed partial class StateMachine
     /// <summary>The keys of databases that were removed lately, for <c>WATCH</c>. Not part of the state.</summary>
     internal MissingKeys MissingKeys { get; }
 
-    /// <summary>What the last register epoch that ended here has left; null if none has. Not part of the state.</summary>
+    /// <summary>Record versions at the end of the last register epoch; null if none has ended here. Not part of the state.</summary>
     internal LastEnd? LastEnd { get; private set; }
 
     /// <summary>Counts the reads that pick at random, so that they differ. Not part of the state.</summary>
@@ -185,7 +185,7 @@ public sealed partial class StateMachine
     /// <summary>Receives the keyspace notifications of the entry under way; null while they are off.</summary>
     internal KeyEvents? KeyEvents { get; set; }
 
-    /// <summary>A part of the entry after <see cref="LastApplied"/> is applied.</summary>
+    /// <summary>Whether the entry after <see cref="LastApplied"/> is only partly applied.</summary>
     public bool IsPaused { get; private set; }
 
     /// <summary>The slot of a batch that has paused while its changes are written; null for none. All reads of it wait.</summary>
@@ -220,7 +220,7 @@ public sealed partial class StateMachine
         IsPaused = true;
     }
 
-    /// <summary>The whole entry is applied.</summary>
+    /// <summary>Completes an entry once all of it is applied.</summary>
     internal void EndEntry(in Entry entry)
     {
         _store.WriteDeferred();
@@ -266,7 +266,7 @@ public sealed partial class StateMachine
     /// </summary>
     public CommandResult Get(ReadOnlyMemory<byte> key, bool stale = false) => Get(key, stale, out _);
 
-    /// <summary>The same, with the log time at which the record that was found expires; otherwise 0.</summary>
+    /// <summary>Reads a fetched record, and also returns the log time at which it expires; 0 without a record or an expiry.</summary>
     internal CommandResult Get(ReadOnlyMemory<byte> key, bool stale, out long expiresAtMs)
     {
         expiresAtMs = 0;
@@ -296,7 +296,7 @@ public sealed partial class StateMachine
         return TryScan(in request, stale, nowMs, ref empty) ?? throw new InvalidOperationException("Records were not fetched for a scan.");
     }
 
-    /// <summary>The same, or null if it has requested records from the disk.</summary>
+    /// <summary>Reads a page like <c>Scan</c>, but returns null if it has requested records from the disk.</summary>
     internal ScanPage? TryScan(in ScanRequest request, bool stale, long nowMs, ref EmptyRange? empty)
     {
         var slots = stale ? Ownership.Slots.Slots : Ownership.Served;
@@ -317,17 +317,17 @@ public sealed partial class StateMachine
     internal bool HoldsUp(ReadOnlyMemory<byte> key, LogIndex firstBlockedAt) =>
         Transactions.HolderOf(key)?.HoldsUp(firstBlockedAt, LogTimeMs) == true;
 
-    /// <summary>A part that holds up a key that a page has, or would have if it existed; null for none.</summary>
+    /// <summary>A transaction part that blocks a key which the page contains, or would contain if it existed; null for none.</summary>
     internal Part? ObstacleOf(ScanRequest request, ScanPage page, LogIndex firstBlockedAt) => request.Keys is { } keys
         ? keys.Where(key => HoldsUp(key, firstBlockedAt)).Select(Transactions.HolderOf).FirstOrDefault()
-        : Transactions.Parts.FirstOrDefault(
-        part => part.HoldsUp(firstBlockedAt, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
-            key.Span.StartsWith(request.Prefix.Span) && BytewiseOrder.Instance.Compare(key, request.From) >= 0
-            && (!page.More || BytewiseOrder.Instance.Compare(key, page.Records[^1].Key) <= 0))));
+        : Transactions.Parts.FirstOrDefault(part =>
+            part.HoldsUp(firstBlockedAt, LogTimeMs) && (request.Counts || Array.Exists(part.Keys, key =>
+                key.Span.StartsWith(request.Prefix.Span) && BytewiseOrder.Instance.Compare(key, request.From) >= 0
+                && (!page.More || BytewiseOrder.Instance.Compare(key, page.Records[^1].Key) <= 0))));
 
     /// <summary>
-    /// Why the applied state refuses a request for a slot; null if it does not. If the slot has left or is frozen, this
-    /// may be told before the request enters the log, as it certainly has no effect.
+    /// Why the applied state refuses a request for a slot; null if it does not. If the slot has left or is frozen, the refusal
+    /// may be returned before the request enters the log, as the request certainly has no effect.
     /// </summary>
     internal CommandResult? SlotRefusal(Slot slot, bool stale)
     {
@@ -355,7 +355,7 @@ public sealed partial class StateMachine
     /// Also finds results whose key ended only because of a jump of log time, below <see cref="FormatLevel.Outages"/>. Only for
     /// retries, since a client may use a key again after its life.
     /// </param>
-    /// <param name="answer">The stored result. Its version is right only if <see cref="KnowsVersionOf"/>.</param>
+    /// <param name="answer">The stored result. Its version is correct only if <see cref="KnowsVersionOf"/>.</param>
     internal bool TryRecall(in Command command, bool outlived, out CommandResult answer)
     {
         answer = default;
@@ -391,7 +391,7 @@ public sealed partial class StateMachine
                 continue;
             }
 
-            // Under one pin a key stays as it is, whatever happens to those that share its mark.
+            // A pinned key cannot change, so it uses the pin's version, whatever happens to the keys that share its removal mark.
             var mark = _store.TryGet(key.Span, out var expired) ? expired.Version
                 : Transactions.HolderOf(key)?.Version ?? StretchOf(Slot.Of(key.Span)) with { Sub = RemovalMarks.Of(key.Span) };
             hash.Add(((ulong)mark.SlotEpoch << 32) | mark.ModeEpoch);

@@ -11,18 +11,18 @@ public sealed record BlockingCommand
     private BlockingCommand(RecordType type, KeyPositions keys, long timeoutMs, long demand) =>
         (Type, Keys, TimeoutMs, Demand) = (type, keys, timeoutMs, (int)Math.Min(demand, int.MaxValue));
 
-    /// <summary>How long it waits; 0 for ever.</summary>
+    /// <summary>How long the command waits; 0 means indefinitely.</summary>
     public long TimeoutMs { get; }
 
     internal RecordType Type { get; }
 
-    /// <summary>The keys that it takes from. For streams, as many ids follow them.</summary>
+    /// <summary>The positions of the keys that the command reads elements from. For streams, one ID per key follows the keys.</summary>
     internal KeyPositions Keys { get; }
 
-    /// <summary>The most elements that it takes away from other waiters: none for <c>XREAD</c>.</summary>
+    /// <summary>The maximum number of elements that the command consumes, and so denies to other waiters: none for <c>XREAD</c>.</summary>
     internal int Demand { get; }
 
-    /// <summary>The index of the group of <c>XREADGROUP</c>; else 0.</summary>
+    /// <summary>The argument index of the consumer group of <c>XREADGROUP</c>; otherwise 0.</summary>
     internal int GroupAt { get; private init; }
 
     /// <summary>Null if the command does not wait, or if its arguments are invalid.</summary>
@@ -31,7 +31,8 @@ public sealed record BlockingCommand
         ArgumentNullException.ThrowIfNull(command);
         ArgumentNullException.ThrowIfNull(arguments);
 
-        // A run without records checks the arguments. XREADGROUP would miss its group there, but always runs once before it waits.
+        // A dry run without records validates the arguments. XREADGROUP would not find its group in such a run, but it always runs once
+        // before it waits.
         if (!command.MayBlock || (command.Name != "xreadgroup" && !FindsNothing(command, arguments, nowMs)))
         {
             return null;

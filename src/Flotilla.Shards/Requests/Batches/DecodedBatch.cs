@@ -5,7 +5,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests.Batches;
 
-/// <summary>A batch that was read from its bytes. Its parts are slices of them.</summary>
+/// <summary>A decoded Redis batch. Its keys and arguments are slices of the encoded bytes.</summary>
 /// <param name="Head">The head.</param>
 /// <param name="Watched">The keys of the watched records, with their versions.</param>
 /// <param name="Commands">The commands with their arguments, in order.</param>
@@ -36,10 +36,10 @@ public sealed record DecodedBatch(
     public int Level => Math.Max(
         FetchesAsItRuns ? FormatLevel.LargeBatches : RedisBatch.LevelOf(Head.Form), Commands.Max(static one => one.Command.Level));
 
-    /// <summary>A command works on the whole database.</summary>
+    /// <summary>Whether any command operates on the whole database.</summary>
     public bool HasRange => !Head.Prefix.IsEmpty && Commands.Any(static one => one.Command.IsOfDatabase);
 
-    /// <summary>A command also reads keys of its slot that it does not name.</summary>
+    /// <summary>Whether any command also reads keys of its slot that it does not name.</summary>
     public bool ReadsByPattern => Expanded.Any(static one => one.Command.FindPrefixes?.Invoke(one.Arguments).Any() == true);
 
     /// <summary>The keys of the records that the commands name. One that works on the whole database names its prefix.</summary>

@@ -12,9 +12,11 @@ public static class LargeBatch
     /// <summary>The most arguments of all commands together, with their names.</summary>
     public const int MaxArguments = 500_000;
 
-    /// <summary>The most bytes, as a client sends it or with the traces of its scripts. Its entry still fits into one frame.</summary>
+    /// <summary>
+    /// The maximum size of a batch, as sent by the client or with script traces. Its log entry still fits into one frame.
+    /// </summary>
     public const int MaxBytes = 15 << 20;
 
-    /// <summary>The most bytes for a shard whose smallest member has room for so many bytes of a batch's records.</summary>
+    /// <summary>The maximum batch size for a shard whose smallest member can hold this many bytes of a batch's records.</summary>
     internal static int MaxBytesFor(long recordBytes) => (int)Math.Clamp(recordBytes / 4, RedisBatch.MaxBytes, MaxBytes);
 }

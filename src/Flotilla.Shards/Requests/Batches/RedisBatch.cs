@@ -18,22 +18,22 @@ namespace Flotilla.Shards.Requests.Batches;
 /// loses its later commands or its long replies.</para>
 /// <code>
 /// batch    = [head]   watched:varint   watched × (key:bytes  version)   command …  (1 or more, to the end)
-/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [rights:bytes]   [guard]
-///            since format level 8; flags: 1 for RESP2, 2 for scripts, which have rights, and since level 9 4 for a guard
+/// head     = 0:u8  0:u8   form:u8 (BatchForm, not 0)   prefix:bytes   replyBytes:varint   flags:u8   [permissions:bytes]   [guard]
+///            since format level 8; flags: 1 for RESP2, 2 for scripts, which have permissions, and since level 9 4 for a guard
 /// guard    = mark:u64   next:u64   due:varint (ScriptGuard)
 /// command  = arguments:varint   arguments × bytes              the first is the name
-/// replies  = (reply:bytes  [found:varint]) …                   found: only of a piece; a reply is empty if it was not kept
+/// replies  = (reply:bytes  [found:varint]) …                   found: only in a sub-batch; a reply is empty if it was not kept
 /// </code>
 /// </remarks>
 public static class RedisBatch
 {
-    /// <summary>The most commands of a piece, and of a batch without a head.</summary>
+    /// <summary>The maximum number of commands in a sub-batch, and in a batch without a head.</summary>
     public const int MaxCommands = 1000;
 
-    /// <summary>The most commands of a <see cref="BatchForm.Transaction"/> that is no <see cref="LargeBatch"/>.</summary>
+    /// <summary>The maximum number of commands in a <see cref="BatchForm.Transaction"/> that is not a <see cref="LargeBatch"/>.</summary>
     public const int MaxTransactionCommands = 10_000;
 
-    /// <summary>The most of them that work on a whole database.</summary>
+    /// <summary>The maximum number of commands in a batch that operate on a whole database.</summary>
     public const int MaxOfDatabase = 8;
 
     /// <summary>The most arguments of all commands together, with their names.</summary>
@@ -45,7 +45,10 @@ public static class RedisBatch
     /// <summary>The most bytes of all replies together. Part of the format: replicas must not differ.</summary>
     public const int MaxReplyBytes = DataRun.MaxReplyBytes;
 
-    /// <summary>The most bytes of all writes, even to one key, of a batch beyond <see cref="MaxCommands"/>. Part of the format.</summary>
+    /// <summary>
+    /// The maximum total size of all writes in a batch with more than <see cref="MaxCommands"/> commands. Repeated writes to one key all
+    /// count. Part of the format.
+    /// </summary>
     internal const long MaxCopiedBytes = 1 << 30;
 
     /// <summary>The longest value of a result.</summary>
@@ -54,10 +57,10 @@ public static class RedisBatch
     private static readonly ReadOnlyMemory<byte> NotKept =
         "-ERR The command was executed, but its reply was too long to keep\r\n"u8.ToArray();
 
-    /// <summary>Commands without a key, such as those with a wrong count of keys, go to the slot of this one.</summary>
+    /// <summary>The placeholder key whose slot receives commands without a key, such as those with a wrong key count.</summary>
     public static ReadOnlyMemory<byte> NoKey { get; } = "-"u8.ToArray();
 
-    /// <summary>A request that runs Redis commands. A piece that only reads stays out of the log.</summary>
+    /// <summary>A request that runs Redis commands. A sub-batch that only reads stays out of the log.</summary>
     /// <param name="commands">
     /// One or more commands that <see cref="DataCommand"/> knows, each with its name as the first argument,
     /// and a valid number of arguments. All keys belong to one slot. The replica refuses others with
@@ -67,7 +70,7 @@ public static class RedisBatch
     /// Keys with the version that each record must have; <see cref="Version.None"/> for no record. If one has another,
     /// nothing runs, and the result is <see cref="ResultCode.VersionMismatch"/>.
     /// </param>
-    /// <param name="head">What holds for all commands.</param>
+    /// <param name="head">The settings that apply to all commands.</param>
     public static Command Of(
         IReadOnlyList<IReadOnlyList<ReadOnlyMemory<byte>>> commands, IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> watched,
         BatchHead head = default)
@@ -82,10 +85,10 @@ public static class RedisBatch
         return new Command(kind, key, RedisBatchCodec.Encode(head, commands, watched), default, 0, 0);
     }
 
-    /// <summary>The reply to each command of a transaction as RESP3, in order. Empty unless it ran.</summary>
+    /// <summary>The reply to each command of a transaction as RESP3, in order. Empty unless the transaction ran.</summary>
     /// <remarks>
-    /// If one without a head was sent again because its first answer was lost, a long reply may be lost for good. An error then says that
-    /// the command was executed.
+    /// If a batch without a head was resent because its first response was lost, a long reply may be lost permanently. An error in its
+    /// place then says that the command was executed.
     /// </remarks>
     public static IReadOnlyList<ReadOnlyMemory<byte>> RepliesOf(in CommandResult result)
     {
@@ -105,10 +108,10 @@ public static class RedisBatch
         return replies;
     }
 
-    /// <summary>Takes the first of the replies to a piece. False if there is none.</summary>
+    /// <summary>Takes the first of the replies to a sub-batch. False if there is none.</summary>
     /// <param name="replies">The rest of the result's value.</param>
     /// <param name="reply">The reply as RESP3.</param>
-    /// <param name="found">How many records its command has found.</param>
+    /// <param name="found">How many records the reply's command has found.</param>
     public static bool TryTakeReply(ref ReadOnlyMemory<byte> replies, out ReadOnlyMemory<byte> reply, out int found)
     {
         var reader = new EncodedReader<MalformedPayloadException>(replies);
@@ -117,7 +120,7 @@ public static class RedisBatch
         return !reply.IsEmpty;
     }
 
-    /// <summary>How many requests of a client a result answers: more than one only for a piece.</summary>
+    /// <summary>How many client requests a result answers: more than one only for a sub-batch.</summary>
     public static int CountOf(in Command command, in CommandResult result)
     {
         var (count, replies) = (0, result.Code == ResultCode.Ok && FormOf(in command) == BatchForm.SubBatch ? result.Value : default);
@@ -148,8 +151,8 @@ public static class RedisBatch
     internal static int LevelOf(BatchForm form) => form == BatchForm.Earlier ? FormatLevel.RedisCommands : FormatLevel.RedisDatabases;
 
     /// <summary>
-    /// What is stored of the value in a result, for repeated attempts. Only that of a batch without a head can be too long.
-    /// Its replies are kept as long as there is room for them.
+    /// The part of a result's value that is stored for retries. Only the value of a batch without a head can be too long to store in full.
+    /// Its replies are kept as long as they fit.
     /// </summary>
     internal static ReadOnlyMemory<byte> Kept(in CommandResult result)
     {

@@ -6,7 +6,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Requests.Batches;
 
-/// <summary>The bytes of a <see cref="RedisBatch"/>, whose remarks describe them.</summary>
+/// <summary>Encodes and decodes a <see cref="RedisBatch"/>. The remarks of that class describe the format.</summary>
 internal static class RedisBatchCodec
 {
     private const int MinWatchedBytes = 1 + 1 + 4; // a key of one byte, and four numbers
@@ -15,10 +15,10 @@ internal static class RedisBatchCodec
     private const int ScriptsFlag = 2;
     private const int GuardFlag = 4;
 
-    /// <summary>The form of a batch, without a look at the rest.</summary>
+    /// <summary>Reads the form of a batch without decoding the rest.</summary>
     public static BatchForm FormOf(ReadOnlySpan<byte> batch) => batch is [0, 0, var form, ..] ? (BatchForm)form : BatchForm.Earlier;
 
-    /// <summary>The head of a valid batch, likewise.</summary>
+    /// <summary>Reads the head of a valid batch without decoding the rest.</summary>
     public static BatchHead HeadOf(ReadOnlyMemory<byte> batch)
     {
         var reader = new EncodedReader<MalformedPayloadException>(batch);

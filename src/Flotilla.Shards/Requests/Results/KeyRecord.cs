@@ -18,7 +18,7 @@ internal readonly record struct KeyRecord(UInt128 Name, ulong Digest, Slot Slot,
     /// </summary>
     public byte[]? Batch { get; init; }
 
-    /// <summary>Whether such a record can have been stored.</summary>
+    /// <summary>Whether the fields are ones that an executed write could have stored.</summary>
     public bool IsValid =>
         RecordedResult.MayBeKept(Code, 0) && Batch is not { Length: > AtomicBatch.MaxResultBytesWithVersions }
         && (Number is null || (Code == ResultCode.Ok && Batch is null)) && Batch is not { Length: 0 } && DueMs > 0;

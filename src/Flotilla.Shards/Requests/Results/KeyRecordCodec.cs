@@ -6,10 +6,10 @@ namespace Flotilla.Shards.Requests.Results;
 /// <summary>An idempotency key with its result as bytes: an item of a move's chunk, and of a restore's command.</summary>
 internal static class KeyRecordCodec
 {
-    /// <summary>The first byte of such an item.</summary>
+    /// <summary>The first byte of an encoded idempotency key.</summary>
     public const byte ItemKind = 4;
 
-    /// <summary>The numbers of lanes, which group keys by their life, are from 1 to below this.</summary>
+    /// <summary>The exclusive upper bound of lane numbers, which start at 1. Lanes group keys by their lifetime.</summary>
     public const int LaneEnd = (63 - 2) * 8;
 
     // what follows an idempotency key

@@ -15,17 +15,20 @@ namespace Flotilla.Shards.Requests.Results;
 internal readonly record struct RecordedResult(ulong Sequence, Slot Slot, ResultCode Code, Data.Version Version, byte[]? Value)
 {
     /// <summary>
-    /// The longest stored value, in bytes: that of an atomic batch. Only sessions have longer ones, of Redis batches with a head.
+    /// The longest stored value in bytes, which is the result of an atomic batch. Only sessions store longer values: the replies to Redis
+    /// batches with a head.
     /// </summary>
     public const int MaxValueBytes = AtomicBatch.MaxResultBytes;
 
-    // The longest value of other writes, and of all writes before format level 4.
+    // The longest value of a write that is not a batch, and of any write before format level 4.
     private const int CountedBytes = 64;
 
-    /// <summary>Whether the value is longer than any but that of an atomic batch.</summary>
+    /// <summary>Whether the value is so long that only a batch can have produced it.</summary>
     public bool IsLong => Value?.Length > CountedBytes;
 
-    /// <summary>How many results it counts as: one per 64 bytes of its value, without the <see cref="LongBytes"/>.</summary>
+    /// <summary>
+    /// How much this result counts toward the limit on results: 1 per 64 bytes of value, excluding <see cref="LongBytes"/>.
+    /// </summary>
     public int Weight => Math.Max(1, (Math.Min(Value?.Length ?? 0, MaxValueBytes) + CountedBytes - 1) / CountedBytes);
 
     /// <summary>The bytes of its value beyond <see cref="MaxValueBytes"/>.</summary>
@@ -43,7 +46,7 @@ internal readonly record struct RecordedResult(ulong Sequence, Slot Slot, Result
             : throw new InvalidOperationException($"An outcome {result.Code} with {value.Length} bytes is not one of execution.");
     }
 
-    /// <summary>Whether a result is one of an execution.</summary>
+    /// <summary>Whether a result comes from an executed write rather than a rejection, and so may be stored.</summary>
     public static bool MayBeKept(ResultCode code, int valueBytes) =>
         code is ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch or ResultCode.BadRequest
         && valueBytes <= RedisBatch.MaxResultBytes;

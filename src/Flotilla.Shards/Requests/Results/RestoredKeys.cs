@@ -3,7 +3,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Requests.Results;
 
-/// <summary>An idempotency key from a backup, on its way into another cluster.</summary>
+/// <summary>An idempotency key from a backup that is being restored into another cluster.</summary>
 /// <param name="Slot">The key's slot, the same in every cluster.</param>
 /// <param name="DueMs">When the key expires, in milliseconds since the Unix epoch.</param>
 /// <param name="Encoded">The stored result. One <see cref="Command.LearnKeys"/> takes several of these for one slot, concatenated.</param>
@@ -37,7 +37,7 @@ public static class RestoredKeys
     /// <summary>A record key of two bytes in a slot, for commands about the slot.</summary>
     public static byte[] KeyIn(Slot slot) => Bytes(KeysBySlot[slot.Value]);
 
-    /// <summary>The form in which a key travels that ends this much later.</summary>
+    /// <summary>Encodes a key for a restore, with its expiry postponed by the given time.</summary>
     internal static RestoredKey Of(in KeyRecord key, long laterMs)
     {
         var to = new EncodedWriter(128);

@@ -5,7 +5,9 @@ using Flotilla.Redis.Keys;
 
 namespace Flotilla.Shards.Requests.Scripting;
 
-/// <summary>The commands of scripts: those for records, and a few that the client's node answers outside of a script.</summary>
+/// <summary>
+/// The commands that scripts can call: the data commands, and a few that the client's node handles itself outside scripts.
+/// </summary>
 internal static class ScriptCommands
 {
     private static readonly CommandTable<DataCommand> Own = new(
@@ -15,7 +17,7 @@ internal static class ScriptCommands
         Keyless("ping", -1, Ping),
         Keyless("publish", 3, static call => call.Reply.Number(0)),
         Keyless("spublish", 3, static call => call.Reply.Number(0)) with { Level = FormatLevel.ReservedChannels },
-        Keyless("time", 1, static call => call.Reply.Array(2)), // The ScriptHost adds both numbers.
+        Keyless("time", 1, static call => call.Reply.Array(2)), // ScriptHost appends the two numbers.
     ]);
 
     private static readonly string[] Forbidden =
@@ -42,7 +44,7 @@ internal static class ScriptCommands
     /// <summary>Whether a command is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
     public static bool Publishes(DataCommand command) => command.Name is "publish" or "spublish";
 
-    /// <summary>The channel of such a command, as nodes name it.</summary>
+    /// <summary>The channel of a <c>PUBLISH</c> or <c>SPUBLISH</c>, under the name that nodes use internally.</summary>
     public static ReadOnlyMemory<byte> ChannelOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         command.Name == "spublish" ? ChannelNames.OfSharded(arguments[1].Span) : arguments[1];
 
@@ -67,7 +69,7 @@ internal static class ScriptCommands
         }
     }
 
-    // For batches without a guard. All keys come in one step.
+    // SCAN for batches without a guard. It returns all keys in one call.
     private static void Scan(DataRun call)
     {
         (ReadOnlyMemory<byte> pattern, string? type) = ("*"u8.ToArray(), null);

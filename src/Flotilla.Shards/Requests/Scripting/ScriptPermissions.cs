@@ -3,9 +3,10 @@ using Flotilla.Primitives;
 namespace Flotilla.Shards.Requests.Scripting;
 
 /// <summary>
-/// A user's keys and channels. They travel with scripts, because only the leader learns which ones these use. No bytes allow everything.
+/// The keys and channels that a user may access. The permissions are sent along with scripts, because only the leader learns which keys and
+/// channels a script uses. An empty encoding allows everything.
 /// </summary>
-/// <remarks><code>rights = count:varint   count × (use:varint  prefix:bytes)</code></remarks>
+/// <remarks><code>permissions = count:varint   count × (use:varint  prefix:bytes)</code></remarks>
 public static class ScriptPermissions
 {
     private enum Use
@@ -15,7 +16,7 @@ public static class ScriptPermissions
         Publish = 2,
     }
 
-    /// <summary>Rights for the keys and channels with these prefixes, and for no others. Null stands for all channels.</summary>
+    /// <summary>Encodes permissions for exactly the keys and channels with these prefixes. Null stands for all channels.</summary>
     public static byte[] Of(IReadOnlyList<(bool MayWrite, byte[] Prefix)> keys, IReadOnlyList<ReadOnlyMemory<byte>>? channels = null)
     {
         channels ??= [ReadOnlyMemory<byte>.Empty];

@@ -2,7 +2,9 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Shards.Requests.Scripting;
 
-/// <summary>The reply of a script, behind the messages that it has published. The client's node sends these after the commit.</summary>
+/// <summary>
+/// The reply of a script, preceded by the messages that the script has published. The client's node delivers the messages after the commit.
+/// </summary>
 /// <remarks><code>reply = (0:u8  channel:bytes  message:bytes) …   RESP3</code></remarks>
 public static class ScriptReply
 {

@@ -5,33 +5,34 @@ using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Shards.Requests.Scripting;
 
-/// <summary>What stands in the log for a script that the leader has run. Replicas repeat its commands, and run no Lua.</summary>
+/// <summary>The log's representation of a script that the leader has run. Replicas replay its commands, and run no Lua.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>The trace has the commands that have changed records, each with the state of chance that it saw. Its batch has a
-/// <see cref="ScriptGuard"/>, and runs only on the state that the leader saw. So the script is atomic and linearizable, whatever its leader
-/// knew, and also if it only reads. No reply of a command decides anything.</item>
-/// <item>Below <see cref="FormatLevel.ScriptGuards"/> a batch has no guard. The trace then has all commands, and a digest of their replies.
-/// It takes effect only if they get the same replies at its place in the log.</item>
-/// <item>Otherwise it counts as not run, like a script that is in the log without a trace. Its batch ends before it, and the client's
-/// node sends the rest under a new name.</item>
-/// <item>A batch keeps its name when its scripts are replaced. So of all attempts, at any leader or shard, one has an effect.</item>
-/// <item>The commands of such a batch see the time at which the leader began it, which is after the client has sent it. But they find no
-/// record that has expired by the log time, so none comes back.</item>
+/// <item>The trace contains the commands that changed records, each with the state of the random number generator that it saw. Its batch
+/// has a <see cref="ScriptGuard"/>, and runs only on the state that the leader saw. So the script is atomic and linearizable, even if its
+/// leader was out of date, and even if it only reads. Nothing depends on the replies to the commands.</item>
+/// <item>Below <see cref="FormatLevel.ScriptGuards"/> a batch has no guard. The trace then contains all commands, and a digest of their
+/// replies. It takes effect only if the commands get the same replies at its position in the log.</item>
+/// <item>If the guard or the digest does not match, the script counts as not run, like a script that is logged without a trace. Its batch
+/// ends before it, and the client's node resends the rest under a new write ID.</item>
+/// <item>A batch keeps its write ID when its scripts are replaced by traces. So only one of its attempts, at any leader or shard, takes
+/// effect.</item>
+/// <item>The commands of such a batch see the time at which the leader began it, which is after the client sent it. But they find no record
+/// that has expired by the log time, so no expired record reappears.</item>
 /// </list>
 /// <code>
 /// trace = nowMs:i64   isStopped:u8   digest:u64   reply:bytes (ScriptReply)   call …
 /// call  = (2 × picks + isResp2):varint   arguments:varint   arguments × bytes
 /// </code>
 /// </remarks>
-/// <param name="NowMs">The time that the script has seen.</param>
-/// <param name="IsStopped">It has exceeded a limit, so it has no calls, and its transaction fails.</param>
-/// <param name="Digest">Of the replies to its calls; 0 if it has only the writes.</param>
-/// <param name="Reply">What it has returned.</param>
-/// <param name="Calls">Its commands for records.</param>
+/// <param name="NowMs">The time that the script saw.</param>
+/// <param name="IsStopped">The script exceeded a limit, so the trace has no calls, and its transaction fails.</param>
+/// <param name="Digest">The digest of the replies to the calls; 0 if the trace contains only the writes.</param>
+/// <param name="Reply">What the script returned.</param>
+/// <param name="Calls">The data commands that the script called.</param>
 internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, ReadOnlyMemory<byte> Reply, ReadOnlyMemory<byte> Calls)
 {
-    /// <summary>The most bytes of that command beside the reply and the calls.</summary>
+    /// <summary>The maximum size of the command that carries a trace, excluding the reply and the calls.</summary>
     public const int FrameBytes = 64;
 
     private static readonly byte[] NameBytes = Encoding.ASCII.GetBytes(DataCommands.TraceName);
@@ -52,7 +53,7 @@ internal sealed record ScriptTrace(long NowMs, bool IsStopped, ulong Digest, Rea
     public static long? TimeOf(DecodedBatch batch) =>
         batch.Head.HasScripts ? batch.Commands.Select(Of).FirstOrDefault(static trace => trace is not null)?.NowMs : null;
 
-    /// <summary>A command, or those of its trace.</summary>
+    /// <summary>The calls of a trace, or the command itself if it is not a trace.</summary>
     public static IEnumerable<(DataCommand Command, ReadOnlyMemory<byte>[] Arguments)> Expand(
         (DataCommand, ReadOnlyMemory<byte>[]) logged) =>
         Of(logged)?.ReadCalls().Select(static call => (call.Command, call.Arguments)) ?? [logged];

@@ -5,10 +5,11 @@ using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Shards.Requests.Scripting;
 
-/// <summary>The requests for the cluster's scripts, whose texts are the fields of one hidden hash.</summary>
+/// <summary>Builds the requests for the cluster's script cache, which stores the scripts as fields of one hidden hash.</summary>
 /// <remarks>
-/// A loaded script is under its SHA-1. One that only came with <c>EVAL</c> is under the first three digits, so programs that make up
-/// scripts fill at most 4,096 fields. One more field has the <em>generation</em>, a random text that is new after each flush.
+/// A loaded script is stored under its SHA-1. A script that was only sent with <c>EVAL</c> is stored under the first three digits, so
+/// applications that generate scripts fill at most 4,096 fields. One more field holds the <em>generation</em>, a random string that changes
+/// after each flush.
 /// </remarks>
 public static class StoredScripts
 {
@@ -17,17 +18,17 @@ public static class StoredScripts
 
     private static readonly byte[] Key = HiddenKeys.Of(HiddenKind.Scripts, HiddenKeys.TagOf(RedisBatch.NoKey.Span));
 
-    /// <summary>Whether a command is part of these requests. Only nodes send it, after they have checked their client's rights.</summary>
+    /// <summary>Whether a command accesses the script cache. Only nodes send these, after checking their client's permissions.</summary>
     public static bool Owns(DataCommand command) => command.Name.StartsWith(DataCommands.StoredScriptsPrefix, StringComparison.Ordinal);
 
-    /// <summary>Removes all.</summary>
+    /// <summary>Removes all stored scripts.</summary>
     public static Command Flush() => Batch(BatchForm.SubBatch, Of("del"));
 
-    /// <summary>Reads the generation, and the texts that may have a SHA-1 unless that is null.</summary>
+    /// <summary>Reads the generation and, if a SHA-1 is given, the two fields in which that script may be stored.</summary>
     public static Command Read(string? sha) =>
         Batch(BatchForm.SubBatch, sha is null ? Of("hmget", Generation) : Of("hmget", Generation, sha, sha[..SharedDigits]));
 
-    /// <summary>Stores a script, begins a generation if there is none, and reads it.</summary>
+    /// <summary>Stores a script, sets the generation if there is none, and reads the generation.</summary>
     public static Command Write(Script script, bool isLoaded, string generation) => Batch(
         BatchForm.Transaction,
         [.. Of("hset", isLoaded ? script.Sha : script.Sha[..SharedDigits]), script.Text],

@@ -1,7 +1,8 @@
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// An atomic batch. Only the anchor gives its result, also a failure: a retry of a batch that has committed may well fail at a Prepare.
+/// Splits an atomic batch by shard. Only the anchor returns the batch's result, even a failure, because the retry of a committed batch may
+/// well fail its conditions in a Prepare.
 /// </summary>
 internal sealed class AtomicDivision(List<Command> commands, Func<ReadOnlyMemory<byte>, int> shareOf) : Division
 {

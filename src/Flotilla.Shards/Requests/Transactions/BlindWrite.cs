@@ -5,18 +5,18 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// A short MSET. Its effect and its reply depend on no record. So of several with the same keys that take effect at one moment, only the
-/// last must run, and the others are its <see cref="TransactionStep.Overwritten"/> values.
+/// A short MSET, whose effect and reply depend on no record. If several MSETs of the same keys take effect at the same moment, only the
+/// last one has to run. The others become its <see cref="TransactionStep.Overwritten"/> values.
 /// </summary>
 /// <param name="Request">The client's request.</param>
-/// <param name="Keys">Its keys, which all differ.</param>
+/// <param name="Keys">The keys, which are distinct.</param>
 /// <param name="Values">The value for each key.</param>
 public sealed record BlindWrite(Command Request, IReadOnlyList<ReadOnlyMemory<byte>> Keys, IReadOnlyList<ReadOnlyMemory<byte>> Values)
 {
-    /// <summary>The most bytes of the requests that one transaction carries beside its own.</summary>
+    /// <summary>The maximum total size of the other requests that are coalesced into one transaction.</summary>
     public const int MaxMergedBytes = 256 << 10;
 
-    /// <summary>Reads a valid request; null if it is anything else than such an MSET, or would get an error.</summary>
+    /// <summary>Parses a valid request; null if it is not a short MSET, or if it would return an error.</summary>
     public static BlindWrite? Of(in Command request)
     {
         if (request is not { Kind: CommandKind.RedisBatch, WriteIdentity: null, Value.Length: < Record.LongBytes })
@@ -35,6 +35,6 @@ public sealed record BlindWrite(Command Request, IReadOnlyList<ReadOnlyMemory<by
         return isValid && keys.Distinct(SameBytes.Instance).Count() == keys.Length ? new BlindWrite(request, keys, values) : null;
     }
 
-    /// <summary>Whether another one names the same keys in the same order.</summary>
+    /// <summary>Whether another MSET names the same keys in the same order.</summary>
     public bool HasKeysOf(BlindWrite? other) => other is not null && Keys.SequenceEqual(other.Keys, SameBytes.Instance);
 }

@@ -8,8 +8,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// <c>RENAME</c>, <c>RENAMENX</c> or <c>COPY</c> of a string. The part reads the source, and the anchor writes what it has found. So a
-/// source that changes all the time needs no second attempt.
+/// Splits a <c>RENAME</c>, <c>RENAMENX</c> or <c>COPY</c> of a string. The Prepare reads the source, and the anchor writes the value that
+/// was read. So even a source that changes constantly needs no second attempt.
 /// </summary>
 internal sealed class CopyDivision : Division
 {
@@ -26,7 +26,7 @@ internal sealed class CopyDivision : Division
         var (command, arguments) = batch.Commands[0];
         _replaces = command.Name == "copy" ? Replaces(arguments.AsSpan(3)) : command.Name == "rename";
 
-        // A shard words the error for a wrong option. It needs no source for that.
+        // A shard produces the error message for an invalid option, and does not need the source for that.
         (_head, _name, _source, _target) = (batch.Head, command.Name, arguments[_replaces is null ? 2 : 1], arguments[2]);
         _hasPart = shareOf(_target) != shareOf(_source);
         _decided = RedisBatch.Of([[arguments[0], _source, .. arguments[2..]]], [], _head);

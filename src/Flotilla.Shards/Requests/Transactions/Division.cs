@@ -17,34 +17,37 @@ public abstract class Division
             return false;
         }
 
-        // Its replica refuses a malformed request.
+        // A malformed request is left for the replica to reject.
         return ParsedCommand.TryParse(in request, out var parsed)
             && parsed.Redis is not { Head.Prefix.IsEmpty: false }
             && HaveSeveralSlots(parsed.Keys())
             && (parsed.Redis is null || RedisDivision.Allows(parsed.Redis));
     }
 
-    /// <summary>Divides a request.</summary>
-    /// <param name="request">One that it <see cref="IsNeededFor"/>.</param>
-    /// <param name="shareOf">Numbers the shards from 0, in the order in which it is asked for their keys.</param>
+    /// <summary>Divides a request into shares.</summary>
+    /// <param name="request">A request for which <see cref="IsNeededFor"/> is true.</param>
+    /// <param name="shareOf">Returns the share number for a key. It numbers the shards from 0, in the order in which it first sees
+    /// them.</param>
     public static Division Of(in Command request, Func<ReadOnlyMemory<byte>, int> shareOf) =>
         request.Kind == CommandKind.Atomic ? new AtomicDivision(AtomicBatch.CommandsOf(in request), shareOf)
         : RedisBatch.Decode(in request) is var batch && CopyDivision.Fits(batch) ? new CopyDivision(batch, shareOf)
         : new RedisDivision(batch, request.Key, shareOf);
 
-    /// <summary>The commands for a shard. Ask for those of the anchor when the others are prepared.</summary>
+    /// <summary>The commands for one shard. Request the anchor's share only after the other shares are prepared.</summary>
     public abstract Command Share(int number);
 
-    /// <summary>Commands that name the anchor's keys, before anything is prepared.</summary>
+    /// <summary>Commands that name the anchor's keys, for a Reserve. Available before any share is prepared.</summary>
     public virtual Command ToReserve() => Share(0);
 
-    /// <summary>Takes the result of a prepared share. Returns the client's result if that is known by now, and writes nothing.</summary>
+    /// <summary>
+    /// Records the result of a prepared share. Returns the client's result if it is already known and nothing is to be written.
+    /// </summary>
     public abstract CommandResult? Prepared(int number, in CommandResult result);
 
     /// <inheritdoc cref="TransactionStep.Results"/>
     public virtual IReadOnlyList<CommandResult?> Results => [];
 
-    /// <summary>The client's result, from that of the anchor.</summary>
+    /// <summary>Builds the client's result from the anchor's result.</summary>
     public virtual CommandResult Join(in CommandResult decided) => decided;
 
     private protected static bool HaveSeveralSlots(IEnumerable<ReadOnlyMemory<byte>> keys)

@@ -6,8 +6,8 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// A Redis transaction. Each command goes to the shard of its keys, or is cut as its <see cref="Joining"/> allows. Only its gateway can
-/// repeat it, so the replies of the parts stay here.
+/// Splits a Redis transaction by shard. Each command goes to the shard of its keys, or is split as its <see cref="Joining"/> allows. Only
+/// the transaction's own gateway can retry it, so the replies of the prepared shares are kept in this object.
 /// </summary>
 internal sealed class RedisDivision : Division
 {
@@ -17,7 +17,7 @@ internal sealed class RedisDivision : Division
     private readonly ReadOnlyMemory<byte> _anchor;
     private readonly Func<ReadOnlyMemory<byte>, int> _shareOf;
     private readonly Dictionary<int, List<ReadOnlyMemory<byte>[]>> _commands = []; // by share
-    private readonly Dictionary<int, Queue<ReadOnlyMemory<byte>>> _replies = []; // likewise
+    private readonly Dictionary<int, Queue<ReadOnlyMemory<byte>>> _replies = []; // by share
     private readonly List<int[]> _places = []; // for each command, the share of each key
     private int _replyBytes;
 
@@ -33,11 +33,11 @@ internal sealed class RedisDivision : Division
             foreach (var share in places.Distinct())
             {
                 CommandsOf(share).Add(
-                    IsCut(places) ? [.. arguments.Where((_, at) => at == 0 || places[(at - 1) / command.KeyStep] == share)] : arguments);
+                    IsSplit(places) ? [.. arguments.Where((_, at) => at == 0 || places[(at - 1) / command.KeyStep] == share)] : arguments);
             }
         }
 
-        // Something must run where keys are only watched.
+        // A shard whose keys are only watched still needs a command to run.
         foreach (var (key, _) in batch.Watched.Where(watched => CommandsOf(shareOf(watched.Key)).Count == 0))
         {
             CommandsOf(shareOf(key)).Add([Exists, key]);
@@ -79,7 +79,7 @@ internal sealed class RedisDivision : Division
         var joined = new EncodedWriter(_replyBytes + decided.Value.Length);
         foreach (var (i, places) in _places.Index())
         {
-            joined.Bytes((IsCut(places) ? Join(_batch.Commands[i].Command.Joining, places) : _replies[places[0]].Dequeue()).Span);
+            joined.Bytes((IsSplit(places) ? Join(_batch.Commands[i].Command.Joining, places) : _replies[places[0]].Dequeue()).Span);
         }
 
         return decided with { Value = joined.Written };
@@ -89,12 +89,12 @@ internal sealed class RedisDivision : Division
     internal static long NumberIn(ReadOnlySpan<byte> reply) =>
         long.Parse(reply[1..reply.IndexOf((byte)'\r')], CultureInfo.InvariantCulture);
 
-    /// <summary>What follows that line.</summary>
+    /// <summary>The bytes after the first line of a reply.</summary>
     internal static ReadOnlyMemory<byte> BodyOf(ReadOnlyMemory<byte> reply) => reply[(reply.Span.IndexOf((byte)'\n') + 1)..];
 
-    private static bool IsCut(int[] places) => places.ContainsAnyExcept(places[0]);
+    private static bool IsSplit(int[] places) => places.ContainsAnyExcept(places[0]);
 
-    // An MSET with a fault writes no key. This is one for a single key with the same fault; null if it has none.
+    // An invalid MSET writes no key. Returns an MSET of a single key that fails with the same error; null if the MSET is valid.
     private static ReadOnlyMemory<byte>[]? FaultOf(ReadOnlyMemory<byte>[] arguments) =>
         arguments.Length % 2 == 0 ? [.. arguments[..3], arguments[1]]
         : arguments[1..].Chunk(2).FirstOrDefault(static pair => RecordTypes.Of(pair[1].Span) != RecordType.String) is { } marked

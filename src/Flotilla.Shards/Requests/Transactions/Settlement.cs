@@ -4,34 +4,37 @@ using Flotilla.Raft;
 namespace Flotilla.Shards.Requests.Transactions;
 
 /// <summary>
-/// The value of a <see cref="CommandKind.Settle"/>: a step that brings attempts to their end. Each may be repeated. It names no key, and
-/// counts in every mode, so neither a move nor a register epoch holds it up.
+/// The value of a <see cref="CommandKind.Settle"/>: a step that completes transaction attempts. It is idempotent, names no key, and
+/// takes effect in every mode, so neither a move nor a register epoch blocks it.
 /// </summary>
 /// <remarks>
 /// <code>
 /// settlement = group:varint  then one of
 ///   Finish     1  list of (id:u128  committed:varint)
-///   Abort      2  asker:varint  list of attempt
+///   Abort      2  requester:varint  list of attempt
 ///   Forget     3  finished:varint  list of id:u128
 /// </code>
 /// </remarks>
-/// <param name="Group">The shard that it is meant for. No other takes it.</param>
+/// <param name="Group">The group of the destination shard. No other shard accepts the settlement.</param>
 public abstract record Settlement(GroupId Group)
 {
-    /// <summary>The most attempts that senders put into one.</summary>
+    /// <summary>The maximum number of attempts that senders put into one settlement.</summary>
     public const int MaxAttempts = 2048;
 
-    /// <summary>Ends parts. One is applied if it is the committed one of its attempt, and otherwise dropped. Index 0 is none.</summary>
+    /// <summary>
+    /// Ends parts. A part is applied if its index is the committed index of its attempt, and discarded otherwise. Index 0 means that no
+    /// part was committed.
+    /// </summary>
     public sealed record Finish(GroupId Group, IReadOnlyList<(UInt128 Id, LogIndex Committed)> Attempts) : Settlement(Group);
 
-    /// <summary>At the anchor: aborts the undecided attempts. The result's value is the asker's <see cref="Finish"/>.</summary>
+    /// <summary>At the anchor: aborts the undecided attempts. The result's value is the <see cref="Finish"/> for the requester.</summary>
     public sealed record Abort(GroupId Group, GroupId Requester, IReadOnlyList<TransactionAttempt> Attempts) : Settlement(Group);
 
-    /// <summary>At the anchor: a shard has finished its parts of these attempts. A decision that names no more parts goes.</summary>
+    /// <summary>At the anchor: a shard has finished its parts of these attempts. A decision with no remaining parts is deleted.</summary>
     public sealed record Forget(GroupId Group, GroupId Finished, IReadOnlyList<UInt128> Attempts) : Settlement(Group);
 
-    /// <summary>Reads one.</summary>
-    /// <exception cref="MalformedPayloadException">The bytes are none.</exception>
+    /// <summary>Decodes a settlement.</summary>
+    /// <exception cref="MalformedPayloadException">The bytes are not a valid settlement.</exception>
     public static Settlement Decode(ReadOnlyMemory<byte> bytes)
     {
         var reader = new EncodedReader<MalformedPayloadException>(bytes);

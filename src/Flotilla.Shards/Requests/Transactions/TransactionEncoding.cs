@@ -10,7 +10,7 @@ namespace Flotilla.Shards.Requests.Transactions;
 /// <code>
 /// list of X = count:varint  count × X
 /// party     = shard:varint  group:varint
-/// attempt   = id:u128  anchor:party  number:varint  age:varint (ms)  patience:varint (ms)  born:varint (ms)
+/// attempt   = id:u128  anchor:party  number:varint  age:varint (ms)  timeout:varint (ms)  born:varint (ms)
 /// parts     = list of (party  index:varint)
 /// result    = code:u8  version  value:bytes
 /// </code>

@@ -7,19 +7,19 @@ namespace Flotilla.Shards.Requests.Transactions;
 /// <summary>What a shard does with its share of a transaction. The values are on disk, so they are explicit and append-only.</summary>
 public enum StepKind : byte
 {
-    /// <summary>Runs it, and keeps its changes as a <c>Part</c>, also if a condition fails.</summary>
+    /// <summary>Runs the share, and keeps its changes as a <c>Part</c>, even if a condition fails.</summary>
     Prepare = 1,
 
-    /// <summary>The same for checks that are never committed. The part only keeps writers off while their keys are read.</summary>
+    /// <summary>A Prepare for checks that are never committed. The part only blocks writers while its keys are read.</summary>
     Pin = 2,
 
-    /// <summary>At the anchor: runs it, and commits unless it or another share has failed.</summary>
+    /// <summary>At the anchor: runs the share, and commits unless this share or another one has failed.</summary>
     Decide = 3,
 
-    /// <summary>Only asks for the result that is stored under the write's name. Without one it is a conflict.</summary>
+    /// <summary>Only looks up the result that is stored under the write's ID. If there is none, the result is a conflict.</summary>
     Recall = 4,
 
-    /// <summary>At the anchor: waits until its keys have no parts, and keeps new ones off until the Decide. It enters no log.</summary>
+    /// <summary>At the anchor: waits until the share's keys have no parts, and blocks new parts until the Decide. Not logged.</summary>
     Reserve = 5,
 }
 
@@ -31,12 +31,12 @@ public enum StepKind : byte
 /// </code>
 /// </remarks>
 /// <param name="Kind">What to do.</param>
-/// <param name="Attempt">What it belongs to.</param>
-/// <param name="Group">The shard that it is meant for.</param>
+/// <param name="Attempt">The attempt that the step belongs to.</param>
+/// <param name="Group">The group of the destination shard.</param>
 /// <param name="Share">An atomic batch or a Redis transaction, for any keys of that shard.</param>
 public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, GroupId Group, Command Share)
 {
-    /// <summary>The attempt may hold parts at higher shards, so this step must not wait for an older one.</summary>
+    /// <summary>The attempt may hold parts at higher-numbered shards, so this step must not wait for an older attempt.</summary>
     public bool IsOneOfSeveral { get; init; }
 
     /// <summary>The <see cref="Command.Digest"/> of the client's whole request, if that has an idempotency key.</summary>
@@ -49,14 +49,14 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
     public IReadOnlyList<CommandResult?> Results { get; init; } = [];
 
     /// <summary>
-    /// Of a <see cref="BlindWrite"/>: the values of earlier ones that commit with it, oldest first, each with one value for each key of
-    /// the share. Only watchers see them.
+    /// For a <see cref="BlindWrite"/>: the values of the earlier MSETs that commit with it, oldest first. Each item has one value for each
+    /// key of the share. Only watchers see these values.
     /// </summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> Overwritten { get; init; } = [];
 
     internal bool MakesPart => Kind is StepKind.Prepare or StepKind.Pin;
 
-    /// <summary>Reads the answer of a shard that has made a part: its entry, and the result of the share.</summary>
+    /// <summary>Decodes the response of a shard that has prepared a part: the part's log index, and the result of the share.</summary>
     public static (LogIndex Index, CommandResult Result) PreparedIn(in CommandResult answer)
     {
         var reader = new EncodedReader<MalformedPayloadException>(answer.Value);
@@ -109,7 +109,7 @@ public sealed record TransactionStep(StepKind Kind, TransactionAttempt Attempt, 
         return step;
     }
 
-    /// <summary>What <see cref="PreparedIn"/> reads.</summary>
+    /// <summary>Encodes the response to a Prepare, which <see cref="PreparedIn"/> decodes.</summary>
     internal static CommandResult Prepared(Version version, in CommandResult result)
     {
         var writer = new EncodedWriter(result.Value.Length + 48);

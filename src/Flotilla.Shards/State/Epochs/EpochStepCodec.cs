@@ -12,7 +12,7 @@ namespace Flotilla.Shards.State.Epochs;
 /// <summary>
 /// The payload of an entry with one <see cref="EpochStep"/>. It is on disk and on the wire, so the format is versioned
 /// and append-only. The first byte distinguishes it from commands (<see cref="CommandCodec"/>) and steps of moves
-/// (<see cref="ShardLogCodec"/>). It has no stamp, because log time stands still in an epoch.
+/// (<see cref="ShardLogCodec"/>). It has no stamp, because log time is paused during an epoch.
 /// </summary>
 /// <remarks>
 /// <code>

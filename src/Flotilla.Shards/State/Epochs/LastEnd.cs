@@ -4,9 +4,9 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Epochs;
 
 /// <summary>
-/// The versions that the last register epoch left of records that were removed in it, or changed soon after it. Clients
-/// that are in doubt about a write of that epoch ask for them, for example after their node has died. Each replica
-/// learns them by applying entries; they are not part of the state.
+/// Remembers the versions that records had at the end of the last register epoch, if they were removed during that epoch or changed soon
+/// after it. Clients that do not know the outcome of a write in that epoch ask for these versions, for example after their node has died.
+/// Each replica learns them by applying entries; they are not part of the state.
 /// </summary>
 /// <param name="modeEpoch">The mode epoch that began with the end of the register epoch.</param>
 internal sealed class LastEnd(uint modeEpoch)
@@ -17,10 +17,10 @@ internal sealed class LastEnd(uint modeEpoch)
     private const int BytesBesideKey = 64;
 
     private readonly SortedDictionary<ReadOnlyMemory<byte>, Version> _versions = new(BytewiseOrder.Instance);
-    private long? _beganMs; // unknown until the next entry, since log time stands still in an epoch
-    private int _bytes; // never decreases: a version that found no room stays unknown
+    private long? _beganMs; // unknown until the next entry, since log time is paused during an epoch
+    private int _bytes; // never decreases: a version that did not fit stays unknown
 
-    /// <summary>The mode epoch that began with the end. A renewal may have raised it at once.</summary>
+    /// <summary>The mode epoch that began when the register epoch ended. A renewal may have raised it immediately.</summary>
     public uint ModeEpoch => modeEpoch;
 
     /// <summary>Whether a version is of the register epoch that ended.</summary>

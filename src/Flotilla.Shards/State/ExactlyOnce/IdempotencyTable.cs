@@ -23,7 +23,7 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 /// <item>A write with an end time is executed at most once, however late its attempts arrive and however far log time jumps.
 /// It is executed only before its end, and its result is kept until then. All attempts must name the same end. That end is a
 /// wall time. If the shard's wall time is set back, this holds for attempts up to <see cref="ShardTime.LateRetryMs"/> after the end.</item>
-/// <item>A full table does not stay full. The entry that needs room first advances the log time, as for sessions. And
+/// <item>A full table does not stay full. The entry that needs space first advances the log time, as for sessions. And
 /// each entry can remove <see cref="MaxExpiredPerEntry"/> more keys than it adds.</item>
 /// </list>
 /// </remarks>
@@ -35,13 +35,14 @@ internal sealed class IdempotencyTable
     public const int MaxExpiredPerEntry = 1024;
 
     /// <summary>
-    /// The size that counts for each key. It is about the most that a key takes: 48 bytes, and its share of
-    /// buckets and spare room. It must never change or differ between nodes, because refusals depend on it.
+    /// The size that is charged for each key. It is about the most that a key takes: 48 bytes, plus its share of buckets and spare
+    /// capacity. It must never change or differ between nodes, because rejections depend on it.
     /// </summary>
     public const int CountedBytes = 64;
 
     /// <summary>
-    /// The size that counts in addition for a result that does not fit, such as an increment's. For an atomic batch, its bytes are added.
+    /// The additional size that is charged for a result that does not fit into a key's 48 bytes, such as an increment's. For an atomic
+    /// batch, the size of its results is charged on top.
     /// </summary>
     public const int CountedWideBytes = 48;
 
@@ -173,13 +174,15 @@ internal sealed class IdempotencyTable
     }
 
     /// <summary>
-    /// The log time by which an entry must come, so that the time until then counts in full (<see cref="Lifetimes"/>);
-    /// <see cref="long.MaxValue"/> if no key lives.
+    /// The log time by which the next entry is needed, so that the elapsed time counts fully against lifetimes (<see cref="Lifetimes"/>);
+    /// <see cref="long.MaxValue"/> if there is no live key.
     /// </summary>
     public long NextStepMs(long logTimeMs) =>
         ShortestLived(logTimeMs) is not { } lane ? long.MaxValue : Math.Min(lane.LastDueMs, logTimeMs + (lane.StepMs / 8 * 7));
 
-    /// <summary>Extends all lives by what a move of the log time exceeds a step.</summary>
+    /// <summary>
+    /// If the log time advances by more than one step (<c>Lifetimes</c>), extends the lifetimes of all keys by the excess.
+    /// </summary>
     public void Skip(long fromMs, long toMs)
     {
         var skippedMs = SkippedMs(fromMs, toMs);
@@ -189,7 +192,7 @@ internal sealed class IdempotencyTable
         }
     }
 
-    /// <summary>Extends the lives of all living keys. They change lanes, so that they do not delay the removal of later keys.</summary>
+    /// <summary>Extends the lifetimes of all live keys. They change lanes, so that they do not delay the removal of later keys.</summary>
     public void Prolong(long byMs, long logTimeMs)
     {
         var before = Snapshot();
@@ -208,7 +211,9 @@ internal sealed class IdempotencyTable
         }
     }
 
-    /// <summary>Copies the keys that a move of the log time ends, and <see cref="Skip"/> would not, to another table.</summary>
+    /// <summary>
+    /// Copies to another table the keys that a jump in log time expires, but that <see cref="Skip"/> would have kept alive.
+    /// </summary>
     public void CopyOutlived(long fromMs, long toMs, IdempotencyTable into)
     {
         var skippedMs = SkippedMs(fromMs, toMs);
@@ -304,7 +309,7 @@ internal sealed class IdempotencyTable
         return _lanes[at];
     }
 
-    // One step for all keys: if some were extended by more than others, they could end in another order.
+    // All keys use the same step: if some were extended by more than others, they could expire in a different order.
     private long SkippedMs(long fromMs, long toMs) => ShortestLived(fromMs) is { } lane ? toMs - fromMs - lane.StepMs : 0;
 
     private KeyLane? ShortestLived(long logTimeMs)

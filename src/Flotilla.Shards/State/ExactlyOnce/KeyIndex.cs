@@ -101,7 +101,7 @@ internal sealed class KeyIndex(KeyPages pages)
         }
     }
 
-    // A search ends at a free bucket. So each later key that the hole would cut off from its home moves into it.
+    // A lookup stops at a free bucket. So each later key that the hole would separate from its home bucket is moved into the hole.
     private static void Free(int hole, Bucket[] buckets)
     {
         for (var at = After(hole, buckets); !buckets[at].IsFree; at = After(at, buckets))

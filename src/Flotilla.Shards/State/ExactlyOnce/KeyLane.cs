@@ -13,7 +13,7 @@ namespace Flotilla.Shards.State.ExactlyOnce;
 /// </remarks>
 internal sealed class KeyLane(int number)
 {
-    /// <summary>The numbers of lanes are from 1 to below this.</summary>
+    /// <summary>The exclusive upper bound of lane numbers, which start at 1.</summary>
     public const int End = KeyRecordCodec.LaneEnd;
 
     private const int SmallestPage = 8;
@@ -38,13 +38,13 @@ internal sealed class KeyLane(int number)
     public long DueMs => _head!.DueOf(First);
 
     /// <summary>
-    /// No key expires later. An earlier one may expire after the last one, since the lives in a lane differ by up to an eighth. Only valid
-    /// if there is a key.
+    /// An upper bound for the expiry times in this lane. An earlier key may expire after the last one, since the lifetimes in a lane differ
+    /// by up to an eighth. Only valid if the lane has a key.
     /// </summary>
     public long LastDueMs =>
         _tail!.DueOf(_tail.Count - 1) is var due && due < long.MaxValue - _widthMs ? due + _widthMs : long.MaxValue;
 
-    /// <summary>The most log time that one entry takes from the lives of these keys (<see cref="Lifetimes"/>).</summary>
+    /// <summary>The most log time that one entry can deduct from the lifetimes of this lane's keys (<see cref="Lifetimes"/>).</summary>
     public long StepMs { get; } = Lifetimes.StepMs(ShortestOf(number));
 
     /// <summary>The lane for a life in milliseconds, 1 or more. There are eight lanes between two powers of two.</summary>
@@ -81,7 +81,7 @@ internal sealed class KeyLane(int number)
         return KeyPages.LocationOf(_tail.Id, _tail.Count - 1);
     }
 
-    /// <summary>Lets all keys expire later.</summary>
+    /// <summary>Postpones the expiry of all keys in the lane.</summary>
     public void Postpone(long byMs, KeyPages pages)
     {
         KeyPage? before = null;

@@ -41,7 +41,7 @@ internal sealed class KeyPage
         _baseMs = baseMs;
     }
 
-    /// <summary>Stands for this page, without keeping it in memory.</summary>
+    /// <summary>Identifies this page without keeping it in memory.</summary>
     public object Token { get; } = new();
 
     /// <summary>The next page of the lane.</summary>
@@ -105,17 +105,17 @@ internal sealed class KeyPage
     }
 
     /// <summary>
-    /// Whether a result needs more room: one with a number, of a batch, or with a version that the log's modes do not give.
+    /// Whether a result needs extra space: it has a number, belongs to a batch, or has a version that the log-based modes do not assign.
     /// </summary>
     public static bool IsWide(in KeyRecord key) =>
         key.Number is not null || key.Batch is not null || key.Version.ModeEpoch != 0 || key.Version.Sub > uint.MaxValue;
 
     /// <summary>
-    /// The same keys, expiring later. The new page replaces this one, which must not change any more: they share their memory, and
-    /// snapshots may still use this one.
+    /// Returns a page with the same keys and later expiry times. The new page replaces this one, which must not change any more: the two
+    /// share their memory, and snapshots may still use this one.
     /// </summary>
     public KeyPage Postponed(long byMs) =>
-        new(this, _baseMs > long.MaxValue - int.MaxValue - byMs ? _baseMs : _baseMs + byMs); // Some keys live without end.
+        new(this, _baseMs > long.MaxValue - int.MaxValue - byMs ? _baseMs : _baseMs + byMs); // Some keys never expire.
 
     /// <summary>Whether the key at an offset has this name.</summary>
     public bool Is(int offset, UInt128 name)

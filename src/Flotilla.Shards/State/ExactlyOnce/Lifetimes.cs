@@ -7,29 +7,29 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// The lives of a shard's idempotency keys and sessions: how much of the log time counts against them. Time in which the shard
-/// served nobody does not, apart from some seconds.
+/// Decides how much log time counts against the lifetimes of a shard's idempotency keys and sessions. Time during which the shard was
+/// unavailable does not count, apart from a few seconds.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item><b>No entry takes more than a step from a life</b> (<see cref="StepMs"/>). If log time moves further, all lives end later
-/// by the rest. So a write that was answered before an outage can be repeated after it, however long it was. The same holds for
-/// machines that were suspended, and for a wall clock that leaps. None of them has to be recognized as such.</item>
-/// <item><b>All replicas decide alike</b>, since this follows from the stamps, the tables and the format level, which is part of
-/// the log. The tables hold plain log times. So snapshots, moves of slots and backups need to know nothing of it.</item>
-/// <item><b>Idle time counts.</b> While a key lives, the leader enters the time before a step is over (<see cref="NextMs"/>). So a
-/// key ends in time on an idle shard, where its client may then use it again, and ended keys do not fill the table. These are
-/// about 20 entries after the last write with a key, whatever its life. Sessions need none: no ended session is used again, and
+/// <item><b>No entry deducts more than one step from a lifetime</b> (<see cref="StepMs"/>). If log time advances further, all lifetimes are
+/// extended by the excess. So a write that was answered before an outage can be retried after it, however long the outage was. This also
+/// covers suspended machines and jumps of the wall clock, without having to detect any of these cases.</item>
+/// <item><b>All replicas decide identically</b>, since the outcome follows from the stamps, the tables and the format level, which is part
+/// of the log. The tables hold plain log times, so snapshots, slot moves and backups need no special handling.</item>
+/// <item><b>Idle time counts.</b> While a key is live, the leader appends a time entry before a step has elapsed (<see cref="NextMs"/>). So
+/// a key expires on time on an idle shard, where its client may then reuse it, and expired keys do not fill the table. This takes about 20
+/// entries after the last write with a key, whatever its lifetime. Sessions need no time entries: an expired session is never reused, and
 /// few are open.</item>
-/// <item><b>What has ended stays ended</b>, and keys end in the same order as before. All ends move by the same time, which is less
-/// than log time moves.</item>
-/// <item><b>A write with an end time stays at most once.</b> It is executed only before that log time, which does not wait, and
-/// its result is kept at least until then.</item>
-/// <item><b>What arrives with a slot lives anew</b>, since the log times of two shards may differ by any time. It may then have ended by
-/// the clock of its new shard, although it lived at the old one.</item>
-/// <item><b>Below <see cref="FormatLevel.Outages"/></b>, the group may have members of earlier releases, where any jump of log time
-/// ends keys and sessions. So it does everywhere. But each replica remembers the keys that such a jump ended, beside the state, and
-/// answers retries from there. Snapshots do not contain these.</item>
+/// <item><b>What has expired stays expired</b>, and keys expire in the same order as before. All expiry times shift by the same amount,
+/// which is less than the advance of log time.</item>
+/// <item><b>A write with an end time is still executed at most once.</b> It is executed only before that log time, which is never extended,
+/// and its result is kept at least until then.</item>
+/// <item><b>Keys and sessions that arrive with a slot start a new lifetime</b>, since the log times of two shards may differ by any amount.
+/// They could otherwise be expired by the new shard's clock although they were live at the old shard.</item>
+/// <item><b>Below <see cref="FormatLevel.Outages"/></b>, the group may have members of earlier releases, where any jump of log time expires
+/// keys and sessions. All replicas must then do the same. But each replica remembers, outside the state, the keys that such a jump expired,
+/// and answers retries from there. Snapshots do not contain these keys.</item>
 /// </list>
 /// </remarks>
 internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
@@ -37,18 +37,18 @@ internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
     private const long ShortestStepMs = 10_000;
     private const int StepsOfLongLife = 16;
 
-    private readonly IdempotencyTable _outlived = new(); // by 7, not part of the state
+    private readonly IdempotencyTable _outlived = new(); // see item 7 of the remarks; not part of the state
 
     /// <summary>The group's format level.</summary>
     public int Level { get; set; } = FormatLevel.First;
 
-    /// <summary>The most log time that one entry takes from a life of this length.</summary>
+    /// <summary>The most log time that one entry can deduct from a lifetime of this length.</summary>
     public static long StepMs(long lifeMs) => Math.Max(ShortestStepMs, lifeMs / StepsOfLongLife);
 
-    /// <summary>The log time at which the leader must enter the time, unless another entry comes before.</summary>
+    /// <summary>The log time at which the leader must append a time entry, unless another entry comes first.</summary>
     public long NextMs(long logTimeMs) => keys.NextStepMs(logTimeMs);
 
-    /// <summary>Log time moves, if <paramref name="toMs"/> is later. Returns the later one.</summary>
+    /// <summary>Advances the log time if <paramref name="toMs"/> is later. Returns the later of the two times.</summary>
     public long Advance(long fromMs, long toMs)
     {
         if (toMs <= fromMs)
@@ -76,7 +76,7 @@ internal sealed class Lifetimes(SessionTable sessions, IdempotencyTable keys)
     /// <summary>The last use of a session that arrived with slots.</summary>
     public long LastUseOf(CopiedSession session, long logTimeMs) => KnowsOutages ? logTimeMs : session.LastUsedMs;
 
-    /// <summary>Removes what has ended, before an entry with this many commands.</summary>
+    /// <summary>Removes expired keys and sessions, before an entry with this many commands is applied.</summary>
     public void RemoveExpired(long logTimeMs, int commands)
     {
         sessions.RemoveExpired(logTimeMs);

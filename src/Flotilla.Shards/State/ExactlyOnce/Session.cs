@@ -4,8 +4,8 @@ using Flotilla.Shards.Requests.Results;
 namespace Flotilla.Shards.State.ExactlyOnce;
 
 /// <summary>
-/// An open session: its terms, its mark, and the results at or above the mark. A session belongs to an edit of its
-/// table. A snapshot ends the edit, and the table copies a session before the next change.
+/// An open session: its terms, its mark, and the results at or above the mark. Sessions are copy-on-write: each belongs to an edit (a
+/// generation) of its table. A snapshot ends the edit, and the table copies a session before the next change.
 /// </summary>
 internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
 {
@@ -18,7 +18,7 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     /// <summary>The key of the session in the table.</summary>
     public SessionKey Key { get; } = key;
 
-    /// <summary>What it was opened under.</summary>
+    /// <summary>The terms under which the session was opened.</summary>
     public SessionTerms Terms { get; } = terms;
 
     /// <summary>The edit that may change the session.</summary>
@@ -33,10 +33,10 @@ internal sealed class Session(SessionKey key, SessionTerms terms, long edit)
     /// <summary>The number of stored results.</summary>
     public int Count { get; private set; }
 
-    /// <summary>The sum of their <see cref="RecordedResult.Weight"/>.</summary>
+    /// <summary>The total <see cref="RecordedResult.Weight"/> of the stored results.</summary>
     public int Weight { get; private set; }
 
-    /// <summary>The sum of their <see cref="RecordedResult.LongBytes"/>.</summary>
+    /// <summary>The total <see cref="RecordedResult.LongBytes"/> of the stored results.</summary>
     public long LongBytes { get; private set; }
 
     /// <summary>The results, by sequence.</summary>

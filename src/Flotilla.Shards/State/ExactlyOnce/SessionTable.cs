@@ -134,7 +134,7 @@ internal sealed class SessionTable
         ResultCount = 0;
     }
 
-    /// <summary>Ends the shard's own sessions that a later entry than this one opened.</summary>
+    /// <summary>Ends the shard's own sessions that were opened after this entry.</summary>
     public void EndOwnAfter(LogIndex entry)
     {
         foreach (var session in Of(lineage: 0).ToArray())
@@ -164,7 +164,9 @@ internal sealed class SessionTable
         ResultCount += recorded.Weight;
     }
 
-    /// <summary>Extends each session's life by what a move of the log time exceeds a step (<see cref="Lifetimes"/>).</summary>
+    /// <summary>
+    /// If log time advances by more than one step, extends each session's lifetime by the excess (<see cref="Lifetimes"/>).
+    /// </summary>
     public void Skip(long fromMs, long toMs)
     {
         // The times in _due are too early then, which is allowed.

@@ -49,7 +49,7 @@ internal readonly record struct ChunkItem(
     /// <summary>The session.</summary>
     public CopiedSession Session => (CopiedSession)More!;
 
-    /// <summary>The result.</summary>
+    /// <summary>The stored result of a session's write.</summary>
     public RecordedResult Result => (RecordedResult)More!;
 
     /// <summary>The lane of an idempotency key.</summary>

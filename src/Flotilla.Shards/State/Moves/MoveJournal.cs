@@ -4,22 +4,23 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// What a replica of the source needs to continue a move as the next leader: the last bookmark, and the keys written since. It is not
-/// part of the state. A replica begins it at the first bookmark that it applies.
+/// What a replica of the source needs to continue a move as the next leader: the last bookmark, and the keys written since. The journal is
+/// not part of the state. A replica starts it at the first bookmark that it applies.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A bookmark speaks of the keys that no entry after its <c>Through</c> has written. If such a key has no record, the target has
-/// none either. If it has one and lies before <c>From</c>, the target has the same.</item>
+/// <item>A bookmark covers the keys that no entry after its <c>Through</c> has written. If such a key has no record, the target has none
+/// either. If it has a record and sorts before <c>From</c>, the target has the same record.</item>
 /// <item>The journal has the keys of all entries after <c>_since</c>. It offers no bookmark that is older.</item>
-/// <item>A wrong bookmark loses nothing. The leader computes the digests from its own records, so the target would not accept.</item>
+/// <item>A wrong bookmark loses no data. The leader computes the digests from its own records, so the target would not accept the
+/// move.</item>
 /// </list>
 /// </remarks>
 /// <param name="move">The move.</param>
-/// <param name="since">The entry after which it hears of all writes.</param>
+/// <param name="since">The entry after which the journal records all writes.</param>
 internal sealed class MoveJournal(OutgoingMove move, LogIndex since)
 {
-    /// <summary>Beyond this memory it forgets the oldest keys.</summary>
+    /// <summary>The journal's memory limit, beyond which it drops the oldest keys.</summary>
     public const int MaxBytes = 8 << 20;
 
     private const int BytesBesideKey = 48;
@@ -38,7 +39,7 @@ internal sealed class MoveJournal(OutgoingMove move, LogIndex since)
     /// <summary>The keys written since the bookmark. They may repeat.</summary>
     public IEnumerable<byte[]> Written => _writes.Select(static write => write.Key);
 
-    /// <summary>An entry writes or removes a record.</summary>
+    /// <summary>Records that an entry writes or removes this key.</summary>
     public void Note(LogIndex entry, ReadOnlySpan<byte> key)
     {
         if (!move.Slots.Slots.Contains(Slot.Of(key)))

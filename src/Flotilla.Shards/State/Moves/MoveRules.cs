@@ -55,7 +55,7 @@ internal sealed class MoveRules(
 {
     private IEnumerable<Pause> _rest = [];
 
-    /// <summary>What the last step does to the records, which may have to wait for the disk. It must end before the next step.</summary>
+    /// <summary>The last step's remaining work on the records, which may wait for the disk. It must finish before the next step.</summary>
     public IEnumerable<Pause> TakeRest()
     {
         (var rest, _rest) = (_rest, []);
@@ -128,8 +128,8 @@ internal sealed class MoveRules(
     }
 
     /// <summary>
-    /// Forgets moves from here that a later entry than this one began, as if the log ended before. Their slots are not frozen yet,
-    /// since that is only requested when the beginning is committed.
+    /// Forgets the outgoing moves that began after this entry, as if the log ended there. Their slots are not frozen yet, since a Freeze is
+    /// only requested once the Begin is committed.
     /// </summary>
     public void ForgetAfter(LogIndex entry)
     {
@@ -221,7 +221,7 @@ internal sealed class MoveRules(
         return true;
     }
 
-    // It has no effect on the state.
+    // A bookmark has no effect on the replicated state.
     private bool KeepBookmark(ShardLogEntry.Bookmark step, LogIndex index)
     {
         if (ownership.OutgoingByBegin.GetValueOrDefault(step.Move) is { Slots.Count: > 0 } move)
@@ -247,7 +247,7 @@ internal sealed class MoveRules(
         return End(move, OutgoingPhase.Released);
     }
 
-    // Moves of these slots can't be decided here any more. Whatever else they hold stays here, until it is given up too.
+    // Moves of the yielded slots can't be decided here any more. Their other slots stay here, until those are yielded too.
     private bool Yield(ShardLogEntry.Yield step, LogIndex index)
     {
         var late = SlotSet.Of(step.Slots.Entries()

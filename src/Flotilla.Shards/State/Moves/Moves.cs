@@ -35,7 +35,7 @@ public enum IncomingPhase : byte
     Aborted = 4,
 }
 
-/// <summary>A move of slots from this shard. Part of the state machine, so only for its thread.</summary>
+/// <summary>A move of slots from this shard. Part of the state machine, so only the state machine's thread may use it.</summary>
 public sealed class OutgoingMove
 {
     internal OutgoingMove(LogIndex begin, ShardId targetShard, GroupId target, SlotEpochs slots)
@@ -71,7 +71,7 @@ public sealed class OutgoingMove
     internal IReadOnlyList<CopiedSession> Sessions { get; set; } = [];
 }
 
-/// <summary>A move of slots to this shard. Part of the state machine, so only for its thread.</summary>
+/// <summary>A move of slots to this shard. Part of the state machine, so only the state machine's thread may use it.</summary>
 public sealed class IncomingMove
 {
     internal IncomingMove(MoveId id, ShardId sourceShard)
@@ -108,8 +108,8 @@ public sealed class IncomingMove
     internal UInt128[] Digests { get; set; } = [];
 
     /// <summary>
-    /// No staged record has a higher key, so the disk need not be asked for one. Null if this replica knows no such key. It may differ
-    /// between replicas.
+    /// An upper bound for the keys of staged records, so a higher key needs no disk lookup. Null if this replica knows no bound. It may
+    /// differ between replicas.
     /// </summary>
     internal byte[]? HighestKey { get; set; }
 

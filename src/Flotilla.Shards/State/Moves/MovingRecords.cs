@@ -7,22 +7,22 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// Follows the writes to the slots of a move during one attempt. So the source reads its live records, and keeps no older ones.
+/// Tracks the writes to the slots of a move during one attempt, so that the source can read its live records instead of keeping a snapshot.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A slot's digest is the sum over its present records before <see cref="Unscanned"/>. It does not depend on what was sent, so the
+/// <item>A slot's digest is the sum over its current records before <see cref="Unscanned"/>. It does not depend on what was sent, so the
 /// target accepts no move that has missed a change.</item>
-/// <item>A key is <em>ahead</em> while the scan will still send its record. A put of such a key needs no note.</item>
-/// <item>Any other write makes a key <em>changed</em>, until a round takes it or sends it. That includes the removal of a key ahead,
-/// since an earlier attempt may have staged it. Scans send no changed key.</item>
+/// <item>A key is <em>ahead</em> while the scan has yet to send its record. A put of such a key need not be tracked.</item>
+/// <item>Any other write makes a key <em>changed</em>, until a round takes it or sends it. That includes the removal of a key ahead, since
+/// an earlier attempt may have staged it. Scans send no changed key.</item>
 /// <item>A changed key that had no record, and has none again, is forgotten. So short-lived records take no memory.</item>
-/// <item>Chunks and digests have the log times of the target, which are <c>shiftMs</c> ahead of those here.</item>
+/// <item>Chunks and digests use the log times of the target, which are <c>shiftMs</c> ahead of the source's.</item>
 /// </list>
 /// </remarks>
 internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, long shiftMs)
 {
-    /// <summary>Sending a change takes about as long as sending so many more bytes.</summary>
+    /// <summary>The fixed overhead of sending one change, expressed as the number of bytes that take about as long to send.</summary>
     private const int BytesPerChange = 256;
 
     private static readonly Version SomeVersion = new(1, 0, 1, 0);
@@ -38,28 +38,33 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
 
     public SlotIndexes Indexes { get; } = new(slots.Slots);
 
-    /// <summary>By the slot's index.</summary>
+    /// <summary>The digest of each slot, by the slot's index in the move.</summary>
     public UInt128[] Digests { get; } = new UInt128[slots.Count];
 
     /// <summary>The first key that the first scan has not added to the digests; null after its end.</summary>
     public byte[]? Unscanned { get; private set; } = [];
 
-    /// <summary>The first key that is ahead; null unless a scan sends records.</summary>
+    /// <summary>The first key that the scan has yet to send; null unless a scan is sending records.</summary>
     public byte[]? Unsent { get; private set; }
 
-    /// <summary>What clients have changed since this round began, less half of what it has sent. It bounds the next round.</summary>
+    /// <summary>
+    /// The bytes that clients have changed since this round began, minus half of the bytes sent. This bounds the next round.
+    /// </summary>
     public long ChangedBytes { get; private set; }
 
-    /// <summary>What clients have added ahead, less half of what the scan has read since. While this is bounded, the scan ends.</summary>
+    /// <summary>
+    /// The bytes that clients have added ahead of the scan, minus half of the bytes that the scan has read since. As long as this stays
+    /// bounded, the scan will finish.
+    /// </summary>
     public long AddedBytes { get; private set; }
 
-    /// <summary>About the memory of the changed keys.</summary>
+    /// <summary>The approximate memory that the changed keys take.</summary>
     public long MemoryBytes => RecordMemory.Of(_changed.Bytes, _changed.Count);
 
     /// <summary>The log time of the target for a log time here.</summary>
     public long AtTarget(long logTimeMs) => ShardTime.Shift(logTimeMs, shiftMs);
 
-    /// <summary>Counts no more of the backlog than this, so that writes will not wait until all of it is sent.</summary>
+    /// <summary>Caps the counted backlog at this size, so that writes do not have to wait until the whole backlog is sent.</summary>
     public void CapBacklog(long bytes)
     {
         ChangedBytes = Math.Min(ChangedBytes, bytes);
@@ -73,7 +78,7 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
         Unsent = from;
     }
 
-    /// <summary>A scan has read so many more bytes, and continues at a key, or has ended.</summary>
+    /// <summary>Records the progress of a scan: the bytes that it has just read, and its next key, which is null at the end.</summary>
     public void Scanned(long bytes, byte[]? next)
     {
         AddedBytes = next is null ? 0 : Math.Max(0, AddedBytes - (bytes / 2));
@@ -91,8 +96,8 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
     /// <summary>After the first scan: a slot's digest when the attempt began.</summary>
     public UInt128 FirstDigest(int index) => Digests[index] - _sinceStart[index];
 
-    /// <summary>A record is about to be written, or to be removed if there is no version.</summary>
-    /// <returns>The bytes of the old value that it has read.</returns>
+    /// <summary>Records that a key is about to be written, or to be removed if the version is null.</summary>
+    /// <returns>The size of the old value, which this call had to read.</returns>
     public int Note(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version? version, long expiresAtMs)
     {
         var slot = Slot.Of(key);
@@ -128,7 +133,7 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
         return old.Value.Length;
     }
 
-    /// <summary>A key was written before this attempt, so the target may have any record of it.</summary>
+    /// <summary>Marks a key as changed because it was written before this attempt, so the target may have any version of it.</summary>
     public void NoteEarlier(ReadOnlySpan<byte> key) => _changed.Put(key, [], SomeVersion, 0);
 
     public bool IsAhead(Slot slot, ReadOnlySpan<byte> key) =>
@@ -136,7 +141,7 @@ internal sealed class MovingRecords(ChecksummedStore store, SlotEpochs slots, lo
 
     public bool IsChanged(ReadOnlySpan<byte> key) => _changed.TryGet(key, out _);
 
-    /// <summary>The present state of a key was sent.</summary>
+    /// <summary>Records that the current state of a key was sent.</summary>
     public void Sent(ReadOnlySpan<byte> key, int valueBytes)
     {
         _changed.Remove(key);

@@ -8,8 +8,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.State.Moves;
 
 /// <summary>
-/// The decisions in a shard's log about the shard itself: its slots with their epochs, its moves and its state.
-/// Part of the state machine, so only for its thread. Only <see cref="ShardLogEntry"/>s change it.
+/// The decisions in a shard's log about the shard itself: its slots with their epochs, its moves and its state. Part of the state machine,
+/// so only that thread may use it. Only <see cref="ShardLogEntry"/>s change it.
 /// </summary>
 public sealed class Ownership
 {
@@ -44,10 +44,12 @@ public sealed class Ownership
     /// <summary>Whether the shard begins no moves while it is active.</summary>
     public bool IsPaused { get; internal set; }
 
-    /// <summary>The version of the document of users and rights that this log holds for all shards; 0 for none. It only rises.</summary>
+    /// <summary>
+    /// The version of the users-and-permissions document that this log holds for all shards; 0 for none. It only increases.
+    /// </summary>
     public ulong AccessVersion => Access.Version;
 
-    /// <summary>That document.</summary>
+    /// <summary>The document of users and permissions that this log holds for all shards.</summary>
     public AccessPages Access { get; private set; } = AccessPages.Empty;
 
     /// <summary>The quotas that this shard enforces. It has none while its mode is quorum or async, which bypass the log.</summary>
@@ -86,10 +88,10 @@ public sealed class Ownership
     /// <summary>Moves to here, by source and age: those under way, and outcomes that are not settled yet.</summary>
     public IEnumerable<IncomingMove> Incoming => IncomingById.Values;
 
-    /// <summary>Whether a move is under way, an outcome is owed, or data must be purged.</summary>
+    /// <summary>Whether a move is in progress, the outcome of a move is not settled yet, or data must be purged.</summary>
     internal bool HasMoves => !IsSettled || !ToPurge.IsEmpty;
 
-    /// <summary>Whether no move is under way and no outcome is owed.</summary>
+    /// <summary>Whether no move is in progress and the outcomes of all moves are settled.</summary>
     public bool IsSettled => OutgoingByBegin.Count == 0 && IncomingById.Count == 0;
 
     // These are lists, since the loop enumerates them several times in each pass during a move, and a tree would allocate.
@@ -111,8 +113,8 @@ public sealed class Ownership
     internal SlotSet Held => Frozen.Union(Staged);
 
     /// <summary>
-    /// All of this except the slots' epochs, from <see cref="OwnershipCodec"/>. It is encoded once per change, because
-    /// there are many snapshots and few moves.
+    /// The ownership without the slots' epochs, encoded by <see cref="OwnershipCodec"/>. It is cached until the next change, because
+    /// snapshots are frequent and moves are rare.
     /// </summary>
     internal byte[] Encoded => _encoded ??= OwnershipCodec.Encode(this);
 
@@ -131,10 +133,10 @@ public sealed class Ownership
     /// <summary>Whether a move from here is past its Freeze; null if the move is unknown or over.</summary>
     public bool? HasFrozen(LogIndex move) => OutgoingByBegin.TryGetValue(move, out var known) ? known.Phase != OutgoingPhase.Copying : null;
 
-    /// <summary>All moves of this source up to this index are over there; 0 if none is known to be.</summary>
+    /// <summary>The index up to which all moves of this source have ended at the source; 0 if none is known to have ended.</summary>
     public LogIndex FloorOf(GroupId source) => Floors.GetValueOrDefault(source.Value);
 
-    /// <summary>The number of the sessions that a slot arrived with; 0 for none.</summary>
+    /// <summary>The lineage number that identifies the sessions with which a slot arrived; 0 for none.</summary>
     internal int LineageOf(Slot slot) => _lineages.GetValueOrDefault(slot.Value);
 
     /// <summary>The move of a frozen slot.</summary>
@@ -184,11 +186,11 @@ public sealed class Ownership
         }
     }
 
-    /// <summary>Slots leave.</summary>
-    /// <param name="slots">The slots with their epochs there.</param>
-    /// <param name="targetShard">The shard that has them.</param>
-    /// <param name="target">Its group.</param>
-    /// <param name="frozenAt">The last entry here that could write to them.</param>
+    /// <summary>Hands slots over to another shard.</summary>
+    /// <param name="slots">The slots with their epochs at the new owner.</param>
+    /// <param name="targetShard">The new owner.</param>
+    /// <param name="target">The new owner's group.</param>
+    /// <param name="frozenAt">The last entry here that could write to the slots.</param>
     internal void Give(SlotEpochs slots, ShardId targetShard, GroupId target, LogIndex frozenAt)
     {
         Slots = Slots.Without(slots.Slots);
@@ -200,8 +202,8 @@ public sealed class Ownership
     }
 
     /// <summary>
-    /// Whether the document of users and rights got this version by this change. Null if that is not known: there is no such version yet,
-    /// or it is older than the last 16 changes, or than the image from which this replica started.
+    /// Whether this change produced this version of the document of users and permissions. Null if that is unknown: the version does not
+    /// exist yet, or it is older than the last 16 changes or than the image from which this replica started.
     /// </summary>
     public bool? HadAccess(ulong version, ReadOnlySpan<byte> change)
     {
@@ -221,7 +223,7 @@ public sealed class Ownership
             return false;
         }
 
-        // Each page must be newer, and the sum must be right. Otherwise the change was made from another document.
+        // Each page must be newer, and the resulting version must match. Otherwise the change was based on another document.
         var next = Access.With(pages);
         if (next.Version != version || pages.Any(page => page.Version <= (Access[page.Number]?.Version ?? 0)))
         {
@@ -234,7 +236,7 @@ public sealed class Ownership
         return true;
     }
 
-    /// <summary>Takes the document from an image. False if it is malformed.</summary>
+    /// <summary>Restores the document of users and permissions from an image. False if it is malformed.</summary>
     internal bool RestoreAccess(ulong version, ReadOnlyMemory<byte> document)
     {
         Access = AccessPages.Empty.With(AccessPages.Read(version, document) ?? []);

@@ -18,7 +18,7 @@ namespace Flotilla.Shards.State.Moves;
 ///             count × (lineage:varint  set)                                                 by lineage
 ///             mode:u8   count × node:bytes                                                  since image format 4
 ///             [ring:varint  isPaused:u8 (0, 1)]             unless version 1, not paused, and nothing follows
-///             [access:varint (1 or more)  document:bytes]   users and rights (AccessPages), if there is a version
+///             [access:varint (1 or more)  document:bytes]   users and permissions (AccessPages), if there is a version
 ///             [quotas]                                      QuotaTable, if there is a version; without users, a 0 comes before
 ///             [offset:zigzag varint  setBackFrom:varint  setBackBy:varint]   ShardTime, unless all are 0; always after quotas
 /// outgoing  = begin:varint  phase:u8  shard:varint  group:varint  [slots, if open or frozen]

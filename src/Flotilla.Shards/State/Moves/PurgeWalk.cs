@@ -55,8 +55,8 @@ internal sealed class PurgeWalk
     }
 
     /// <summary>
-    /// The next step of a walk, which examines up to this many records, and how many it deletes. Null if no slot waits, or if the next
-    /// records must come from the disk.
+    /// Computes the next step of a walk, which examines up to this many records, and the number of records that the step deletes. Null if
+    /// no slot is waiting, or if the next records must be read from the disk.
     /// </summary>
     public ShardLogEntry.Purge? Next(ChecksummedStore store, int visits, out int removes)
     {
@@ -75,7 +75,7 @@ internal sealed class PurgeWalk
                 Walking is null ? Walk + 1 : Walk, from, RedisDatabase.SkipOther(unknown ?? keys.Key, Walking ?? Pending));
     }
 
-    // A step may end behind a Redis database that stays. Its records need not be read.
+    // A step may end just after a Redis database that is not being purged. The records of that database need not be read.
     private static byte[] EndOfSearch(byte[] end, SlotSet slots)
     {
         byte[] prefix = [.. end.AsSpan(..^1), (byte)'}'];

@@ -124,9 +124,9 @@ public abstract record ShardLogEntry
     public sealed record SetInSync(NodeId Node, bool IsIn) : ShardLogEntry;
 
     /// <summary>
-    /// Replaces pages of the document of users and rights. It has an effect only if the document then has this version, which is above the
-    /// present one, and the shard is not retired. So of two changes of one document the second has none. Also while a register epoch runs.
-    /// Only at format level <see cref="FormatLevel.Access"/> and above; below
+    /// Replaces pages of the document of users and permissions. The step has an effect only if the resulting document has this version, the
+    /// version is above the current one, and the shard is not retired. So if two changes are based on the same document, the second has no
+    /// effect. The step also applies while a register epoch runs. Only at format level <see cref="FormatLevel.Access"/> and above; below
     /// <see cref="FormatLevel.ManyUsers"/> there is one page.
     /// </summary>
     /// <param name="Version">The version of the document afterwards.</param>
@@ -144,10 +144,10 @@ public abstract record ShardLogEntry
     public sealed record Renew(uint Above, ulong Id) : ShardLogEntry;
 
     /// <summary>
-    /// Holds the time of a slot for a script (<c>HeldSlots</c>). Only at format level <see cref="FormatLevel.ScriptGuards"/> and above.
+    /// Pauses the time of a slot for a script (<c>HeldSlots</c>). Only at format level <see cref="FormatLevel.ScriptGuards"/> and above.
     /// </summary>
     /// <param name="Slot">The slot.</param>
-    /// <param name="UntilMs">The log time at which the hold ends at the latest. 0 ends an earlier one.</param>
+    /// <param name="UntilMs">The log time at which the hold ends at the latest. 0 ends an existing hold.</param>
     public sealed record Hold(Slot Slot, long UntilMs) : ShardLogEntry;
 
     /// <summary>
@@ -163,16 +163,19 @@ public abstract record ShardLogEntry
     /// <param name="OffsetMs">The log time minus the wall time, from this entry on.</param>
     public sealed record SetOffset(long OffsetMs) : ShardLogEntry;
 
-    /// <summary>Removes records of caches (<c>Eviction</c>). Only at format level <see cref="FormatLevel.Quotas"/> and above.</summary>
-    /// <param name="Victims">Their keys, with the versions that the leader has seen.</param>
+    /// <summary>
+    /// Evicts records under cache quotas (<c>Eviction</c>). Only at format level <see cref="FormatLevel.Quotas"/> and above.
+    /// </summary>
+    /// <param name="Victims">The keys of the records, with the versions that the leader has seen.</param>
     public sealed record Evict(IReadOnlyList<(ReadOnlyMemory<byte> Key, Version Version)> Victims) : ShardLogEntry;
 
     /// <summary>
-    /// Gives up slots that another shard has under higher epochs (<c>MissedMoves</c>). Only at format level
+    /// Gives up slots that another shard owns under higher epochs (<c>MissedMoves</c>). Only at format level
     /// <see cref="FormatLevel.Recovery"/> and above.
     /// </summary>
-    /// <param name="OwnerShard">That shard.</param>
-    /// <param name="Owner">Its group.</param>
-    /// <param name="Slots">The slots with their epochs there. Only those have an effect that are here under lower ones.</param>
+    /// <param name="OwnerShard">The shard that owns the slots.</param>
+    /// <param name="Owner">The owner's group.</param>
+    /// <param name="Slots">The slots with their epochs at the owner. Only slots that this shard has under a lower epoch are given
+    /// up.</param>
     public sealed record Yield(ShardId OwnerShard, GroupId Owner, SlotEpochs Slots) : ShardLogEntry;
 }

@@ -13,7 +13,7 @@ namespace Flotilla.Shards.State.Moves;
 /// <summary>A pass over a part of the data of a move's slots. It can be interrupted anywhere.</summary>
 internal abstract class SlotPass
 {
-    /// <summary>It has requested its next records from the disk.</summary>
+    /// <summary>Whether the pass is waiting for records that it has requested from the disk.</summary>
     public bool Waits { get; protected set; }
 
     /// <summary>Continues until the chunk has this many bytes, this many items were examined, or it <see cref="Waits"/>.</summary>
@@ -21,11 +21,11 @@ internal abstract class SlotPass
     public abstract bool Advance(EncodedWriter chunk, int chunkBytes, ref int visits);
 }
 
-/// <summary>What one step of a <see cref="RecordScan"/> has done.</summary>
-/// <param name="Visited">The records that it examined.</param>
-/// <param name="ReadBytes">Their keys and values.</param>
-/// <param name="Moving">Those of them that belong to the move.</param>
-/// <param name="MovingBytes">The keys and values of those.</param>
+/// <summary>The work that one step of a <see cref="RecordScan"/> has done.</summary>
+/// <param name="Visited">The number of records that the step examined.</param>
+/// <param name="ReadBytes">The size of the keys and values of the examined records.</param>
+/// <param name="Moving">The number of examined records that belong to the move.</param>
+/// <param name="MovingBytes">The size of the keys and values of the records that belong to the move.</param>
 internal readonly record struct ScanStep(int Visited, long ReadBytes, int Moving, long MovingBytes);
 
 /// <summary>
@@ -44,10 +44,10 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
     {
         var visitor = new Visitor(records, chunk, chunkBytes, visits);
         var unknown = _cursor.VisitKnown(_from, ref visitor);
-        var read = _cursor.TakeSkipped().Plus(visits - visitor.Looks, visitor.ReadBytes);
+        var read = _cursor.TakeSkipped().Plus(visits - visitor.VisitsLeft, visitor.ReadBytes);
         var next = RedisDatabase.SkipOther(unknown ?? visitor.Next, records.Slots);
         Last = new ScanStep(read.Count, read.Bytes, visitor.Moving, visitor.MovingBytes);
-        visits = visitor.Looks;
+        visits = visitor.VisitsLeft;
         _from = next ?? [];
         Waits = unknown is not null;
         records.Scanned(read.Bytes, next);
@@ -56,7 +56,7 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
 
     private struct Visitor(MovingRecords records, EncodedWriter chunk, int chunkBytes, int visits) : IRecordVisitor
     {
-        public int Looks { get; private set; } = visits;
+        public int VisitsLeft { get; private set; } = visits;
 
         public long ReadBytes { get; private set; }
 
@@ -69,13 +69,13 @@ internal sealed class RecordScan(MovingRecords records) : SlotPass
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
         {
-            if (Looks == 0 || chunk.Length >= chunkBytes)
+            if (VisitsLeft == 0 || chunk.Length >= chunkBytes)
             {
                 Next = key.ToArray();
                 return false;
             }
 
-            Looks--;
+            VisitsLeft--;
             ReadBytes += key.Length + value.Length;
             var slot = Slot.Of(key);
             var index = records.Indexes.IndexOf(slot);

@@ -23,7 +23,7 @@ internal sealed class StagedKeys(IKeyIndex entries)
         move.StagedRecords--;
     }
 
-    /// <summary>A few keys of a slot, from one on. None at the end, and null if they must come from the disk.</summary>
+    /// <summary>The next few staged keys of a slot, from a given key. Empty at the end; null if they must be read from the disk.</summary>
     public List<byte[]>? Next(IncomingMove move, Slot slot, byte[] from)
     {
         var found = new KeysOf(ChecksummedStore.FetchedTogether);
@@ -31,7 +31,7 @@ internal sealed class StagedKeys(IKeyIndex entries)
         return unknown is null || found.Keys.Count > 0 ? found.Keys.ConvertAll(static entry => entry[PrefixBytes..]) : null;
     }
 
-    /// <summary>All moves are decided. None of them returns.</summary>
+    /// <summary>Clears the index once all moves are decided. A decided move never resumes.</summary>
     public void Clear() => entries.Clear();
 
     private static byte[] Entry(IncomingMove move, Slot slot, ReadOnlySpan<byte> key)

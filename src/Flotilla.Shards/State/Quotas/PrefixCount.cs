@@ -4,10 +4,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Quotas;
 
-/// <summary>The records under a quota's prefix in a shard's slots, with those of inner quotas.</summary>
+/// <summary>Counts the records under a quota's prefix in a shard's slots, including the records of nested quotas.</summary>
 /// <remarks>
-/// A hand counts the keys in their order, while writes go on. A change before the hand is added to its sum, and the hand will meet a change
-/// behind it. So the sum is exact when the hand arrives at the end.
+/// A cursor, the <c>Hand</c>, counts the keys in order while writes continue. A change to a key that the cursor has passed is added to its
+/// sum, and the cursor will find a change to a later key when it gets there. So the sum is exact when the cursor reaches the end.
 /// </remarks>
 internal sealed class PrefixCount(byte[] prefix)
 {
@@ -15,7 +15,7 @@ internal sealed class PrefixCount(byte[] prefix)
 
     public byte[] Prefix { get; } = prefix;
 
-    /// <summary>The records; null until they were counted. While the hand counts again, it is an estimate.</summary>
+    /// <summary>The number and size of the records; null until the first count has finished. During a recount, it is an estimate.</summary>
     public RecordCount? Total { get; private set; }
 
     /// <summary>The first key that was not counted yet; null if all were.</summary>
@@ -27,7 +27,7 @@ internal sealed class PrefixCount(byte[] prefix)
     /// <summary>How many writes this replica has refused for this quota since its start.</summary>
     public long Refused { get; set; }
 
-    /// <summary>The part of the prefix's slots that a set has, in <see cref="Slot.Count"/> parts.</summary>
+    /// <summary>The fraction of the prefix's slots that are in a set, as a numerator over <see cref="Slot.Count"/>.</summary>
     public int PartIn(SlotSet slots) => !Quota.HasTag(Prefix) ? slots.Count : slots.Contains(Slot.Of(Prefix)) ? Slot.Count : 0;
 
     public void Add(ReadOnlySpan<byte> key, RecordCount change)
@@ -39,7 +39,7 @@ internal sealed class PrefixCount(byte[] prefix)
         }
     }
 
-    /// <summary>The hand has passed some records, and stands at another key; at null if it has passed all.</summary>
+    /// <summary>Adds the records that the cursor has just passed, and moves the cursor to its next key, which is null at the end.</summary>
     public void Advance(RecordCount passed, byte[]? hand)
     {
         _beforeHand = _beforeHand.Plus(passed);
@@ -62,7 +62,7 @@ internal sealed class PrefixCount(byte[] prefix)
         _beforeHand = default;
     }
 
-    /// <summary>Encodes it for a <c>Head</c>. An estimate may be below zero, so the numbers have 64 bits.</summary>
+    /// <summary>Encodes the count for a <c>Head</c>. An estimate may be negative, so the numbers have 64 bits.</summary>
     public void Write(EncodedWriter to)
     {
         to.Byte((byte)((Total is null ? 0 : 1) | (Hand is null ? 0 : 2)));

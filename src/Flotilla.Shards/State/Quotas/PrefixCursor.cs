@@ -16,10 +16,10 @@ internal readonly record struct SizedRecord(byte[] Key, Version Version, long By
 /// <param name="WaitsForDisk">The next page was requested from the disk.</param>
 internal sealed record PrefixPage(List<SizedRecord> Records, byte[]? Next, bool WaitsForDisk);
 
-/// <summary>Reads the keys and sizes under a prefix in pages, past the cache.</summary>
+/// <summary>Reads the keys and sizes under a prefix in pages, bypassing the cache.</summary>
 internal sealed class PrefixCursor(ChecksummedStore store, byte[] prefix)
 {
-    /// <summary>A page passes so many records at most.</summary>
+    /// <summary>The maximum number of records that one page examines.</summary>
     public const int PageRecords = 512;
 
     private readonly RecordCursor _cursor = store.OpenCursor(

@@ -4,10 +4,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Quotas;
 
-/// <summary>A limit for the keys and values under a prefix (docs/operate/quotas.md). Immutable.</summary>
-/// <param name="Prefix">What its keys begin with. A Redis database is a prefix too.</param>
+/// <summary>A size limit for the keys and values under a prefix (docs/operate/quotas.md). Immutable.</summary>
+/// <param name="Prefix">The key prefix that the quota covers. A Redis database is a prefix too.</param>
 /// <param name="MaxBytes">The limit for the whole cluster.</param>
-/// <param name="Evicts">It is a cache: its records are removed to make room. Otherwise it refuses growth.</param>
+/// <param name="Evicts">Whether a full quota evicts records, like a cache. Otherwise it rejects writes that add data.</param>
 public sealed record Quota(string Prefix, long MaxBytes, bool Evicts)
 {
     /// <summary>The longest prefix, in bytes.</summary>
@@ -16,7 +16,7 @@ public sealed record Quota(string Prefix, long MaxBytes, bool Evicts)
     /// <summary>The largest limit. Multiplied by the number of slots, it still fits into 64 bits.</summary>
     public const long MostBytes = 256L << 40;
 
-    /// <summary>Why it is not valid, as a sentence; null if it is.</summary>
+    /// <summary>Why the quota is invalid, as a sentence; null if it is valid.</summary>
     public string? Refusal => this switch
     {
         { MaxBytes: < 1 or > MostBytes } => "A quota has from 1 byte to 256 TiB.",

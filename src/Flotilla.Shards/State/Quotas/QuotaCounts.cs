@@ -6,8 +6,8 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Quotas;
 
 /// <summary>
-/// How much of each quota a replica's records use. Only owned slots count, and a collection counts with all its elements at its key.
-/// Replicas count at their own pace, so no result of a log entry may depend on this.
+/// How much of each quota a replica's records use. Only owned slots count, and all elements of a collection count under the collection's
+/// key. Replicas finish counting at different times, so no result of a log entry may depend on these counts.
 /// </summary>
 internal sealed class QuotaCounts
 {
@@ -18,10 +18,10 @@ internal sealed class QuotaCounts
     /// <summary>The slots that count.</summary>
     public SlotSet Slots { get; private set; } = SlotSet.Empty;
 
-    /// <summary>There is a quota.</summary>
+    /// <summary>Whether any quota exists.</summary>
     public bool Any => _counts.Length > 0;
 
-    /// <summary>The slots have a share of a quota that evicts.</summary>
+    /// <summary>Whether the counted slots have a share of a quota that evicts.</summary>
     public bool HasShareOfCache { get; private set; }
 
     /// <summary>The counts, in the order of the table.</summary>
@@ -55,11 +55,11 @@ internal sealed class QuotaCounts
         HasShareOfCache = table.All.Where((quota, index) => quota.Evicts && ShareOf(index) > 0).Any();
     }
 
-    /// <summary>A record of a store is about to change.</summary>
-    /// <param name="store">The store, which knows the key.</param>
+    /// <summary>Updates the counts for a record that is about to change.</summary>
+    /// <param name="store">The store, which must be able to look up the key.</param>
     /// <param name="key">The key.</param>
-    /// <param name="value">Its next value.</param>
-    /// <param name="isRemoved">It gets none.</param>
+    /// <param name="value">The record's new value.</param>
+    /// <param name="isRemoved">Whether the record is being removed instead of written.</param>
     public void NoteChange(IRecordView store, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, bool isRemoved)
     {
         var index = Table.IndexOf(key);
@@ -76,7 +76,7 @@ internal sealed class QuotaCounts
         }
     }
 
-    /// <summary>The records for which a quota counts, without those of inner ones; null until all of these were counted.</summary>
+    /// <summary>The usage of a quota, excluding nested quotas; null until the quota and those nested in it have been counted.</summary>
     public RecordCount? UseOf(int index)
     {
         var use = _counts[index].Total;
@@ -91,7 +91,10 @@ internal sealed class QuotaCounts
         return use;
     }
 
-    /// <summary>This shard's part of a quota: by its slots, or all of it if the prefix has a hash tag of them.</summary>
+    /// <summary>
+    /// This shard's share of a quota's limit, in proportion to its slots. If the prefix has a hash tag, the shard that owns the tag's slot
+    /// gets the whole limit.
+    /// </summary>
     public long ShareOf(int index)
     {
         var product = Table.All[index].MaxBytes * _counts[index].PartIn(Slots);

@@ -5,8 +5,8 @@ using Flotilla.Primitives;
 namespace Flotilla.Shards.State.Quotas;
 
 /// <summary>
-/// One version of a cluster's quotas, in the order of their prefixes. The longest prefix of a key counts alone, so an inner quota can
-/// protect a part of a cache. Immutable.
+/// One version of a cluster's quotas, ordered by prefix. A key counts only against the quota with the longest matching prefix, so a nested
+/// quota can protect a part of a cache. Immutable.
 /// </summary>
 /// <remarks><code>table = version:varint  count:varint  count × (prefix:bytes  maxBytes:varint  evicts:u8)</code></remarks>
 public sealed class QuotaTable
@@ -14,7 +14,7 @@ public sealed class QuotaTable
     /// <summary>The most quotas of a cluster.</summary>
     public const int MaxQuotas = 256;
 
-    /// <summary>In place of the index of a quota.</summary>
+    /// <summary>The index that stands for no quota.</summary>
     internal const int None = -1;
 
     private readonly byte[][] _prefixes;
@@ -37,7 +37,7 @@ public sealed class QuotaTable
     /// <summary>The table of a cluster that never had a quota.</summary>
     public static QuotaTable Empty { get; } = new(0, []);
 
-    /// <summary>A later table has a higher one.</summary>
+    /// <summary>The version of the table. A later table has a higher version.</summary>
     public ulong Version { get; }
 
     /// <summary>The quotas.</summary>
@@ -69,7 +69,7 @@ public sealed class QuotaTable
         return Around(key, low - 1);
     }
 
-    /// <summary>The index of the quota with the next shorter prefix of a quota's keys, or <see cref="None"/>.</summary>
+    /// <summary>The index of the quota that directly encloses this quota, or <see cref="None"/>.</summary>
     internal int OuterOf(int index) => _outer[index];
 
     internal byte[] PrefixOf(int index) => _prefixes[index];
@@ -104,7 +104,7 @@ public sealed class QuotaTable
         return new QuotaTable(version, quotas);
     }
 
-    // A prefix of the key is also one of the last prefix before the key.
+    // Any quota prefix that matches the key is also a prefix of the last quota that sorts at or before the key.
     private int Around(ReadOnlySpan<byte> key, int before)
     {
         while (before != None && !key.StartsWith(_prefixes[before]))

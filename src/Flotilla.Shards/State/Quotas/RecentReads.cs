@@ -6,12 +6,12 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Quotas;
 
 /// <summary>
-/// When the records of caches were last read, in memory only. So reads write nothing. A follower gathers hashes of the keys for its leader,
-/// and the leader keeps a log index for each hash. Not part of the state.
+/// Tracks when the records under evicting quotas were last read. The times are kept only in memory, so reads cause no writes. A follower
+/// collects hashes of the keys for its leader, and the leader keeps a log index for each hash. Not part of the state.
 /// </summary>
 /// <remarks>
-/// The leader has no keys: a read stamps two cells, and the older of them counts, as in a count-min sketch. So a record may seem newer
-/// than it is, but never older.
+/// The leader stores no keys: a read stamps two cells, and the older of the two counts, as in a count-min sketch. So a record may appear
+/// more recently read than it was, but never less recently.
 /// </remarks>
 internal sealed class RecentReads(QuotaCounts quotas)
 {
@@ -19,7 +19,7 @@ internal sealed class RecentReads(QuotaCounts quotas)
     private const int MostCells = 1 << 24;
     private const int CellsPerRecord = 4;
 
-    /// <summary>A follower gathers so many hashes at most, until they are taken.</summary>
+    /// <summary>The maximum number of hashes that a follower collects before they are taken.</summary>
     private const int MaxGathered = 16 << 10;
 
     private readonly HashSet<uint> _gathered = [];
@@ -29,10 +29,10 @@ internal sealed class RecentReads(QuotaCounts quotas)
     /// <summary>Whether this replica keeps the times, as the leader.</summary>
     public bool IsKept => _cells.Length > 0;
 
-    /// <summary>Keeps the times from now on. Call it in each flush of the leader.</summary>
-    /// <param name="now">The index that reads get.</param>
-    /// <param name="records">The number of records in caches.</param>
-    /// <param name="maxBytes">The memory that it may take.</param>
+    /// <summary>Starts or continues to keep the read times. Call it in each flush of the leader.</summary>
+    /// <param name="now">The log index with which reads are stamped.</param>
+    /// <param name="records">The number of records under evicting quotas.</param>
+    /// <param name="maxBytes">The memory limit for the read times.</param>
     public void Keep(LogIndex now, long records, long maxBytes)
     {
         _now = now.Value;
@@ -40,7 +40,7 @@ internal sealed class RecentReads(QuotaCounts quotas)
             (ulong)Math.Clamp(Math.Min(records * CellsPerRecord, maxBytes / sizeof(uint) / 2), LeastCells, MostCells));
         if (wanted > _cells.Length)
         {
-            // Each cell passes its time on to all that get its hashes.
+            // Each old cell is copied to all the new cells to which its hashes now map.
             var cells = new uint[wanted];
             for (var at = 0; IsKept && at < wanted; at += _cells.Length)
             {
@@ -51,10 +51,10 @@ internal sealed class RecentReads(QuotaCounts quotas)
         }
     }
 
-    /// <summary>This replica no longer leads.</summary>
+    /// <summary>Drops the read times, when this replica is no longer the leader.</summary>
     public void ForgetTimes() => _cells = [];
 
-    /// <summary>A client has read a record.</summary>
+    /// <summary>Records that a client has read this key.</summary>
     public void Note(ReadOnlySpan<byte> key)
     {
         if (quotas.Table.Find(key) is not { Evicts: true })
@@ -80,7 +80,7 @@ internal sealed class RecentReads(QuotaCounts quotas)
         return hashes;
     }
 
-    /// <summary>Clients have read these records at a follower.</summary>
+    /// <summary>Records the reads that a follower has collected, given as hashes of the keys.</summary>
     public void NoteGathered(ReadOnlySpan<byte> hashes)
     {
         foreach (var hash in MemoryMarshal.Cast<byte, uint>(IsKept ? hashes : []))

@@ -8,8 +8,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Records;
 
 /// <summary>
-/// Changes over a store that are not decided yet: those of an atomic batch, or of Redis commands. Their commands see them, and nobody else
-/// does. So they can pause, or fail without a trace.
+/// Tentative changes on top of a store, made by an atomic batch or by Redis commands. Only the batch's own commands see them, so the batch
+/// can pause, or fail without leaving any effect.
 /// </summary>
 internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
 {
@@ -23,10 +23,13 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>The number of changed keys.</summary>
     public int Count => _changes.Count;
 
-    /// <summary>The bytes of their last values, or of longer pages that they replace. These too must be in memory at the end.</summary>
+    /// <summary>
+    /// The total size of the changed keys' latest values. If a value replaces a longer page, the page's size counts instead, since the page
+    /// must also be in memory at the end.
+    /// </summary>
     public long Bytes { get; private set; }
 
-    /// <summary>The present point, for <see cref="Undo"/>.</summary>
+    /// <summary>A savepoint for <see cref="Undo"/>.</summary>
     public int Mark => _undo.Count;
 
     /// <summary>The changed keys that the store may have.</summary>
@@ -62,7 +65,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
 
     public bool Has(ReadOnlyMemory<byte> key) => Count > 0 && _indexes.ContainsKey(key);
 
-    /// <summary>Finds a record that has not expired. A stored one that has is returned nevertheless.</summary>
+    /// <summary>Finds a record that has not expired. For an expired stored record it returns false, but still sets <c>record</c>.</summary>
     public bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record)
     {
         if (Count > 0 && _indexes.TryGetValue(key, out var index))
@@ -119,7 +122,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         }
     }
 
-    /// <summary>The changes so far will not be taken back, so the values that they have replaced are freed.</summary>
+    /// <summary>Discards the undo log and frees the replaced values. The changes so far can then no longer be undone.</summary>
     public void ForgetUndo() => _undo.Clear();
 
     /// <summary>Brings the stored records with a prefix into memory, if they are within the limits.</summary>
@@ -143,7 +146,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         return keys;
     }
 
-    /// <summary>The same with the changes and without expired records, in order.</summary>
+    /// <summary>The keys with a prefix, in order: the stored keys with these changes applied, and without expired records.</summary>
     public List<ReadOnlyMemory<byte>> KeysOf(ReadOnlyMemory<byte> prefix, List<ReadOnlyMemory<byte>> stored, long nowMs)
     {
         var keys = stored.FindAll(key => !_indexes.ContainsKey(key) && TryFind(key, nowMs, out _));
@@ -152,7 +155,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
         return keys;
     }
 
-    /// <summary>The changes in the order of their keys. From now on the store shows through; call <see cref="Clear"/> next.</summary>
+    /// <summary>Returns the changes in key order. From now on lookups see only the store; call <see cref="Clear"/> next.</summary>
     public List<Change> Take()
     {
         _indexes.Clear();
@@ -184,7 +187,7 @@ internal sealed class ChangeSet(ChecksummedStore store) : IWriteTarget
     /// <summary>The last change of a key.</summary>
     /// <param name="Key">The key.</param>
     /// <param name="Record">The record; null if it is removed.</param>
-    /// <param name="WasWritten">It was written, even if it was removed afterwards.</param>
+    /// <param name="WasWritten">The key was written, even if it was removed afterwards.</param>
     /// <param name="IsNew">The store certainly has no such record, so it was not fetched.</param>
     internal sealed record Change(ReadOnlyMemory<byte> Key, Record? Record, bool WasWritten, bool IsNew)
     {

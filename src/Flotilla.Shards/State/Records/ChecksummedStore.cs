@@ -51,7 +51,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>What the records use of each quota.</summary>
     public QuotaCounts Quotas { get; } = new();
 
-    /// <summary>Hears of the records that clients read; null while no quota evicts.</summary>
+    /// <summary>Tracks which records clients read; null while no quota evicts.</summary>
     public RecentReads? Reads { get; set; }
 
     /// <summary>False if certainly no record has pages.</summary>
@@ -60,16 +60,18 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>The store, if it is a cache.</summary>
     public RecordCache? Cache => store as RecordCache;
 
-    /// <summary>The moves that this replica drives. They hear of every change. Not part of the state.</summary>
+    /// <summary>The moves that this replica drives. They are notified of every change. Not part of the state.</summary>
     public List<MovingRecords> Moving { get; } = [];
 
-    /// <summary>Likewise, the moves that this replica may have to continue.</summary>
+    /// <summary>
+    /// The journals of moves that this replica may have to continue. They are notified of every change. Not part of the state.
+    /// </summary>
     public List<MoveJournal> Journals { get; } = [];
 
-    /// <summary>Likewise, the ranges of scans that wait for the disk.</summary>
+    /// <summary>The empty ranges of scans that wait for the disk. They are notified of writes. Not part of the state.</summary>
     public List<EmptyRange> EmptyRanges { get; } = [];
 
-    /// <summary>Hears of each key that is written or removed, for blocked clients; null if nobody listens.</summary>
+    /// <summary>Is notified of each key that is written or removed, on behalf of blocked clients; null if nobody listens.</summary>
     public IKeyListener? Listener { get; set; }
 
     private bool HasDeferred => _deferred.Dictionary.Count > 0;
@@ -90,7 +92,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     public bool Fetch(IEnumerable<ReadOnlyMemory<byte>> keys) =>
         Cache is not { IsWhole: false } cache || cache.Fetch([.. keys.Where(static key => !key.IsEmpty)]);
 
-    /// <summary>Requests records that are needed soon. They may be evicted before, so long ones fill no memory.</summary>
+    /// <summary>
+    /// Requests records that are needed soon. They may be evicted before they are used, so large records cannot fill memory.
+    /// </summary>
     public void Prefetch(IEnumerable<ReadOnlyMemory<byte>> keys)
     {
         foreach (var key in Cache is { IsWhole: false } ? keys : [])
@@ -117,9 +121,9 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         }
     }
 
-    /// <summary>An entry is applied completely.</summary>
+    /// <summary>Updates the checksum once an entry is completely applied.</summary>
     /// <param name="entry">The entry.</param>
-    /// <param name="logTimeMs">The log time after it.</param>
+    /// <param name="logTimeMs">The log time after the entry.</param>
     /// <param name="counts">Whether the log has reached the format level of checksums.</param>
     public void EndEntry(in Entry entry, long logTimeMs, bool counts)
     {
@@ -131,7 +135,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
             hash.Add(_changes);
             hash.Add((ulong)logTimeMs);
 
-            // These also show most differences from before the first checksum.
+            // The totals also reveal most differences that arose before the first checksum.
             hash.Add((ulong)Count);
             hash.Add((ulong)Bytes);
             Checksum = Math.Max(hash.Value, 1);
@@ -152,7 +156,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <inheritdoc/>
     public void Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
-        Note(key, value, version, expiresAtMs); // First, since the spans may be of the store.
+        Note(key, value, version, expiresAtMs); // Must come first, since the spans may point into the store.
         _ = DropDeferred(key);
         var before = BeginChange(key, value, RecordCount.Of(key, value, expiresAtMs));
         store.Put(key, value, version, expiresAtMs);
@@ -183,7 +187,10 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
         }
     }
 
-    /// <summary>Call it before the state machine pauses or ends an entry, since others use the cache and the counts directly.</summary>
+    /// <summary>
+    /// Writes the deferred records to the store. Call it before the state machine pauses or ends an entry, since other code uses the cache
+    /// and the counts directly.
+    /// </summary>
     public void WriteDeferred()
     {
         foreach (var (key, value, version, expiresAtMs) in _deferred.Dictionary.Values)
@@ -242,7 +249,7 @@ internal sealed class ChecksummedStore(IRecordStore store, ulong checksum) : IRe
     /// <summary>A cursor over any selection. It sees no deferred record.</summary>
     public RecordCursor OpenCursor(RecordSelection selection) => new(store, selection);
 
-    /// <summary>A cursor over the keys below one, with summaries of their values. It sees no deferred record.</summary>
+    /// <summary>A cursor over the keys below an end key, with summaries of their values. It sees no deferred record.</summary>
     public RecordCursor OpenKeys(byte[]? end, int? most = null) =>
         new(store, new RecordSelection(static _ => true, HasValues: false) { End = end, MaxRecords = most });
 

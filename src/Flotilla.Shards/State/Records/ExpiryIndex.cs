@@ -27,7 +27,7 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
 
     private static readonly byte[] End = [byte.MaxValue];
 
-    private byte[] _from = []; // Only skipped entries lie below it.
+    private byte[] _from = []; // All entries below this position have been skipped.
     private bool _isAtFirst; // _from is an entry, or the end.
     private long _skippedMs; // the time of the last skipped entry
     private bool _hasSkippedLocked;
@@ -92,7 +92,7 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
     }
 
     /// <summary>Removes and returns the first keys that have expired and are not held, as far as the index is in memory.</summary>
-    /// <remarks>It ends with garbage, which counts for all the pages that go with it.</remarks>
+    /// <remarks>The list ends at the first garbage record, because that record stands for all the pages that are removed with it.</remarks>
     public List<byte[]> Take(long logTimeMs, int limit)
     {
         var keys = new List<byte[]>();
@@ -119,7 +119,7 @@ internal sealed class ExpiryIndex(IKeyIndex entries)
         return keys;
     }
 
-    /// <summary>Some keys are no longer locked.</summary>
+    /// <summary>Tells the index that some keys are no longer locked, so that skipped keys are examined again.</summary>
     public void Unlocked()
     {
         if (_hasSkippedLocked)

@@ -3,6 +3,6 @@ namespace Flotilla.Shards.State.Records;
 /// <summary>Follows the changes of a shard's records.</summary>
 internal interface IKeyListener
 {
-    /// <summary>A record is written or removed.</summary>
+    /// <summary>Called when a record is written or removed.</summary>
     void Note(ReadOnlySpan<byte> key);
 }

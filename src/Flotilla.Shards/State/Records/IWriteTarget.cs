@@ -5,10 +5,12 @@ namespace Flotilla.Shards.State.Records;
 /// <summary>What a plain command reads and writes: the records themselves, or the undecided changes of its atomic batch.</summary>
 internal interface IWriteTarget
 {
-    /// <summary>Finds a record that has not expired. A stored one that has is returned nevertheless, for its expiry time.</summary>
+    /// <summary>Finds a live record. For an expired one it returns false, but still sets <c>record</c>, for its expiry time.</summary>
     bool TryFind(ReadOnlyMemory<byte> key, long nowMs, out Record record);
 
-    /// <summary>Writes a record in place of one with this expiry time; 0 if there is none, or if it has none.</summary>
+    /// <summary>
+    /// Writes a record. <c>oldExpiryMs</c> is the expiry time of the replaced record; 0 if there is no record or no expiry.
+    /// </summary>
     void Put(in Record record, long oldExpiryMs);
 
     /// <summary>Removes a record that was just found.</summary>

@@ -8,20 +8,22 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.State.Records;
 
 /// <summary>
-/// Tells whether a key of a database has stayed missing since <c>WATCH</c>. It has no version to compare, so its transaction names a
-/// <em>moment</em> instead: a version above all that the slot had then. This remembers the last versions of removed records.
+/// Determines whether a key of a Redis database has stayed missing since <c>WATCH</c>. A missing key has no version to compare, so its
+/// transaction names a <em>moment</em> instead: a version above all that the slot had at that time. This class remembers the last versions
+/// of removed records.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>It is no part of the state. Only the leader asks, and puts the answer into the log (<see cref="BatchForm.Aborted"/>).</item>
-/// <item>The leader asks when all earlier writes to the slot are applied, and later ones wait (<c>HeavyWrites</c>).</item>
-/// <item>What it can't know counts as written: before its start, before the slot came, or many removals ago.</item>
+/// <item>It is not part of the state. Only the leader consults it, and logs the answer (<see cref="BatchForm.Aborted"/>).</item>
+/// <item>The leader consults it once all earlier writes to the slot are applied, while later writes wait (<c>HeavyWrites</c>).</item>
+/// <item>A key counts as written if its history is unknown: for a moment before this object was created, before the slot arrived, or too
+/// many removals ago.</item>
 /// </list>
 /// </remarks>
-/// <param name="start">The last entry that it has not seen.</param>
+/// <param name="start">The last entry that this object has not seen.</param>
 internal sealed class MissingKeys(LogIndex start)
 {
-    /// <summary>It remembers at least so many removals, unless their keys are long.</summary>
+    /// <summary>The minimum number of removals that are remembered, unless their keys are long.</summary>
     public const int Remembered = 4096;
 
     private const int RememberedBytes = 128 * Remembered;
@@ -36,10 +38,10 @@ internal sealed class MissingKeys(LogIndex start)
     public static Version MomentOf(StateMachine machine, Slot slot) =>
         machine.StretchOf(slot) with { Counter = machine.LastApplied.Value, Sub = ulong.MaxValue };
 
-    /// <summary>Whether a batch watches a key since a moment, and not for this version.</summary>
+    /// <summary>Whether the version with which a batch watches a key is a moment rather than the version of a record.</summary>
     public static bool IsMoment(in BatchHead head, Version watched) => !head.Prefix.IsEmpty && watched.Sub == ulong.MaxValue;
 
-    /// <summary>A record of this version is removed by an entry.</summary>
+    /// <summary>Records that an entry removes the record with this key and version.</summary>
     public void Note(ReadOnlySpan<byte> key, Version version, LogIndex entry)
     {
         if (RedisDatabase.PrefixLength(key) == 0)

@@ -12,6 +12,6 @@ internal enum RangeFetch
     /// <summary>Some were requested from the disk.</summary>
     WaitsForDisk,
 
-    /// <summary>They exceed a limit, so the command can't run.</summary>
+    /// <summary>The records exceed a limit, so the command can't run.</summary>
     TooLarge,
 }

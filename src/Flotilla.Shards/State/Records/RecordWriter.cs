@@ -19,8 +19,8 @@ namespace Flotilla.Shards.State.Records;
 internal readonly record struct WriteOrigin(long LogTimeMs, bool IsRedis);
 
 /// <summary>
-/// Writes and removes records for commands, expiry and merges. It keeps in step all that follows the records: the expiry index, the
-/// events for watchers, the pages of collections, and the memories of removed keys.
+/// Writes and removes records for commands, expiry and the merges of register epochs. It also updates everything that depends on the
+/// records: the expiry index, the events for watchers, the pages of collections, and the history of removed keys.
 /// </summary>
 internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeTarget
 {
@@ -74,7 +74,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
-    /// <summary>Removes a record of a cache to make room.</summary>
+    /// <summary>Evicts a record to free space in its quota.</summary>
     public void Evict(ReadOnlySpan<byte> key, in Record old)
     {
         machine.Guards.NoteWrite(key);
@@ -138,7 +138,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         var key = record.Key.Span;
         if (LogTime.IsExpired(oldExpiryMs, origin.LogTimeMs))
         {
-            events.Add(KeyEventKinds.Expired, "expired", key); // It is replaced before its turn to be removed.
+            events.Add(KeyEventKinds.Expired, "expired", key); // The expired record is replaced before expiry could remove it.
         }
 
         if (origin.IsRedis)
@@ -158,8 +158,8 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
-    // The value is a slice of a payload or an item, which never change. A long value that is most of it is kept as it
-    // is. Other values are copied, so that they don't keep their neighbours in memory.
+    // The value is a slice of a payload or an item, which never change. A long value that takes up most of that buffer is kept without a
+    // copy. Other values are copied, so that they don't keep the whole buffer in memory.
     private static ReadOnlyMemory<byte> Detached(ReadOnlyMemory<byte> value) =>
         MemoryMarshal.TryGetArray(value, out var within) && within.Array!.Length - value.Length <= value.Length / 8
             ? value : value.ToArray();
@@ -176,7 +176,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         machine.Expiry.Change(key, old.ExpiresAtMs, 0);
     }
 
-    // Without a version the record is none that clients could see.
+    // visibleVersion is null if clients could not see the record.
     private void Remove(ReadOnlySpan<byte> key, Version? visibleVersion, ShardEventKind cause, WriteOrigin origin)
     {
         KeepEnd(key, origin);
@@ -191,7 +191,7 @@ internal sealed class RecordWriter(StateMachine machine) : IWriteTarget, IMergeT
         }
     }
 
-    // Watchers hear nothing of hidden records.
+    // Hidden records produce no events for watchers.
     private void WriteHidden(ReadOnlySpan<byte> key, in Record? record, bool isNew)
     {
         if (isNew)

@@ -21,18 +21,21 @@ internal static class ScanPages
 
     private const int RecordOverheadBytes = 96;
 
-    /// <summary>What a page has passed stays in memory while it waits for the disk. So it passes no more that is left out.</summary>
+    /// <summary>The limit on the records that a page skips, because they stay in memory while the page waits for the disk.</summary>
     private const int MaxLeftOutBytes = 1 << 20;
 
-    /// <summary>A short page reads so many keys from the disk at once, since it may have to leave some out.</summary>
+    /// <summary>The minimum number of keys per disk read, even for a short page, since some keys may have to be skipped.</summary>
     private const int LeastKeysOfRead = 64;
 
-    /// <summary>More than there are pages at once. Those of scans that have ended early are the oldest.</summary>
+    /// <summary>More than the number of concurrent pages. The oldest ranges, which are dropped, belong to abandoned scans.</summary>
     private const int MaxEmptyRanges = 256;
 
     /// <summary>Copies the requested records, without those that have expired or belong to other slots.</summary>
-    /// <returns>Null if records must come from the disk. A page is read at one moment, so it then begins again.</returns>
-    /// <remarks>If it has left out too much, it ends early. Without a record it can't, and notes the range as empty instead.</remarks>
+    /// <returns>Null if records must be read from the disk. A page reflects a single moment, so the read then starts over.</returns>
+    /// <remarks>
+    /// A page ends early if it has skipped too much. A page that has no record yet cannot end, so it remembers the skipped range as empty
+    /// instead.
+    /// </remarks>
     public static ScanPage? Read(
         ChecksummedStore records, SlotSet slots, long logTimeMs, HeldSlots? holds, in ScanRequest request, ref EmptyRange? empty)
     {
@@ -50,7 +53,8 @@ internal static class ScanPages
                 if (!records.Fetch(key.Span))
                 {
                     _ = records.Fetch(keys.Take(i + 1));
-                    records.Prefetch(keys.Skip(i).Take(ChecksummedStore.FetchedTogether)); // Not all, since the page may be full before.
+                    // Prefetches only some of the keys, since the page may fill up before the rest is needed.
+                    records.Prefetch(keys.Skip(i).Take(ChecksummedStore.FetchedTogether));
                     return null;
                 }
 
@@ -92,7 +96,7 @@ internal static class ScanPages
         return waits ? null : new ScanPage(ResultCode.Ok, collector.Records, collector.More || endsEarly);
     }
 
-    // As VisitVisible, but past the cache.
+    // Like VisitVisible, but bypasses the cache.
     private static byte[]? VisitKeys(RecordCursor cursor, ReadOnlyMemory<byte> prefix, ReadOnlyMemory<byte> from, ref Collector collector)
     {
         var first = (from.Span.SequenceCompareTo(prefix.Span) < 0 ? prefix : from).ToArray();
@@ -165,7 +169,7 @@ internal static class ScanPages
     }
 }
 
-/// <summary>A scan has found no record of these slots before a key.</summary>
+/// <summary>A key range in which a scan has found no record of its slots, so the scan can resume at the end of the range.</summary>
 internal sealed class EmptyRange(ScanRequest scan, SlotSet slots)
 {
     private readonly byte[] _from = scan.From.ToArray();
@@ -175,10 +179,10 @@ internal sealed class EmptyRange(ScanRequest scan, SlotSet slots)
 
     public required ReadOnlyMemory<byte> End { get; set; }
 
-    /// <summary>What a scan without values reads on with; null for another scan.</summary>
+    /// <summary>The cursor with which a scan without values continues; null for other scans.</summary>
     public RecordCursor? Cursor { get; init; }
 
-    /// <summary>A record is written. The range stays empty, so the page is still of one moment.</summary>
+    /// <summary>Shortens the range if a record is written within it, so the range stays empty and the page reflects one moment.</summary>
     public void Note(ReadOnlySpan<byte> key)
     {
         if (key.SequenceCompareTo(End.Span) < 0 && key.SequenceCompareTo(_from) >= 0 && key.StartsWith(_prefix)

@@ -7,7 +7,10 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Records;
 
-/// <summary>A moment of a shard. It tells by a record's version whether it was written later, also after its slot has moved.</summary>
+/// <summary>
+/// A point in a shard's history. Comparing a record's version with it shows whether the record was written later, even after the record's
+/// slot has moved.
+/// </summary>
 /// <remarks><code>moment = modeEpoch:varint  index:varint  slots (ShardLogCodec)</code></remarks>
 public sealed class ShardMoment
 {
@@ -25,7 +28,7 @@ public sealed class ShardMoment
     /// <summary>Whether the shard served the slot of a key at this moment.</summary>
     public bool Has(ReadOnlySpan<byte> key) => _slots.Slots.Contains(Slot.Of(key));
 
-    /// <summary>Whether a record of such a slot was written after this moment.</summary>
+    /// <summary>Whether a record was written after this moment. The shard must have served the record's slot at this moment.</summary>
     public bool Precedes(in Record record) =>
         record.Version.CompareTo(_last with { SlotEpoch = _slots[Slot.Of(record.Key.Span)].Value }) > 0;
 

@@ -12,7 +12,7 @@ internal sealed class SlotCounts
 {
     private readonly Dictionary<ushort, (long Records, long Bytes)> _counts = [];
 
-    /// <summary>Those of the records that belong to Redis databases.</summary>
+    /// <summary>The counts of the records that belong to Redis databases.</summary>
     public DatabaseCounts Databases { get; } = new();
 
     /// <summary>The hidden records. In slots and databases only their bytes count.</summary>
@@ -50,7 +50,7 @@ internal sealed class SlotCounts
         : _counts.Sum(count => slots.Contains(new Slot(count.Key)) ? count.Value.Records : 0)
             - (request.CountsNoDatabases ? Databases.KeysIn(slots) : 0);
 
-    /// <summary>The room that a slot's records take.</summary>
+    /// <summary>The space that a slot's records take.</summary>
     public long BytesOf(Slot slot) => _counts.TryGetValue(slot.Value, out var count) ? RecordMemory.Of(count.Bytes, count.Records) : 0;
 
     /// <summary>The bytes of the keys and values in some slots.</summary>

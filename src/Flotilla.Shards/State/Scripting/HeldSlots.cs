@@ -3,13 +3,13 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Scripting;
 
-/// <summary>The slots whose time stands still, so that a script can finish although its records keep expiring. Part of the state.</summary>
+/// <summary>The slots whose time is paused, so that a script can finish although its records keep expiring. Part of the state.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item><b>While a hold lasts, nobody learns that a record has expired since it began.</b> Such records are not removed, and linearizable
-/// reads of them wait. So a batch with a guard may still run at the hold's time.</item>
-/// <item><b>Whatever could learn it ends the hold:</b> any command for the slot, a Freeze, a register epoch.</item>
-/// <item><b>A hold that nobody uses ends too:</b> with a new term, and at its deadline in log time.</item>
+/// <item><b>While a hold lasts, nobody observes that a record has expired since the hold began.</b> Such records are not removed, and
+/// linearizable reads of them wait. So a batch with a guard may still run at the hold's time.</item>
+/// <item><b>Anything that could observe such an expiry ends the hold:</b> any command for the slot, a Freeze, a register epoch.</item>
+/// <item><b>An unused hold ends too:</b> with a new term, and at its deadline in log time.</item>
 /// </list>
 /// <code>holds = count:varint   count × (slot:varint  time:varint  until:varint)</code>
 /// </remarks>
@@ -19,7 +19,7 @@ internal sealed class HeldSlots(StateMachine machine)
 
     public bool Any => _holds.Count > 0;
 
-    /// <summary>Counts the holds that have ended, so that reads know when to look again. Not part of the state.</summary>
+    /// <summary>Counts the holds that have ended, so that waiting reads know when to check again. Not part of the state.</summary>
     public long Ended { get; private set; }
 
     /// <summary>The log time at which the next hold ends; <see cref="long.MaxValue"/> if there is none.</summary>
@@ -37,7 +37,9 @@ internal sealed class HeldSlots(StateMachine machine)
     public bool Keeps(ReadOnlySpan<byte> key, long expiresAtMs) =>
         Any && LogTime.IsExpired(expiresAtMs, machine.LogTimeMs) && !LogTime.IsExpired(expiresAtMs, TimeOf(Slot.Of(key)));
 
-    /// <summary>Holds a slot at the present log time, in the place of an earlier hold. A deadline that has passed only ends that.</summary>
+    /// <summary>
+    /// Holds a slot at the current log time, replacing any earlier hold. A deadline in the past only ends the earlier hold.
+    /// </summary>
     public void Begin(Slot slot, long untilMs)
     {
         End(slot);

@@ -16,7 +16,7 @@ namespace Flotilla.Shards.State.Scripting;
 /// register epoch, a recovery, a new level and a correction of the wall time change it too.</item>
 /// <item><b>The first batch of a round runs only on the mark that the round began with.</b></item>
 /// <item><b>Each later batch runs only directly after the whole batch before it.</b> Only that leaves the mark which it expects. A
-/// duplicate, a refusal, a failed <c>WATCH</c> or a shortened piece does not.</item>
+/// duplicate, a refusal, a failed <c>WATCH</c> or a truncated sub-batch does not.</item>
 /// <item><b>No batch runs while a transaction has a part in its slot.</b> The transaction may be acknowledged already.</item>
 /// <item><b>No expired record comes back.</b> A batch runs only before the first expiry of a record that it has found or listed. The time
 /// of its slot may be held for that (<see cref="HeldSlots"/>).</item>
@@ -47,7 +47,7 @@ internal sealed class ScriptGuards(StateMachine machine)
         return hash.Value;
     }
 
-    /// <summary>A record is written or deleted.</summary>
+    /// <summary>Changes the slot's mark when one of its records is written or deleted.</summary>
     public void NoteWrite(ReadOnlySpan<byte> key)
     {
         if (machine.Level >= FormatLevel.ScriptGuards)
@@ -70,10 +70,10 @@ internal sealed class ScriptGuards(StateMachine machine)
         return LogTime.IsExpired(guard.DueMs, nowMs) ? BusyCause.OverdueScript : null;
     }
 
-    /// <summary>All commands of a batch have run.</summary>
+    /// <summary>Records that all commands of a batch have run, by setting the mark that the next batch expects.</summary>
     public void NoteWhole(Slot slot, ScriptGuard guard) => _marks[slot.Value] = guard.Next;
 
-    /// <summary>No bytes if there is nothing, so that earlier releases can read the images of earlier levels.</summary>
+    /// <summary>Encodes the marks and holds. Empty if there are none, so that earlier releases can read images of earlier levels.</summary>
     public ReadOnlyMemory<byte> Encode()
     {
         if (_marks.Count == 0 && !Holds.Any)

@@ -9,7 +9,7 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.State.Transactions;
 
-/// <summary>A share that has run, and waits for the anchor's decision. Its keys are locked. Immutable.</summary>
+/// <summary>A prepared share of a transaction, which waits for the anchor's decision. Its keys are locked. Immutable.</summary>
 /// <remarks>
 /// <code>
 /// part   = attempt  index:varint  logTime:varint  version  due:varint  isPin:u8  origin:u8  list of key:bytes  list of change
@@ -17,19 +17,19 @@ namespace Flotilla.Shards.State.Transactions;
 /// change = key:bytes  wasWritten:u8  isNew:u8  (0 | 1  value:bytes  expiresAt:varint)
 /// </code>
 /// </remarks>
-/// <param name="Attempt">What it belongs to.</param>
-/// <param name="Index">The entry that has prepared it.</param>
-/// <param name="LogTimeMs">The log time then. For its keys the time stands still there.</param>
+/// <param name="Attempt">The attempt that the part belongs to.</param>
+/// <param name="Index">The entry that prepared the part.</param>
+/// <param name="LogTimeMs">The log time of the Prepare. For the part's keys, time is paused at this value.</param>
 public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTimeMs)
 {
     private const int BytesBesideKey = 128;
     private const int BytesBesideValue = 40;
     private const byte WithOverwritten = 2;
 
-    /// <summary>What its writes get, each with the epoch of its own slot.</summary>
+    /// <summary>The version that the part's writes get, each with the epoch of its own slot.</summary>
     internal Version Version { get; init; }
 
-    /// <summary>When the first of the records expires that it has found.</summary>
+    /// <summary>The earliest expiry time of the records that the share has found.</summary>
     internal long DueMs { get; init; }
 
     /// <summary>See <see cref="StepKind.Pin"/>.</summary>
@@ -41,7 +41,7 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
 
     internal ChangeSet.Change[] Changes { get; init; } = [];
 
-    /// <summary>The keyspace notifications of its Redis commands. Not part of the state, so a restart loses them.</summary>
+    /// <summary>The keyspace notifications of the part's Redis commands. Not part of the state, so a restart loses them.</summary>
     internal KeyEvent[] Events { get; init; } = [];
 
     /// <summary>See <see cref="TransactionStep.Overwritten"/>.</summary>
@@ -50,13 +50,13 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     /// <summary>How far apart the versions of the overwritten writes are. A recovery before the Finish must not change that.</summary>
     internal ulong SubStep { get; init; }
 
-    /// <summary>About its memory.</summary>
+    /// <summary>The approximate memory that the part takes.</summary>
     internal long Bytes =>
         Keys.Sum(static key => (long)key.Length + BytesBesideKey)
         + Overwritten.Sum(static value => (long)value.Length + BytesBesideValue)
         + Changes.Sum(static change => (long)change.Key.Length + (change.Record?.Value.Length ?? 0) + BytesBesideKey);
 
-    /// <summary>A change with memory of its own.</summary>
+    /// <summary>A deep copy of a change.</summary>
     internal static ChangeSet.Change Copy(ChangeSet.Change change)
     {
         var key = change.Key.ToArray();
@@ -116,8 +116,9 @@ public sealed record Part(TransactionAttempt Attempt, LogIndex Index, long LogTi
     }
 
     /// <summary>
-    /// Whether a read of one of its keys must wait, which has first looked at the state after an entry. If the part is later, the read
-    /// takes place just before it, so no chain of parts starves a read. That is over once the record looks expired.
+    /// Whether a read of one of the part's keys must wait. The read was first blocked in the state after the entry <c>firstBlockedAt</c>.
+    /// If the part was prepared later, the read is ordered just before it, so a chain of parts cannot starve a read. This exception ends
+    /// once a record that the part has found appears expired.
     /// </summary>
     internal bool HoldsUp(LogIndex firstBlockedAt, long logTimeMs) => !IsPin && (Index <= firstBlockedAt || DueMs <= logTimeMs);
 }

@@ -4,15 +4,16 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.State.Transactions;
 
 /// <summary>
-/// A missing key has no version that shows whether it was there between two reads. This gives it a mark: a place in the log after which it
-/// was not removed. Equal marks, also of two replicas, prove that. Keys share marks, so others prove nothing. Not part of the state.
+/// A missing key has no version that shows whether it existed between two reads. This class gives it a mark: a log position after which the
+/// key was not removed. Equal marks prove that the key stayed missing, even if they come from two replicas. Different marks prove nothing,
+/// because keys share marks. Not part of the state.
 /// </summary>
 /// <param name="start">Nothing is known of the entries up to this one.</param>
 internal sealed class RemovalMarks(LogIndex start)
 {
     private const int Buckets = 8192;
 
-    /// <summary>The low bits count within an entry, since reads may see a part of one.</summary>
+    /// <summary>The low bits of a mark count the removals within an entry, since reads may see a partly applied entry.</summary>
     private const int IndexShift = 22;
 
     private ulong[]? _marks;

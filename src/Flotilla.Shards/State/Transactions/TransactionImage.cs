@@ -21,7 +21,7 @@ internal sealed record TransactionImage(ulong Floor, Part[] Parts, Decision[] De
         return image;
     }
 
-    /// <summary>No bytes for a shard that knows of no transaction, so that earlier releases can read its images.</summary>
+    /// <summary>Encodes the table. Empty for a shard that knows of no transaction, so that earlier releases can read its images.</summary>
     public ReadOnlyMemory<byte> Encode()
     {
         if (this is (0, [], []))

@@ -7,19 +7,19 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.State.Transactions;
 
-/// <summary>How an attempt has ended, at its anchor.</summary>
+/// <summary>The outcome of a transaction attempt, which its anchor stores.</summary>
 /// <param name="Attempt">The attempt.</param>
-/// <param name="Index">The entry that has decided it.</param>
-/// <param name="Committed">The parts that must still be applied. All others of the attempt are dropped.</param>
+/// <param name="Index">The entry that decided the attempt.</param>
+/// <param name="Committed">The parts that must still be applied. All other parts of the attempt are discarded.</param>
 public sealed record Decision(TransactionAttempt Attempt, LogIndex Index, IReadOnlyList<PartName> Committed);
 
 /// <summary>
-/// The parts, locks and decisions of a shard. Part of the state machine, so only for its thread. The invariants are those of
-/// docs/internals/transactions.md. Nothing here ever moves to another shard.
+/// The transaction parts, locks and decisions of a shard. Part of the state machine, so only that thread may use it. The invariants are
+/// listed in docs/internals/transactions.md. Nothing here ever moves to another shard.
 /// </summary>
 public sealed class TransactionTable
 {
-    /// <summary>With so many decisions, a shard decides no more attempts with parts. Part of the format.</summary>
+    /// <summary>Once a shard holds this many decisions, it decides no more attempts with parts. Part of the format.</summary>
     private const int FullDecisions = 100_000;
 
     private readonly Dictionary<UInt128, Part> _parts = [];
@@ -33,16 +33,16 @@ public sealed class TransactionTable
     /// <summary>The decisions, in any order.</summary>
     public IReadOnlyCollection<Decision> Decisions => _decisions.Values;
 
-    /// <summary>Some keys are locked.</summary>
+    /// <summary>Whether the shard holds any parts, and therefore has locked keys.</summary>
     public bool HasParts => _parts.Count > 0;
 
-    /// <summary>It has neither parts nor decisions.</summary>
+    /// <summary>Whether the table has neither parts nor decisions.</summary>
     public bool IsEmpty => _parts.Count + _decisions.Count == 0;
 
-    /// <summary>Above the numbers of all attempts whose decisions are forgotten.</summary>
+    /// <summary>The lowest attempt number that is still accepted. It is above all attempts whose decisions were forgotten.</summary>
     internal ulong Floor { get; private set; }
 
-    /// <summary>Counts the parts that have ended, so that waiters know when to look again. Not part of the state.</summary>
+    /// <summary>Counts the parts that have ended, so that waiters know when to check again. Not part of the state.</summary>
     public long Ended { get; private set; }
 
     /// <summary>Counts the commits of attempts with parts. Not part of the state.</summary>

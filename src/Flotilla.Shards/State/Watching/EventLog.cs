@@ -24,7 +24,7 @@ namespace Flotilla.Shards.State.Watching;
 /// <para><b>Garbage.</b> Segments live long enough to be copied twice by the collector. So a new segment takes over the array of a removed
 /// one that nobody has read:</para>
 /// <list type="number">
-/// <item>A reader borrows a segment before it looks at its bytes, and the writer takes no borrowed array back.</item>
+/// <item>A reader borrows a segment before it reads its bytes, and the writer takes no borrowed array back.</item>
 /// <item>The floor passes a segment before its array is taken back. So a reader that can't borrow it finds a gap.</item>
 /// </list>
 /// </remarks>
@@ -82,10 +82,10 @@ public sealed class EventLog
     /// <summary>The position after all events of the entries up to this one. Any thread.</summary>
     public EventPosition End(LogIndex applied) => EventPosition.After(Counted(applied));
 
-    /// <summary>Bytes in memory without the older events, including free room in the last segment. Only for the writer's thread.</summary>
+    /// <summary>Bytes in memory without the older events, including free space in the last segment. Only for the writer's thread.</summary>
     public long Bytes => _bytes;
 
-    /// <summary>All events, for the next process. Their memory never changes. The last part is empty, and says where they end.</summary>
+    /// <summary>All events, to restore after a restart. Their memory never changes. The last item is empty, and marks their end.</summary>
     internal List<SavedEvents> Save()
     {
         var saved = new List<SavedEvents>();
@@ -107,7 +107,7 @@ public sealed class EventLog
         _head = _bytes == 0 ? segment : _head;
         _tail = _tail.Next = segment;
         (_last, _bytes) = (saved.Before, _bytes + saved.Segment.Length + saved.LongValue.Length);
-        NoteLargeValue(); // The segment may have one.
+        NoteLargeValue(); // The segment may contain a large value.
     }
 
     /// <summary>Starts the events of an entry.</summary>
@@ -464,6 +464,6 @@ public sealed class EventLog
 /// <summary>A segment of an <see cref="EventLog"/>. Heads contain it, so its encoding is a format.</summary>
 internal sealed record SavedEvents(EventPosition Before, ReadOnlyMemory<byte> Segment, ReadOnlyMemory<byte> LongValue)
 {
-    /// <summary>Stands for the segment, without keeping it in memory.</summary>
+    /// <summary>Identifies the segment without keeping it in memory.</summary>
     public object Token { get; init; } = new();
 }

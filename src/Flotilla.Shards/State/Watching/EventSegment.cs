@@ -22,7 +22,7 @@ internal sealed class EventSegment(byte[] bytes, EventPosition before)
     /// <summary>The position after the last event of the previous segment.</summary>
     public EventPosition Before => before;
 
-    /// <summary>Keeps the bytes as they are for ever. False if another segment has the array already.</summary>
+    /// <summary>Lends the array to readers, so that it is never reused. False if another segment has already taken it over.</summary>
     public bool TryLend() => Claim(ArrayUse.Lent) != ArrayUse.TakenBack;
 
     /// <summary>Frees the array for another segment. False if a reader may have seen it.</summary>

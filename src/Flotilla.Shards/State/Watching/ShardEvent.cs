@@ -56,7 +56,7 @@ public readonly record struct ShardEvent(
     /// <summary>The approximate size in bytes.</summary>
     public int Cost => 64 + Key.Length + Value.Length;
 
-    /// <summary>Whether the slots came from this group, and not from another one with its number.</summary>
+    /// <summary>Whether the slots came from this group, and not from another group with the same shard number.</summary>
     public bool IsFrom(ShardId shard, GroupId group) => Source == shard && (SourceGroup == default || SourceGroup == group);
 }
 

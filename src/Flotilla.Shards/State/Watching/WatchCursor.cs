@@ -125,7 +125,7 @@ public static class WatchCursor
         return positions;
     }
 
-    // Never leaves this file. It is rare, since the checksum is checked first.
+    // This exception never leaves this file. It is rare, since the checksum is checked first.
     private sealed class NotACursorException(string message) : Exception(message), IMalformed
     {
         public static Exception At(string what, int offset) => new NotACursorException($"{what} at {offset}");

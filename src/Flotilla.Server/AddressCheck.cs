@@ -11,17 +11,17 @@ namespace Flotilla.Server;
 /// <param name="resolve">Resolves a name, as <see cref="Dns.GetHostAddressesAsync(string, CancellationToken)"/> does.</param>
 internal sealed class AddressCheck(ILogger log, Func<string, CancellationToken, Task<IPAddress[]>> resolve)
 {
-    /// <summary>The time for a name server, so that a silent one does not delay the start.</summary>
+    /// <summary>The timeout of a DNS lookup, so that an unresponsive name server does not delay startup.</summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     /// <summary>True if the address stands for all addresses of a machine.</summary>
     public static bool IsAny(string host) =>
         IPAddress.TryParse(host, out var address) && (address.Equals(IPAddress.Any) || address.Equals(IPAddress.IPv6Any));
 
-    /// <summary>Checks the addresses of a node, and those that other nodes are told.</summary>
+    /// <summary>Checks the addresses on which a node listens, and the addresses that it advertises to other nodes.</summary>
     /// <param name="options">The node's flags.</param>
-    /// <param name="http">The HTTP address that others are told.</param>
-    /// <param name="rpc">The RPC address that others are told.</param>
+    /// <param name="http">The advertised HTTP address.</param>
+    /// <param name="rpc">The advertised RPC address.</param>
     /// <param name="cancellation">Stops the check.</param>
     public async Task CheckAsync(NodeOptions options, HostPort http, HostPort rpc, CancellationToken cancellation)
     {

@@ -14,8 +14,8 @@ using FirstNode = Flotilla.Shards.FirstNode;
 namespace Flotilla.Server;
 
 /// <summary>
-/// Gives an empty data directory its cluster. The node asks the address of <c>--join</c>, is added by an operator, or as a first node
-/// runs a <see cref="Bootstrapper"/>. The first cluster that it gets in any of these ways is stored, and counts for ever.
+/// Finds the cluster for a node with an empty data directory. The node contacts the address in <c>--join</c>, is added by an operator, or,
+/// if it is an initial node, runs a <see cref="Bootstrapper"/>. The first cluster that it finds is stored, and never changes.
 /// </summary>
 internal sealed class ClusterEntry
 {
@@ -42,7 +42,7 @@ internal sealed class ClusterEntry
     /// <summary>The node belongs to no cluster yet.</summary>
     public bool IsWaiting => !Invitee.Entered.IsCompletedSuccessfully;
 
-    /// <summary>The status of a cluster whose bootstrap waits for first nodes that do not answer; else null.</summary>
+    /// <summary>The status of a cluster whose bootstrap waits for initial nodes that do not answer; else null.</summary>
     public PendingBootstrap? Pending =>
         IsWaiting && _bootstrapper?.Delay is { Missing.Count: > 0 } delay ? new PendingBootstrap(_options, delay) : null;
 
@@ -79,7 +79,7 @@ internal sealed class ClusterEntry
         return $"{state}{asks} {howToAdd}";
     }
 
-    /// <summary>Answers a first node, or the master of an earlier program, that wants to bootstrap a cluster.</summary>
+    /// <summary>Answers the probe of an initial node, or of a compatibility command's master, that wants to bootstrap a cluster.</summary>
     public RpcReply<ProbeReply> AnswerProbe()
     {
         if (!IsWaiting)

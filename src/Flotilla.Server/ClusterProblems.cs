@@ -10,11 +10,11 @@ namespace Flotilla.Server;
 /// </summary>
 internal static class ClusterProblems
 {
-    /// <summary>The problems, outages first.</summary>
+    /// <summary>Lists the problems of the cluster, with outages first.</summary>
     /// <param name="status">The cluster.</param>
     /// <param name="replicas">The known replicas, for what only a leader knows.</param>
-    /// <param name="reported">What processes say about themselves.</param>
-    /// <param name="unheard">Who does not hear whom, as far as other processes were asked.</param>
+    /// <param name="reported">The problems that processes report about themselves.</param>
+    /// <param name="unheard">Each node with a peer that it does not hear from, as far as other processes were queried.</param>
     public static IReadOnlyList<StatusProblem> Of(
         StatusDocument status, IEnumerable<ReplicaDocument> replicas, IEnumerable<StatusProblem> reported,
         IEnumerable<(string Node, string Silent)> unheard)
@@ -50,7 +50,7 @@ internal static class ClusterProblems
         let listed = status.Problems?.FirstOrDefault(problem => Sentence(problem.ToString()) == Sentence(text))
         select new StatusProblem(StatusProblem.Warning, text) { Kind = listed?.Kind, Node = listed?.Node, Shard = listed?.Shard };
 
-    /// <summary>"n1, n2 and n3".</summary>
+    /// <summary>Joins names for use in a sentence, as in "n1, n2 and n3".</summary>
     public static string Names(IEnumerable<string> names)
     {
         var all = names.ToArray();
@@ -64,7 +64,7 @@ internal static class ClusterProblems
         var removable = silent.Where(node => served.Count > 0 && status.Shards.All(shard => served.Contains(shard) || !Has(shard, node)))
             .ToArray();
 
-        // A node without replicas leaves nothing to mend, and remove-node would change nothing.
+        // A node without replicas leaves nothing to repair, and remove-node would change nothing.
         foreach (var node in removable.Where(node => status.Shards.Any(shard => Has(shard, node))))
         {
             var isAsync = status.Shards.Any(shard => shard.Mode == "async" && Has(shard, node));
@@ -77,7 +77,7 @@ internal static class ClusterProblems
             { Kind = StatusKinds.NodeDown, Node = node, Check = ProbeOf(status, node) };
         }
 
-        // Perhaps it is this process that is cut off. Without a majority no node can be removed, and none should.
+        // This process may itself be the partitioned one. Without a majority, no node can be removed, and none should be.
         if (silent.Except(removable, StringComparer.Ordinal).ToArray() is { Length: > 0 } others)
         {
             yield return new(
@@ -94,7 +94,7 @@ internal static class ClusterProblems
             ? ShellLine.Of("curl", $"http://{address}/readyz?verbose")
             : null;
 
-    /// <summary>Pairs that are cut off from each other while the asked process hears both.</summary>
+    /// <summary>Finds pairs of nodes that are partitioned from each other, although the queried process reaches both.</summary>
     private static IEnumerable<StatusProblem> Partitions(StatusDocument status, IEnumerable<(string Node, string Silent)> unheard)
     {
         var silent = Silent(status);
@@ -163,7 +163,9 @@ internal static class ClusterProblems
         }
     }
 
-    /// <summary>Each node warns only of its own disk. Together they may be an outage.</summary>
+    /// <summary>
+    /// Combines the disk warnings of all nodes. Each node warns only about its own disk, but together they may mean an outage.
+    /// </summary>
     private static IEnumerable<StatusProblem> Disks(StatusDocument status, IEnumerable<StatusProblem> warnings)
     {
         var low = status.Nodes.Select(static node => node.Id)

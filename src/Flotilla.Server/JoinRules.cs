@@ -8,8 +8,8 @@ using Flotilla.Wire.Rpc;
 namespace Flotilla.Server;
 
 /// <summary>
-/// Answers nodes that join. When rights are checked, a new node gets no replicas until an operator adds it, or until it shows a token
-/// of a user with the right <c>operate</c>.
+/// Answers nodes that join. When access control is on, a new node gets no replicas until an operator adds it, or until it shows a token
+/// of a user with the <c>operate</c> permission.
 /// </summary>
 internal static class JoinRules
 {
@@ -35,7 +35,7 @@ internal static class JoinRules
             var caller = authorizer.Identify(last: null, call.Security, token, call.PeerAddress);
             if (!caller.Has(PermissionKind.Operate))
             {
-                // In mode log too: the node would stay admitted.
+                // Refuse even with --auth log, because the node would stay admitted afterwards.
                 var reason = caller.Problem ?? $"{caller} needs the operate permission to add a node.";
                 authorizer.NoteRefusal(caller.ToString(), caller.From, what, reason);
                 return KvStatus.Of(Problems.Forbidden, reason);

@@ -3,12 +3,12 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Server;
 
-#pragma warning disable RS0030 // It serves the real process's terminal. The simulator has a logger of its own.
+#pragma warning disable RS0030 // This class writes to the terminal of a real process. The simulator has its own logger.
 
 /// <summary>
-/// Writes text without making the caller wait. The text goes into a bounded queue, and a thread writes it. So a paused terminal
-/// (Ctrl-S), or a pipe that nobody reads, stops only that thread. A full queue drops its oldest lines, and reports their number
-/// in a line. The newest lines are kept, because they say why a process ends. Thread-safe.
+/// Writes text without blocking the caller. The text goes into a bounded queue, and a dedicated thread writes it, so a paused terminal
+/// (Ctrl-S) or a pipe that nobody reads blocks only that thread. A full queue drops its oldest lines, and logs how many. The newest lines
+/// are kept, because they say why a process exits. Thread-safe.
 /// </summary>
 public sealed class LineQueue : TextWriter
 {

@@ -10,12 +10,12 @@ namespace Flotilla.Server;
 /// <summary>Connects the replicas of a node, with or without a Redis port, to the subscribers at all nodes. Thread-safe.</summary>
 internal sealed class NodeChannels : IChannels
 {
-    /// <summary>About so many bytes of notifications are published together.</summary>
+    /// <summary>The approximate number of bytes of notifications that are published together.</summary>
     private const int BytesAtOnce = 1 << 20;
 
     private const int BytesBesideKey = 64;
 
-    /// <summary>Events beyond so many waiting bytes are dropped, and their subscribers are disconnected.</summary>
+    /// <summary>The maximum size of the pending events. Further events are dropped, and their subscribers are disconnected.</summary>
     private readonly long _maxWaitingBytes = MemoryBudget.OfProcess.RequestBytes / 2;
 
     private readonly Lock _gate = new();
@@ -28,9 +28,9 @@ internal sealed class NodeChannels : IChannels
     /// <inheritdoc/>
     public KeyEventKinds Notified => _served?.Users?.KeyspaceEvents ?? KeyEventKinds.None;
 
-    /// <summary>The node serves from now on. Returns what it serves.</summary>
-    /// <param name="served">Its way to the other nodes.</param>
-    /// <param name="redis">Its own listener; null if it has none.</param>
+    /// <summary>Called when the node starts serving. Returns the services that its listeners use.</summary>
+    /// <param name="served">The node's services, which include the broadcast to other nodes.</param>
+    /// <param name="redis">The node's own Redis listener; null if it has none.</param>
     public Served Serve(Served served, RedisServer? redis)
     {
         _subscribers = redis?.Subscribers;

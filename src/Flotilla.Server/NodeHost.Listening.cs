@@ -41,7 +41,7 @@ public sealed partial class NodeHost
         return _starts is { } doing ? $"Node {_options.NodeId} is starting: it is {doing}. It joins its cluster afterwards." : null;
     }
 
-    /// <summary>The same for gRPC callers, without the last answer to <c>--join</c>: that answer could contain this message.</summary>
+    /// <summary>The <c>not_joined</c> status for gRPC. Omits the last reply to <c>--join</c>, which could contain this message.</summary>
     private RpcStatus NotJoinedToPeers() => RpcStatus.WithCode(
         RpcCode.Unavailable, "not_joined",
         $"Node {_options.NodeId} belongs to no cluster yet. {(_options.Enters ? HowToAdd : "Its /readyz says what it waits for.")}");
@@ -138,7 +138,7 @@ public sealed partial class NodeHost
                 AllowedHosts = _options.AllowedHosts,
                 Single = _options.Single?.Shard,
                 Lab = _options.Lab,
-                FileQuarters = ServesRedis ? 1 : 2, // The other one is for Redis clients.
+                FileQuarters = ServesRedis ? 1 : 2, // With a Redis port, the other quarter goes to Redis clients.
                 OtherConnections = () => [_rpc?.Connections, _redis?.Connections],
                 PendingBootstrap = () => _audit is null && _options.Credentials is null ? _entry?.Pending : null,
             },
@@ -154,7 +154,7 @@ public sealed partial class NodeHost
 
     private bool ServesRedis => (_options.Resp ?? _options.RespCluster) is not null;
 
-    /// <summary>Opens the listeners for Redis clients, if there are to be any.</summary>
+    /// <summary>Opens the listeners for Redis clients, if any are configured.</summary>
     private async Task ListenRedisAsync(CancellationToken cancellation)
     {
         if (!ServesRedis)

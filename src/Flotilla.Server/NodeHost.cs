@@ -71,7 +71,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     /// <summary>Changes of the cluster, for callers in this process.</summary>
     public IClusterChanges Changes => Shell.Changes;
 
-    /// <summary>Users and rights, for callers in this process.</summary>
+    /// <summary>Users and permissions, for callers in this process.</summary>
     public IAccess Access => Shell.Access;
 
     /// <summary>Watches, for callers in this process.</summary>
@@ -87,7 +87,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     public IEnumerable<Shards.Replica> Replicas => Shell.Replicas;
 
     /// <summary>
-    /// Completes with the reason if the node can't continue. The host must then call <see cref="AbortAsync"/> and end the process.
+    /// Completes with the reason if the node can't continue. The caller must then call <see cref="AbortAsync"/> and exit the process.
     /// </summary>
     public Task<Exception> Failed => Shell.Failed;
 
@@ -100,7 +100,7 @@ public sealed partial class NodeHost : IAsyncDisposable
     /// <summary>The address for Redis clients, with the real port instead of 0; null for none.</summary>
     public HostPort? Resp => _redis?.Address;
 
-    /// <summary>The same for clients of a Redis Cluster.</summary>
+    /// <summary>The address for Redis Cluster clients, with the real port instead of 0; null for none.</summary>
     public HostPort? RespCluster => _redis?.ClusterAddress;
 
     /// <summary>The address for clients of Redis Sentinel; null if there is none.</summary>
@@ -136,8 +136,8 @@ public sealed partial class NodeHost : IAsyncDisposable
     }
 
     /// <summary>
-    /// Stops cleanly, so that no client sees an error: hands over leadership, closes the listeners, answers requests for up to a
-    /// second, syncs the log, closes streams and log, and unlocks the directory.
+    /// Stops gracefully, so that no client sees an error: hands over leadership, closes the listeners, answers requests for up to a second,
+    /// syncs the log, closes streams and log, and unlocks the directory.
     /// </summary>
     public async Task StopAsync()
     {
@@ -161,7 +161,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         }
     }
 
-    /// <summary>Ends at once, as in a crash: without handover and sync, and connections are cut.</summary>
+    /// <summary>Stops immediately, as in a crash: aborts the connections, and neither hands over leadership nor syncs the log.</summary>
     public async Task AbortAsync()
     {
         if (Interlocked.Exchange(ref _ended, 1) == 0)
@@ -177,7 +177,7 @@ public sealed partial class NodeHost : IAsyncDisposable
         }
     }
 
-    /// <summary>Calls <see cref="AbortAsync"/> unless the node has already ended.</summary>
+    /// <summary>Calls <see cref="AbortAsync"/> unless the node has already stopped.</summary>
     public async ValueTask DisposeAsync() => await AbortAsync();
 
     private async Task BuildAsync(CancellationToken cancellation)
@@ -214,12 +214,12 @@ public sealed partial class NodeHost : IAsyncDisposable
             await EnterAsync(_directory, log, cancellation);
         }
 
-        // The flags of the first start count, except the addresses of nodes: those of this start apply.
+        // The flags of the first start still apply, except for the node addresses, which come from this start.
         var flags = _directory.Identity.Genesis;
         var genesis = flags.Compute();
         if (genesis.ClusterId != _directory.ClusterId)
         {
-            // Its Raft groups would differ from those in its log, and begin empty.
+            // The node's Raft groups would differ from those in its log, and would start empty.
             throw new NodeFailedException(
                 $"{_directory.Path} belongs to cluster {_directory.ClusterId:x16}, and this release "
                     + $"computes {genesis.ClusterId:x16} from the same flags. "

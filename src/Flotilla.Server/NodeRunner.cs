@@ -20,13 +20,13 @@ public sealed class NodeRunner : INodeRunner
         using var lost = new LostWork(loggers.CreateLogger("Flotilla.Node"));
         HeapLimit.Apply(options.Memory, loggers.CreateLogger("Flotilla.Node"));
 
-        // By default Linux ends a process that exceeds its file size limit (ulimit -f). If the signal is ignored, the write fails
+        // By default, Linux kills a process that exceeds its file size limit (ulimit -f). If the signal is ignored, the write fails
         // instead, and the node can say why.
         using var fileTooLarge = OperatingSystem.IsLinux()
             ? PosixSignalRegistration.Create((PosixSignal)FileTooLargeSignal, static context => context.Cancel = true)
             : null;
 
-        // A node may wait for hours until it is added, and whoever has started it must go on to add it.
+        // Notify systemd early: a node may wait for hours to be added, and whoever started it must be able to continue and add it.
         options = options with { OnWaitingToJoin = TellSystemd };
         while (!await RunOnceAsync(options, loggers, stop))
         {
@@ -47,7 +47,7 @@ public sealed class NodeRunner : INodeRunner
         await host.StopAsync();
     }
 
-    /// <summary>Ends the start of a unit with <c>Type=notify</c>. Without such a unit it does nothing.</summary>
+    /// <summary>Notifies systemd that a unit with <c>Type=notify</c> has started. Does nothing outside such a unit.</summary>
     private static void TellSystemd()
     {
         try
@@ -75,7 +75,7 @@ public sealed class NodeRunner : INodeRunner
 
         await using (host)
         {
-            // The first collections are the slowest, so they should not meet the first clients.
+            // The first garbage collections are the slowest, so run one before the first clients arrive.
             GC.Collect();
             TellSystemd();
             var stopped = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);

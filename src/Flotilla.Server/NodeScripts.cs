@@ -11,7 +11,7 @@ internal static partial class NodeScripts
 {
     private static readonly LogLevel[] Levels = [LogLevel.Trace, LogLevel.Debug, LogLevel.Information, LogLevel.Warning];
 
-    /// <summary>The options of a node's replicas, with its engine and its channels.</summary>
+    /// <summary>The options of a node's replicas, with the node's script engine and pub/sub delivery.</summary>
     public static ReplicaOptions AddTo(NodeOptions options, IChannels channels, ILoggerFactory loggers) =>
         options.Replica with { Scripts = EngineOf(options, loggers), Channels = channels };
 

@@ -12,7 +12,7 @@ internal static class PeerRules
     /// <summary>Why a call is refused; null if its connection is good enough.</summary>
     /// <param name="path">The method.</param>
     /// <param name="security">The connection.</param>
-    /// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
+    /// <param name="credentials">The process's certificate and trusted CAs; null for no TLS.</param>
     public static RpcStatus? Refusal(string path, ConnectionSecurity security, Credentials? credentials) =>
         credentials is null || (credentials.AlsoPlain && !security.IsTls) ? null
         : !security.IsTls

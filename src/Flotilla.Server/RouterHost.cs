@@ -25,7 +25,7 @@ public sealed class RouterHost : IAsyncDisposable
     /// <summary>The router's gateway, for callers in this process.</summary>
     public IGateway Gateway => _shell.Gateway;
 
-    /// <summary>Users and rights, for callers in this process.</summary>
+    /// <summary>Users and permissions, for callers in this process.</summary>
     public IAccess Access => _shell.Access;
 
     /// <summary>Carries out the commands of operators.</summary>
@@ -102,7 +102,7 @@ public sealed class RouterHost : IAsyncDisposable
         return new RouterHost(shell, http, audit);
     }
 
-    /// <summary>Stops cleanly: answers requests for up to a second.</summary>
+    /// <summary>Stops gracefully: keeps answering requests for up to a second.</summary>
     public async Task StopAsync()
     {
         await _http.StopAsync(TimeSpan.FromSeconds(1));

@@ -8,7 +8,7 @@ using Flotilla.Storage.Snapshots;
 
 namespace Flotilla.Server;
 
-/// <summary>Words for a node that can't start.</summary>
+/// <summary>Explains to the operator why a node can't start.</summary>
 internal static class StartFailures
 {
     /// <summary>What to tell the operator; null for a defect, a cancellation, or a failure that says it already.</summary>

@@ -55,7 +55,7 @@ internal static class ClusterHealth
         {
             < 0 when missing.Length == 0 => (StatusProblem.Bad, $"No writes in {which}: a leader is being elected."),
 
-            // Others may take writes, if it is this process that is cut off.
+            // If this process is the partitioned one, other nodes may still accept writes.
             < 0 => (
                 StatusProblem.Bad,
                 $"{status.Node} accepts no writes for {which}: "

@@ -82,7 +82,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
         }
     }
 
-    /// <summary>Null if rights are checked and the user has none any more.</summary>
+    /// <summary>Null if access control is on and the user has lost all permissions.</summary>
     private HelloSection? Hello(HttpExchange exchange)
     {
         string? user = null;

@@ -141,7 +141,8 @@ internal static class ConsoleSections
         var count = (int)((end - begin) / step);
         var times = reports.ToDictionary(static process => process, process => ByTime(process.Report.Past, begin, count));
         var holdings = new Holdings(status, reports);
-        var copiesOn = new Dictionary<string, double?>(StringComparer.Ordinal); // By the nodes that were there: few sets differ.
+        // Cached by the set of nodes that have a sample, because there are few distinct sets.
+        var copiesOn = new Dictionary<string, double?>(StringComparer.Ordinal);
         var total = new SamplePart?[count];
         for (var i = 0; i < count; i++)
         {
@@ -174,41 +175,42 @@ internal static class ConsoleSections
     }
 
     /// <summary>
-    /// The latest incidents of the last hour. An incident that several nodes noticed appears once. Reports from a node that was
-    /// itself cut off are left out.
+    /// The latest incidents of the last hour. An incident that several nodes noticed appears once. Reports from a node that was itself
+    /// partitioned are left out.
     /// </summary>
     public static IReadOnlyList<IncidentPart> Timeline(IReadOnlyList<ProcessReport> reports)
     {
         var all = reports.SelectMany(
-            static process => process.Report.Incidents.Select(incident => (Teller: process.Name, Incident: incident)))
+            static process => process.Report.Incidents.Select(incident => (Reporter: process.Name, Incident: incident)))
             .OrderBy(static reported => reported.Incident.TimeMs);
-        var groups = new List<(Incident First, HashSet<NodeId> Tellers)>();
+        var groups = new List<(Incident First, HashSet<NodeId> Reporters)>();
         var newest = new Dictionary<(IncidentKind, NodeId, ShardId, string), int>();
-        foreach (var (teller, incident) in all)
+        foreach (var (reporter, incident) in all)
         {
             var key = (incident.Kind, incident.Node, incident.Shard, incident.Text);
             if (newest.TryGetValue(key, out var at) && incident.TimeMs - groups[at].First.TimeMs < TogetherMs)
             {
-                _ = groups[at].Tellers.Add(teller);
+                _ = groups[at].Reporters.Add(reporter);
                 continue;
             }
 
             newest[key] = groups.Count;
-            groups.Add((incident, [teller]));
+            groups.Add((incident, [reporter]));
         }
 
         return [.. groups.Where(group => !IsTheirOwnFault(group, groups)).TakeLast(MaxIncidents).Select(static group => Of(group.First))];
     }
 
     /// <summary>
-    /// True if the node that misses another one was itself missed at that time, and by more nodes. Then it was cut off, not the other.
+    /// True if each node that reported another as down or up was itself reported so at that time, and by more nodes. In that case the
+    /// reporting node was the partitioned one.
     /// </summary>
     private static bool IsTheirOwnFault(
-        (Incident First, HashSet<NodeId> Tellers) group, List<(Incident First, HashSet<NodeId> Tellers)> all) =>
+        (Incident First, HashSet<NodeId> Reporters) group, List<(Incident First, HashSet<NodeId> Reporters)> all) =>
         group.First.Kind is IncidentKind.NodeDown or IncidentKind.NodeUp
-        && group.Tellers.All(teller => all.Exists(other =>
-            other.First.Kind == group.First.Kind && other.First.Node == teller
-            && Math.Abs(other.First.TimeMs - group.First.TimeMs) < TogetherMs && other.Tellers.Count > group.Tellers.Count));
+        && group.Reporters.All(reporter => all.Exists(other =>
+            other.First.Kind == group.First.Kind && other.First.Node == reporter
+            && Math.Abs(other.First.TimeMs - group.First.TimeMs) < TogetherMs && other.Reporters.Count > group.Reporters.Count));
 
     /// <summary>An incident in the form for the page.</summary>
     public static IncidentPart Of(Incident incident) => new(
@@ -259,7 +261,9 @@ internal static class ConsoleSections
 
     private static double Rate(long count, NodeSample sample) => Math.Round(count / (double)sample.Seconds, 1);
 
-    /// <summary>Adds up all processes, but for the records, of which each counts once.</summary>
+    /// <summary>
+    /// Sums the samples of all processes. The record totals come from <c>held</c> instead, so that each record counts once.
+    /// </summary>
     private static SamplePart Total(IReadOnlyList<NodeSample> samples, (long Keys, long Bytes)? held)
     {
         if (samples.Count == 0)

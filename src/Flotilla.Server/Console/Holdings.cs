@@ -29,8 +29,8 @@ internal sealed class Holdings(ClusterStatus status, IReadOnlyList<ProcessReport
         _shards.Sum(shard => _replicas[shard].Max(static held => held.Replica.Bytes)));
 
     /// <summary>
-    /// How often some nodes together hold a record, on average, by where the replicas are now; null if they lack a shard. Each
-    /// replica counts for one record more than it has, so that empty shards count too.
+    /// The average number of copies of a record on the given nodes, based on the current placement; null if they have no replica of some
+    /// shard. Each replica counts as one record larger than it is, so that empty shards count too.
     /// </summary>
     public double? CopiesOn(IReadOnlySet<NodeId> nodes)
     {

@@ -58,7 +58,9 @@ internal static class ModeOutlook
         }
     }
 
-    /// <summary>The effect of nodes that do not answer, with a place for the names of the shards; null for none.</summary>
+    /// <summary>
+    /// Describes the effect of unresponsive nodes on a shard, with a placeholder for the shard names; null if there is none.
+    /// </summary>
     private static string? EffectOn(ShardDocument shard, string mode, bool force, HashSet<string> alive)
     {
         var isInSync = mode is "sync" or "chain";

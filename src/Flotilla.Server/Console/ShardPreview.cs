@@ -62,7 +62,8 @@ internal static class ShardPreview
     }
 
     /// <summary>
-    /// The node that would run out of room; null if none would. The nodes of a new shard are not known yet, so it must fit on any node.
+    /// The node that would run out of capacity; null if none would. The nodes of a new shard are not known yet, so the shard must fit on
+    /// any node.
     /// </summary>
     private static string? TightestOf(ClusterStatus status, IReadOnlyList<ProcessReport> reports, IReadOnlyList<ShardFlow> flows)
     {
@@ -70,10 +71,9 @@ internal static class ShardPreview
         {
             var latest = process.Report.Latest;
             var space = latest.UsableSpace > 0 ? latest.UsableSpace : (latest.MemoryBudget * 95 / 100) - latest.MemoryUsed;
-            var comes = flows.Where(
-                flow =>
-                    status.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known
-                        || known.Voters.Contains(process.Name))
+            var comes = flows
+                .Where(flow => status.Shards.FirstOrDefault(shard => shard.Shard == flow.Shard) is not { } known
+                    || known.Voters.Contains(process.Name))
                 .Sum(static flow => flow.In.Bytes);
             if (comes > space)
             {

@@ -42,7 +42,7 @@ internal sealed class ClusterMonitor(IGateway gateway, TimeProvider time)
         while (await timer.WaitForNextTickAsync(cancellation) && mayGoOn());
     }
 
-    /// <summary>Converts the view to an event.</summary>
+    /// <summary>Converts the cluster status to an event.</summary>
     internal static MonitorEvent ToProto(ClusterStatus status)
     {
         var proto = new MonitorEvent

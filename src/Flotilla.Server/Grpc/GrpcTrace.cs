@@ -5,7 +5,7 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Server.Grpc;
 
-/// <summary>Follows one call, from the moment at which its message has been read.</summary>
+/// <summary>Traces one gRPC call, from the moment at which its message has been read.</summary>
 internal sealed class GrpcTrace(Traffic traffic, RpcCall call, Caller? caller) : RequestTrace(traffic)
 {
     protected override long Began { get; } = Machine.Current.GetTimestamp();

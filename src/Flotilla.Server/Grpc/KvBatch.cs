@@ -55,8 +55,8 @@ internal sealed class KvBatch(BatchRequest request, KvCommands reader)
     }
 
     /// <summary>The result of each command, in the order of the request.</summary>
-    /// <param name="answers">The answers, as <see cref="BatchAnswerLimit.Share"/> has left them.</param>
-    /// <param name="types">The types of their values, as it has returned them.</param>
+    /// <param name="answers">The answers, after <see cref="BatchAnswerLimit.Share"/> has processed them.</param>
+    /// <param name="types">The value types that <c>BatchAnswerLimit.Share</c> returned.</param>
     public BatchResponse ToResponse(Answer[] answers, string?[]? types)
     {
         var response = new BatchResponse();

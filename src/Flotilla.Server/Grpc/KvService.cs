@@ -23,7 +23,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     private const int MaxBatchBytes = 16 << 20;
     private const int MaxMonitors = 256;
 
-    // Most clients accept an answer of this size by default, with room for versions and errors.
+    // Most clients accept a response of this size by default, with space left for versions and errors.
     private const int MaxBatchValues = 3 << 20;
     private const double AnswerGraceMs = 1000;
     private static readonly TimeSpan MaxAddNodeTime = TimeSpan.FromSeconds(30);
@@ -38,7 +38,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     public void Register(RpcServices services)
     {
         ArgumentNullException.ThrowIfNull(services);
-        // Asked before the request is read: strangers must not use up the memory for requests.
+        // This runs before the request is read, so that unauthenticated clients can't use up the request memory.
         services.Admission = (call, bytes) => (bytes > RequestMemory.Small ? Refusal(call, permission: null) : null)
             ?? MemoryRefusal(call, bytes);
         Add(services, "Get", GetRequest.Parser, GetAsync);
@@ -214,7 +214,10 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         return TryHoldAnswer(call, bytes) ? KvStatus.Done(response, Guarantees.Of(answer)) : TooMuch();
     }
 
-    /// <summary>The gateway has measured the stored values. A page ends earlier if JSON makes it too long for most clients.</summary>
+    /// <summary>
+    /// Builds a page of a scan. The gateway limits a page by the size of the stored values, so this method ends the page earlier if
+    /// converting values to JSON makes it too large for most clients.
+    /// </summary>
     private static ScanResponse PageOf(ScanAnswer answer, out long bytes)
     {
         var response = new ScanResponse();
@@ -306,13 +309,14 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
         }
     }
 
-    /// <summary>Adds a method that first checks who calls it.</summary>
-    /// <param name="services">Where to.</param>
+    /// <summary>Registers a method whose calls are authorized before they are handled.</summary>
+    /// <param name="services">The services to add the method to.</param>
     /// <param name="name">The method's name in <c>kv.proto</c>.</param>
-    /// <param name="parser">Reads its request.</param>
+    /// <param name="parser">Parses the request.</param>
     /// <param name="handler">Answers the call.</param>
-    /// <param name="permission">The right that it needs; null for any known user. The gateway decides about keys.</param>
-    /// <param name="maxBytes">The longest request.</param>
+    /// <param name="permission">The required permission; null for any authenticated user. The gateway checks the permissions for
+    /// keys.</param>
+    /// <param name="maxBytes">The maximum size of a request.</param>
     private void Add<TRequest, TResponse>(
         RpcServices services,
         string name,
@@ -331,9 +335,10 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
     private RpcStatus? Refusal(RpcCall call, PermissionKind? permission) =>
         served.Authorizer is { } authorizer && authorizer.Check(CallerOf(call)!, permission, call.Path) is { } refusal
-            ? KvStatus.Of(refusal) : null;
+            ? KvStatus.Of(refusal)
+            : null;
 
-    /// <summary>Who calls; null if rights are not checked.</summary>
+    /// <summary>Identifies the caller; null if access control is off.</summary>
     private Caller? CallerOf(RpcCall call)
     {
         if (served.Authorizer is not { } authorizer)
@@ -368,7 +373,10 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     /// <summary>Reserves memory for a long request, value or page until the call has ended. False if there is none.</summary>
     private bool TryHold(RpcCall call, long bytes) => bytes <= RequestMemory.Small || TryHoldLong(call, bytes);
 
-    /// <summary>Likewise for an answer that is sent next. The call is cut if its client reads nothing and others need the memory.</summary>
+    /// <summary>
+    /// Reserves memory for a large response that is about to be sent. False if there is none. The call is aborted if its client reads
+    /// nothing while other clients need the memory.
+    /// </summary>
     private bool TryHoldAnswer(RpcCall call, long bytes) => bytes <= RequestMemory.Small || TryHoldLongAnswer(call, bytes);
 
     private bool TryHoldLongAnswer(RpcCall call, long bytes)

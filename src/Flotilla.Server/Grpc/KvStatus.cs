@@ -22,10 +22,10 @@ internal static class KvStatus
     public static RpcStatus Of(ProblemKind kind, string? detail = null) =>
         RpcStatus.WithCode(kind.Rpc, kind.Code, detail ?? kind.Detail);
 
-    /// <summary>The gate refuses the call.</summary>
+    /// <summary>The status for a call that the authorizer has refused.</summary>
     public static RpcStatus Of(AuthRefusal refusal) => Of(Problems.Of(refusal.Code), refusal.Detail);
 
-    /// <summary>Too many calls.</summary>
+    /// <summary>The status for a call that is refused because too many calls are in flight.</summary>
     public static RpcStatus Overloaded { get; } = Of(Problems.Overloaded);
 
     /// <summary>The request is longer than all memory for requests.</summary>

@@ -8,10 +8,13 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Writes one answer of <see cref="BackupRoute"/>, at the node's pace. It reads the state on a thread of its own.</summary>
+/// <summary>
+/// Writes one response of <see cref="BackupRoute"/>, within the node's rate limit for backups. The shard's state is read on a dedicated
+/// thread.
+/// </summary>
 internal sealed class BackupAnswerWriter(HttpExchange exchange, PipeWriter output, IBackups backups, StateImage image) : IDisposable
 {
-    /// <summary>To find one record takes about as long as to scan so many bytes.</summary>
+    /// <summary>Looking up one record takes about as long as scanning this many bytes.</summary>
     private const int LookupBytes = 2 << 10;
 
     private readonly Executor _disk = Machine.Current.StartThread("backup");

@@ -14,7 +14,7 @@ namespace Flotilla.Server.Http;
 /// </summary>
 internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, Credentials? credentials, ILogger logger)
 {
-    /// <summary>Each backup keeps old records on the disk, and takes processor time from clients.</summary>
+    /// <summary>Limits concurrent backups, because each keeps old records on disk and takes CPU time from clients.</summary>
     private const int MaxAtOnce = 2;
 
     private const string ContentType = "application/vnd.flotilla.backup";

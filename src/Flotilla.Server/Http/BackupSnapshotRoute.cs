@@ -5,13 +5,13 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>POST /backup</c> makes a view. With <c>?view=…</c> it renews one, and DELETE ends it.</summary>
+/// <summary><c>POST /backup</c> creates a backup snapshot. With <c>?view=…</c>, POST renews the snapshot and DELETE releases it.</summary>
 internal static class BackupSnapshotRoute
 {
     /// <summary>The error for a malformed name.</summary>
     public const string BadName = "\"view\" must be the 16 hexadecimal digits that POST /backup has returned.";
 
-    /// <summary>The view that a name stands for; null if it is malformed.</summary>
+    /// <summary>Parses the name of a backup snapshot into its id; null if the name is malformed.</summary>
     public static ulong? Parse(ReadOnlySpan<char> name) =>
         name.Length == 16 && ulong.TryParse(name, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var id) ? id : null;
 
@@ -44,8 +44,8 @@ internal static class BackupSnapshotRoute
             return;
         }
 
-        var shards =
-            snapshot.Shards.Select(static kept => new KeptShardDocument(kept.Shard.Value, [.. kept.Nodes.Select(node => $"{node}")]));
+        var shards = snapshot.Shards
+            .Select(static kept => new KeptShardDocument(kept.Shard.Value, [.. kept.Nodes.Select(node => $"{node}")]));
         await exchange.Send(
             200, new BackupSnapshotDocument($"{snapshot.Id:x16}", [.. shards]), DocumentsJson.Default.BackupSnapshotDocument);
     }

@@ -5,7 +5,7 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Writes the answer to a batch, <c>{"results":[…]}</c>, in pieces, as fast as the client reads.</summary>
+/// <summary>Writes the response to a batch, <c>{"results":[…]}</c>, in chunks, as fast as the client reads.</summary>
 internal static class BatchAnswers
 {
     private const int ChunkBytes = 32 << 10;

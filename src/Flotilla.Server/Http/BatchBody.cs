@@ -34,13 +34,15 @@ internal sealed class BatchBody(RequestLimits limits)
     /// <summary>The commands, in order.</summary>
     public List<Command> Commands { get; } = [];
 
-    /// <summary>The place of each of <see cref="Commands"/> in the batch. A null in the request has a place but no command.</summary>
+    /// <summary>
+    /// The index in the batch of each of the <see cref="Commands"/>. A null item in the request has an index but no command.
+    /// </summary>
     public List<int> Indexes { get; } = [];
 
     /// <summary>True for an atomic batch: all commands take effect, or none.</summary>
     public bool IsAtomic { get; private set; }
 
-    /// <summary>Number of places.</summary>
+    /// <summary>The number of items in the batch, including null items.</summary>
     public int Count { get; private set; }
 
     /// <summary>Reads a body. Returns null, or the kind of problem with a message.</summary>

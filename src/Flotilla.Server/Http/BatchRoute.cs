@@ -66,8 +66,8 @@ internal sealed class BatchRoute(IGateway gateway, HttpServerOptions options)
     }
 
     /// <summary>
-    /// Reads the body into one buffer, because one piece is parsed much faster than several. False if the request is already
-    /// answered.
+    /// Reads the body into one buffer, because contiguous memory is parsed much faster than several segments. False if the request has
+    /// already been answered.
     /// </summary>
     private async Task<bool> TryRead(HttpExchange exchange, BatchBody batch, WriteIdentity? once)
     {

@@ -12,7 +12,7 @@ internal enum BrowserVerdict
     /// <summary>Serve it, and allow the page at <c>Origin</c> to read the answer.</summary>
     PassToPage,
 
-    /// <summary>It is a preflight request: allow the page at <c>Origin</c> to send the real one.</summary>
+    /// <summary>A CORS preflight request: allow the page at <c>Origin</c> to send the real request.</summary>
     Preflight,
 
     /// <summary>Answer 403.</summary>
@@ -192,7 +192,7 @@ internal sealed class BrowserRules(bool isLoopback, string ownName, IReadOnlyLis
         return HostPort.TryParse(hasPort ? authority : $"{authority}:{usualPort}", out var address, out _) ? Plain(address) : null;
     }
 
-    /// <summary>A single spelling for each address: all names of the loopback address are the same.</summary>
+    /// <summary>Normalizes an address, so that all names of the loopback address compare equal.</summary>
     private static HostPort Plain(HostPort address)
     {
         var name = NameIn(address.Host).ToString().ToLowerInvariant();

@@ -16,7 +16,7 @@ namespace Flotilla.Server.Http;
 
 /// <summary>Routes that change the cluster: members, leaders, snapshots, modes, quotas.</summary>
 /// <param name="changes">Carries out the changes; null if this process can't.</param>
-/// <param name="removal">Removes a node and its rights; null if this process can't.</param>
+/// <param name="removal">Removes a node and its permissions; null if this process can't.</param>
 /// <param name="single">The shard of a process for one shard, or null.</param>
 internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? removal, ShardId? single)
 {
@@ -284,7 +284,7 @@ internal sealed class ChangeRoutes(IClusterChanges? changes, NodeRemoval? remova
 
     private readonly record struct Request(NodeId Node, HostPort? Address, ShardChoice Shards, TimeSpan Timeout, bool IsConfirmed)
     {
-        /// <summary>For new versions.</summary>
+        /// <summary>When versions are renewed: the highest mode epoch in the data to restore, or 0.</summary>
         public uint Above { get; init; }
 
         /// <summary>For a recovery: what its dry run has shown.</summary>

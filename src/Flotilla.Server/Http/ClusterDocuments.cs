@@ -10,10 +10,10 @@ namespace Flotilla.Server.Http;
 /// <summary>Converts this process's view of the cluster to documents.</summary>
 internal static class ClusterDocuments
 {
-    /// <summary>Answer to <c>/status</c>.</summary>
+    /// <summary>Builds the response to <c>/status</c>.</summary>
     /// <param name="current">The cluster as this process knows it.</param>
-    /// <param name="others">What other processes say about themselves; null if they were not asked.</param>
-    /// <param name="unheard">Who does not hear whom, as other processes say; null if they were not asked.</param>
+    /// <param name="others">The problems that other processes report about themselves; null if they were not queried.</param>
+    /// <param name="unheard">Each node with a peer that it does not hear from; null if other processes were not queried.</param>
     public static StatusDocument Status(
         ClusterStatus current, IEnumerable<StatusProblem>? others = null, IEnumerable<(string Node, string Silent)>? unheard = null)
     {

@@ -17,7 +17,7 @@ internal enum ConditionKind
     /// <summary><c>If-None-Match: *</c>: there must be no record.</summary>
     Absent,
 
-    /// <summary>Any other condition. No command has it, so the record is read first.</summary>
+    /// <summary>Any other condition. No command can express it, so the record is read first.</summary>
     Checked,
 }
 

@@ -5,8 +5,8 @@ using System.Text;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// Reads the fields of a form from the query, the body, or both, as clients of earlier programs send them. Ignores unknown names,
-/// because those clients may send more.
+/// Reads the fields of a form from the query, the body, or both, as clients of the compatibility commands send them. Ignores unknown names,
+/// because those clients may send extra fields.
 /// </summary>
 internal sealed class FormFields
 {

@@ -11,8 +11,8 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// Takes every request of a listener, and hands it to what answers at present (<see cref="Answers"/>). The server calls it directly,
-/// without middleware, routing or context objects.
+/// Receives every request of a listener, and passes it to the current handler (<see cref="Answers"/>). The server calls this class
+/// directly, without middleware, routing or context objects.
 /// </summary>
 internal sealed partial class HttpApplication(
     Intake intake, HttpMetrics metrics, AuditLog? audit, ILogger logger, CancellationToken stopping)
@@ -52,7 +52,7 @@ internal sealed partial class HttpApplication(
     {
         if (context.Connection?.TryBegin() == false)
         {
-            // Otherwise the server would answer 200 if the connection is still open.
+            // Without the abort, the server would answer 200 if the connection is still open.
             context.Abort();
             return Task.CompletedTask;
         }
@@ -165,7 +165,7 @@ internal sealed partial class HttpApplication(
         if (verdict == BrowserVerdict.Preflight)
         {
             answer.AccessControlAllowMethods = "GET, HEAD, PUT, POST, DELETE";
-            answer.AccessControlAllowHeaders = "*, Authorization"; // The star does not stand for this one.
+            answer.AccessControlAllowHeaders = "*, Authorization"; // In CORS, the wildcard does not cover the Authorization header.
             answer.AccessControlMaxAge = "600";
             if (headers.ContainsKey("Access-Control-Request-Private-Network"))
             {

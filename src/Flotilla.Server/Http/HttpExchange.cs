@@ -34,13 +34,16 @@ internal sealed class HttpExchange
     /// <summary>How the connection is secured.</summary>
     public ConnectionSecurity Security { get; private set; } = null!;
 
-    /// <summary>Who sends the request; null if rights are not checked. Until it is found out, the sender of the last one.</summary>
+    /// <summary>
+    /// The sender of the request; null if access control is off. Until the request is authenticated, this is the sender of the connection's
+    /// previous request.
+    /// </summary>
     public Caller? Caller { get; set; }
 
-    /// <summary>Decides about <see cref="Caller"/>; null if rights are not checked.</summary>
+    /// <summary>Checks the permissions of <see cref="Caller"/>; null if access control is off.</summary>
     public Authorizer? Authorizer { get; set; }
 
-    /// <summary>Follows the connection's requests, once the process serves.</summary>
+    /// <summary>Traces the connection's requests; null until the process serves.</summary>
     public HttpTrace? Trace { get; set; }
 
     /// <summary>The route, once known.</summary>
@@ -61,7 +64,7 @@ internal sealed class HttpExchange
     /// <summary>The listener has refused the request because there are too many. The gateway counts its own refusals.</summary>
     public bool IsTooMuch { get; private set; }
 
-    /// <summary>Its place among the requests under way, and the memory for its body or a long answer.</summary>
+    /// <summary>The request's permit, which counts it as in flight and holds the memory for its body or a large response.</summary>
     public ref Intake.Permit Permit => ref _permit;
 
     /// <summary>The method's token.</summary>
@@ -124,7 +127,10 @@ internal sealed class HttpExchange
         };
     }
 
-    /// <summary>Whether the right for the route has ended since the request began. The client decides how long a request takes.</summary>
+    /// <summary>
+    /// Whether the caller has lost the permission for the route since the request began. This is checked again because a client can keep a
+    /// request open for as long as it likes.
+    /// </summary>
     public bool HasLostPermissions()
     {
         if (Authorizer is not { } authorizer || Caller is not { } before)
@@ -137,7 +143,7 @@ internal sealed class HttpExchange
         return (authorizer.Mode == AuthMode.On || Caller != before) && CheckPermissions(authorizer) is not null;
     }
 
-    /// <summary>For the end of a body: refuses the request if <see cref="HasLostPermissions"/>.</summary>
+    /// <summary>Refuses the request if <see cref="HasLostPermissions"/>. Call this when the body has been read.</summary>
     /// <exception cref="BadHttpRequestException">The request gets 401 or 403.</exception>
     public void ThrowIfPermissionsAreLost()
     {
@@ -223,7 +229,7 @@ internal sealed class HttpExchange
         return output.Writer;
     }
 
-    /// <summary>Cuts the connection, so that the client does not take a partial answer for a complete one.</summary>
+    /// <summary>Aborts the connection, so that the client does not mistake a partial response for a complete one.</summary>
     public void Abort() => _features.Get<IHttpRequestLifetimeFeature>()?.Abort();
 
     /// <summary>Sends an answer without a body.</summary>

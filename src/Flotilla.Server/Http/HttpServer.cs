@@ -127,12 +127,12 @@ public sealed class HttpServer : IAsyncDisposable
     }
 
     /// <summary>
-    /// Stops the listener in steps. First, for a moment, each answer closes its connection, so that a busy client does not lose a
-    /// request to a closed connection. Then no new connections are accepted, waiting and running requests are answered, idle
-    /// connections are closed, and watches are told to use another node. Finally the remaining connections are cut, which a
-    /// client counts as an unknown outcome.
+    /// Stops the listener gracefully. First, for a short time, each response closes its connection, so that a busy client does not lose a
+    /// request to a closed connection. Then no new connections are accepted, waiting and running requests are answered, idle connections
+    /// are closed, and watches are asked to use another node. Finally the remaining connections are aborted, which a client treats as an
+    /// unknown outcome.
     /// </summary>
-    /// <param name="grace">The time for all steps before connections are cut.</param>
+    /// <param name="grace">The time for all steps before connections are aborted.</param>
     public async Task StopAsync(TimeSpan grace)
     {
         await Machine.Current.CancelAsync(_stopping);
@@ -196,7 +196,7 @@ public sealed class HttpServer : IAsyncDisposable
         limits.MinRequestBodyDataRate = new MinDataRate(240, _options.SlowBodyGrace);
         limits.MinResponseDataRate = new MinDataRate(240, TimeSpan.FromSeconds(5));
 
-        // Room for a percent-encoded key, with three characters a byte, or for a value in the path of an older route.
+        // The request line must fit a percent-encoded key, at three characters per byte, or a value in the path of a compatibility route.
         limits.MaxRequestLineSize = Math.Max(64 << 10, (3 * _options.MaxKeyBytes) + 4096);
         limits.MaxRequestBufferSize = Math.Max(128 << 10, 2 * limits.MaxRequestLineSize);
         limits.RequestHeadersTimeout = TimeSpan.FromSeconds(15);

@@ -31,7 +31,7 @@ public sealed record HttpServerOptions : RequestLimits
     /// </summary>
     public string ListenFlag { get; init; } = "--http HOST:PORT";
 
-    /// <summary>What the listener shows and trusts; null, the default, for no TLS.</summary>
+    /// <summary>The listener's certificate and trusted CAs; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
     /// <summary>Gets the requests of web pages that are refused; null, the default, for no audit log.</summary>
@@ -55,7 +55,7 @@ public sealed record HttpServerOptions : RequestLimits
     /// <summary>The most open connections, if this process may open enough files (<see cref="ConnectionLimit"/>). Default 20,000.</summary>
     public int MaxConnections { get; init; } = 20_000;
 
-    /// <summary>Its share of the files that the process may open, in quarters. Default 2.</summary>
+    /// <summary>The listener's share of the process's open file limit, in quarters. Default 2.</summary>
     public int FileQuarters { get; init; } = 2;
 
     /// <summary>Connections of the process's other listeners, for <c>/metrics</c>; null for one that is not there.</summary>
@@ -82,13 +82,15 @@ public sealed record HttpServerOptions : RequestLimits
     public string Version { get; init; } =
         Assembly.GetEntryAssembly()?.GetCustomAttribute<AssemblyInformationalVersionAttribute>()?.InformationalVersion ?? "unknown";
 
-    /// <summary>Returns the answers of a node whose bootstrap waits for other first nodes; null if it does not.</summary>
+    /// <summary>Returns the answers of a node whose bootstrap waits for other initial nodes; null if it does not.</summary>
     internal Func<PendingBootstrap?> PendingBootstrap { get; init; } = static () => null;
 
     /// <summary>The name of this node, for the answers that it gives while it starts; null for a router.</summary>
     internal string? NodeId { get; init; }
 
-    /// <summary>The longest JSON body. Each byte of a value may be a six-byte escape, and the other members need room.</summary>
+    /// <summary>
+    /// The maximum size of a JSON body. Each byte of a value may be a six-byte escape, and the other members need space too.
+    /// </summary>
     internal long MaxJsonBytes => (6L * MaxValueBytes) + 4096;
 
     /// <summary>

@@ -3,7 +3,7 @@ using Flotilla.Server.Insight;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Follows the requests of a connection. It names the route, because a target may contain a value.</summary>
+/// <summary>Traces the requests of a connection. A trace names the route instead of the URL, because a URL may contain a value.</summary>
 internal sealed class HttpTrace(Traffic traffic, HttpExchange exchange) : RequestTrace(traffic)
 {
     protected override long Began => exchange.StartedAt;

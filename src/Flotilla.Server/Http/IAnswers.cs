@@ -6,6 +6,6 @@ internal interface IAnswers
     /// <summary>Answers a request, whose route is known.</summary>
     Task Answer(HttpExchange exchange, RequestTarget target);
 
-    /// <summary>The request is over.</summary>
+    /// <summary>Called when a request has finished.</summary>
     void End(HttpExchange exchange);
 }

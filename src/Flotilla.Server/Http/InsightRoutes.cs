@@ -15,12 +15,12 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
     private const int UsualRows = 20;
     private const int UsualTimeoutMs = 600_000;
 
-    /// <summary>Of each route, since each request takes some megabytes.</summary>
+    /// <summary>The maximum number of concurrent requests per route, because each request takes several megabytes.</summary>
     private const int MaxAtOnce = 4;
 
     private readonly ClusterInsight _cluster = served.Insight;
 
-    // Operators have places of their own, so that the user whom they look for can't keep them out.
+    // Operators have a separate limit, so that the user whose traffic they are investigating can't lock them out.
     private readonly ConcurrentDictionary<(Route Route, bool IsOperator), Intake> _intakes = [];
 
     /// <summary>Answers <c>GET /quotas</c>.</summary>
@@ -82,7 +82,7 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         }
     }
 
-    // The rest of the caller's time is for the way back.
+    // A quarter of the caller's timeout is left for sending the response.
     private static int WaitMsOf(CallOptions call, int usualMs) =>
         call.TimeoutMs > 0 ? Math.Max(1, Math.Min(call.TimeoutMs, UsualTimeoutMs) * 3 / 4) : usualMs;
 

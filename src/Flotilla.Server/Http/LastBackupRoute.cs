@@ -10,7 +10,9 @@ namespace Flotilla.Server.Http;
 /// </summary>
 internal static class LastBackupRoute
 {
-    /// <summary>Shorter than an attempt of the client, which would otherwise give up before it learns the reason.</summary>
+    /// <summary>
+    /// This timeout is shorter than one attempt of the client, which would otherwise give up before it learns the reason.
+    /// </summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromMilliseconds(700);
 
     private static readonly string[] HexFields = ["id", "series", "replaces", "folder"];

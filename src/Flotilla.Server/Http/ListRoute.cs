@@ -37,7 +37,8 @@ internal sealed class ListRoute(IGateway gateway, RequestLimits limits)
         var limit = RecordRules.DefaultPage;
         if (query.Has(Parameters.Limit))
         {
-            _ = int.TryParse(query.Limit, NumberStyles.None, CultureInfo.InvariantCulture, out limit); // Else 0, which is refused.
+            // If parsing fails, the limit is 0, which is refused.
+            _ = int.TryParse(query.Limit, NumberStyles.None, CultureInfo.InvariantCulture, out limit);
         }
 
         if (!PercentEncoding.TryDecode(query.Prefix, plusIsSpace: true, out var given))

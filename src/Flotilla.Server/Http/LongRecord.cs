@@ -8,12 +8,12 @@ using System.Text.Unicode;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// Writes a record with a long value, as JSON or as raw bytes, piece by piece. So a client that reads slowly holds one piece in
-/// memory, and not a second copy of the value.
+/// Writes a record with a large value in chunks, as JSON or as raw bytes. A slow client therefore holds only one chunk in memory, instead
+/// of a second copy of the value.
 /// </summary>
 internal sealed class LongRecord
 {
-    /// <summary>Memory for one such answer: the server's buffer for the connection, and one piece.</summary>
+    /// <summary>The memory that one response holds: the server's buffer for the connection, and one chunk.</summary>
     public const int HeldBytes = 128 << 10;
 
     private const int ChunkBytes = 64 << 10;
@@ -49,7 +49,7 @@ internal sealed class LongRecord
     /// <summary>Only the bytes of the value.</summary>
     public static LongRecord OfBytes(ReadOnlyMemory<byte> value) => new(value, Form.Bytes, [], []);
 
-    /// <summary>The same JSON as <see cref="RecordAnswers.WriteRecord"/>.</summary>
+    /// <summary>A record as JSON, in the format of <see cref="RecordAnswers.WriteRecord"/>.</summary>
     public static LongRecord OfJson(ReadOnlySpan<byte> key, in ShownValue value, string version, long expiresAtMs = 0)
     {
         var isText = Utf8.IsValid(value.Bytes.Span);

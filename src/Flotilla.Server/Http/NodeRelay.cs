@@ -11,7 +11,7 @@ namespace Flotilla.Server.Http;
 /// clients that reach only one node, through a port forward or a tunnel.
 /// </summary>
 /// <param name="gateway">The cluster as this process knows it.</param>
-/// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
+/// <param name="credentials">The process's certificate and trusted CAs; null for no TLS.</param>
 internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
 {
     /// <summary>
@@ -95,7 +95,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
                 var part = new byte[PartBytes];
                 while (await ReadAsync(body, part, exchange.Gone) is > 0 and var count)
                 {
-                    // The other node knows only this one, not the client.
+                    // Check the client's permissions here, because the other node sees only this process as its caller.
                     if (exchange.HasLostPermissions() || (await output.WriteAsync(part.AsMemory(0, count), exchange.Gone)).IsCompleted)
                     {
                         exchange.Abort();

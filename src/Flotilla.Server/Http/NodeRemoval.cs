@@ -7,16 +7,19 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Removes a node whose machine or key others may have: its certificates are refused too.</summary>
+/// <summary>Removes a node whose machine or private key may be compromised, and revokes its certificates.</summary>
 /// <remarks>
-/// They are refused as soon as every shard has a majority without the node, even if a shard can't let it go yet. Earlier, the loss of its
-/// vote would stop a shard, perhaps for good: while the node hands over one of two votes, for instance.
+/// The certificates are revoked as soon as every shard has a majority without the node, even if a shard can't remove it yet. Revoking them
+/// earlier would cost a shard a vote that it needs, and stop it, perhaps permanently: for instance, while the node hands over one of two
+/// votes.
 /// </remarks>
 internal sealed class NodeRemoval(IClusterChanges changes, UserChanges users, IGateway gateway)
 {
     private static readonly TimeSpan RevokeTimeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>Removes the node and revokes its certificates. Repeated, it revokes those made since too.</summary>
+    /// <summary>
+    /// Removes the node and revokes its certificates. A repeated call also revokes the certificates issued since the last one.
+    /// </summary>
     public async Task<ChangeAnswer> RunAsync(NodeId node, TimeSpan timeout)
     {
         if (users.RefusalToRevoke is { } tooEarly)

@@ -10,7 +10,7 @@ namespace Flotilla.Server.Http;
 /// check. A 503 would count as an error in the alerts while a script waits.
 /// </summary>
 /// <param name="gateway">The cluster as this process knows it.</param>
-/// <param name="credentials">What this process shows and trusts; null for no TLS.</param>
+/// <param name="credentials">The process's certificate and trusted CAs; null for no TLS.</param>
 internal sealed class OkToStopRoute(IGateway gateway, Credentials? credentials)
 {
     /// <summary>Answers a request.</summary>

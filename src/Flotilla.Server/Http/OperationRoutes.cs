@@ -75,8 +75,9 @@ internal sealed class OperationRoutes(
 
     private static string[]? WritablePrefixesOf(HttpExchange exchange) =>
         exchange is { Authorizer.Mode: AuthMode.On, Caller.User: { } user } && !user.May(isWrite: true, [])
-            ? [.. user.Permissions.Where(
-            static permission => permission.Kind == PermissionKind.Write).Select(static permission => permission.Prefix)]
+            ? [.. user.Permissions
+                .Where(static permission => permission.Kind == PermissionKind.Write)
+                .Select(static permission => permission.Prefix)]
             : null;
 
     private RaftStatusDocument RaftStatus() =>

@@ -6,8 +6,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Server.Http;
 
 /// <summary>
-/// Answers for a new cluster whose bootstrap waits for first nodes. To clients it looks like a cluster whose shards have no majority, so a
-/// program may start the nodes one after the other, and wait for the status of each.
+/// Answers requests for a new cluster whose bootstrap waits for initial nodes. To clients it looks like a cluster whose shards have no
+/// majority, so a program may start the nodes one after the other, and wait for the status of each.
 /// </summary>
 /// <param name="options">The flags of this node.</param>
 /// <param name="delay">The nodes that are missing, and the explanation.</param>
@@ -42,7 +42,7 @@ internal sealed class PendingBootstrap(NodeOptions options, BootstrapDelay delay
             member => new NodeDocument(member.Node.Value, Http: null, member.Rpc, Resp: null, Alive: !delay.Missing.Contains(member.Node)))
     ];
 
-    // The voters and the slots are chosen at the bootstrap. Until then each shard needs all first nodes.
+    // The voters and the slots are chosen at the bootstrap. Until then each shard needs all initial nodes.
     private ShardDocument[] Shards()
     {
         string[] voters = [.. options.InitialCluster.Select(static member => member.Node.Value)];

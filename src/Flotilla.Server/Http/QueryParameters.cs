@@ -61,7 +61,7 @@ internal enum Parameters
     /// <summary><c>keepExpiry</c>: a put keeps the record's expiry.</summary>
     KeepExpiry = 131072,
 
-    /// <summary><c>view</c>: the view that a backup reads.</summary>
+    /// <summary><c>view</c>: the backup snapshot that a backup reads.</summary>
     View = 262144,
 
     /// <summary><c>salt</c>: a backup wants fingerprints with this salt instead of values.</summary>
@@ -137,9 +137,9 @@ internal ref struct QueryParameters
     public readonly bool Has(Parameters parameter) => (_present & parameter) != Parameters.None;
 
     /// <summary>
-    /// Reads a query. Refuses a parameter that is given twice, and one that the route does not know: a misspelt <c>ttlSecond</c>
-    /// must not store a record for ever. Routes of earlier programs ignore unknown ones (<paramref name="strict"/> false),
-    /// because their clients may send more.
+    /// Parses a query. Refuses a parameter that is given twice, and one that the route does not know: a misspelt <c>ttlSecond</c> must not
+    /// store a record forever. The compatibility routes ignore unknown parameters (<paramref name="strict"/> false), because their clients
+    /// may send extra ones.
     /// </summary>
     public static bool TryParse(ReadOnlySpan<char> query, Parameters allowed, bool strict, out QueryParameters result, out string? problem)
     {

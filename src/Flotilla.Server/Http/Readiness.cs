@@ -17,7 +17,7 @@ namespace Flotilla.Server.Http;
 /// <remarks>
 /// All checks must pass once. Afterwards a shard without a leader is only a warning. Otherwise every node would fail the probe,
 /// and none would be left to serve the other shards. Then only a cause in this process makes it unready: it stops, was removed,
-/// has unusable data, makes no progress, or is cut off from the majority.
+/// has unusable data, makes no progress, or is partitioned from the majority.
 /// </remarks>
 internal static class Readiness
 {
@@ -77,7 +77,7 @@ internal static class Readiness
             ? $"waiting for first contact with node {string.Join(", ", nodes)}"
             : "this replica may not vote yet";
 
-        // Nodes that joined can't tell a cluster that has not begun from one whose first nodes were all wiped, so they start no shard.
+        // Nodes that joined can't tell a cluster that has not begun from one whose initial nodes were all wiped, so they start no shard.
         var isOfEarlierRelease = status.Shards.Any(shard => shard.Shard == replica.Shard && shard.Level < FormatLevel.BootstrapIds);
         var mixedReleases = isOfEarlierRelease && replica.Term == Term.Zero
             ? ". A new cluster does not start if some initial nodes run a release before 1.10.0 and others do not. "
@@ -104,7 +104,7 @@ internal static class Readiness
 
         var members = status.Local.Where(static replica => replica.Standing != Standing.Removed).ToArray();
 
-        // A node with a zone may lose all its replicas unasked, and get others.
+        // Automatic placement may take all replicas from a node with a zone, and give it others later.
         var hasZone = status.Nodes.Any(node => node.Node == status.Node && node.Zone is not null);
         if (members.Length == 0 && (status.IsDrained || (status.Local.Count > 0 && !hasZone)))
         {

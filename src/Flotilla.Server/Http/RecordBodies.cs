@@ -35,7 +35,7 @@ internal readonly record struct PendingWrite(
 /// </content>
 internal sealed partial class RecordRoutes
 {
-    /// <summary>The longest body with idempotency keys. It has room for as many keys as a command may have.</summary>
+    /// <summary>The maximum size of a body with idempotency keys. It is large enough for as many keys as a command may have.</summary>
     private const int MaxKeysBytes = 128 << 10;
 
     /// <summary>

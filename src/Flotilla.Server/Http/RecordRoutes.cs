@@ -67,7 +67,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
     /// <param name="exchange">The request.</param>
     /// <param name="key">The key.</param>
     /// <param name="query">The other parameters.</param>
-    /// <param name="verb">What to do, which earlier routes say in their path.</param>
+    /// <param name="verb">What to do, which the compatibility routes say in their path.</param>
     /// <param name="value">The value to put, if the target has it; null if the body has it.</param>
     public Task WithKey(HttpExchange exchange, byte[] key, in QueryParameters query, Verbs verb, byte[]? value = null)
     {
@@ -152,13 +152,17 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
 
         if (verb == Verbs.Delete && condition.Kind == ConditionKind.Absent)
         {
-            condition = condition with { Kind = ConditionKind.Checked }; // No command deletes only what is not there.
+            // There is no command for "delete if absent", so the record is read first.
+            condition = condition with { Kind = ConditionKind.Checked };
         }
 
         return detail is null;
     }
 
-    /// <summary>A repetition would read a version that its first attempt wrote, and would be another command under the same key.</summary>
+    /// <summary>
+    /// True if the request combines an idempotency key with a condition that must read the record first. That is refused, because a retry
+    /// would read the version that the first attempt wrote, and so become a different command under the same key.
+    /// </summary>
     private static bool IsNamedAndChecked(in Condition condition, bool isNamed, out string? detail)
     {
         detail = isNamed && condition.Kind == ConditionKind.Checked
@@ -192,7 +196,7 @@ internal sealed partial class RecordRoutes(IGateway gateway, HttpServerOptions o
         var bytes = LongRecord.HeldBytes + answer.Result.Value.Length;
         if (answer is { HoldsValue: true, Result.Value.Length: > RequestMemory.Small } && !exchange.Permit.TryHold(bytes))
         {
-            // It waits for memory without the value, and then reads again.
+            // Drop the value while waiting for memory, and read it again afterwards.
             answer = default;
             for (var ms = 0; ms < MemoryTimeoutMs && !exchange.ClientIsGone && !exchange.Permit.TryHold(bytes); ms += MemoryPauseMs)
             {

@@ -35,8 +35,8 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
     /// <summary>Runs a command that reads. The value of the answer is its reply.</summary>
     public static async Task<Answer> ReadAsync(IGateway gateway, ReadOnlyMemory<byte>[] command, CallOptions call)
     {
-        var answer =
-            await gateway.ExecuteAsync(RedisBatch.Of([command], [], new BatchHead(BatchForm.SubBatch, default, IsResp2: true)), call);
+        var answer = await gateway.ExecuteAsync(
+            RedisBatch.Of([command], [], new BatchHead(BatchForm.SubBatch, default, IsResp2: true)), call);
         var replies = answer.Result.Code == ResultCode.Ok ? answer.Result.Value : default;
         return WithReplies(answer, RedisBatch.TryTakeReply(ref replies, out var reply, out _) ? reply : default);
     }
@@ -56,7 +56,7 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
             : exchange.Fail(Problems.BadRequest, "This route takes If-Match with one version, but no other condition or Idempotency-Key.");
     }
 
-    // A limit that the commands exceed is a reply too, so that the client can try with fewer elements.
+    // An exceeded limit is returned as a RESP reply too, so that the client can retry with fewer elements.
     private static Answer WithReplies(in Answer answer, ReadOnlyMemory<byte> replies) => answer.Result switch
     {
         { Code: ResultCode.BadRequest, Value: { IsEmpty: false } limit } =>
@@ -68,7 +68,7 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
         _ => answer with { Result = answer.Result with { Value = replies } },
     };
 
-    // A pattern could hold up the replica.
+    // Patterns are not allowed, because matching one could hold up the replica.
     private static bool IsAmong(string[] names, ReadOnlyMemory<byte>[] command) =>
         DataCommand.Find(command[0].Span) is { } known && names.Contains(known.Name, StringComparer.Ordinal)
         && known.Accepts(command.Length)

@@ -33,7 +33,7 @@ internal readonly ref struct RequestTarget
             }
         }
 
-        // A proxy for a prefix without its last slash sends two.
+        // A reverse proxy that strips a path prefix without its trailing slash sends two slashes.
         rest = rest.StartsWith("//") ? rest[1..] : rest;
         var question = rest.IndexOf('?');
         return question < 0

@@ -41,19 +41,19 @@ internal enum Route
     /// <summary>A listing, or one record by <c>keyBase64</c>.</summary>
     Records,
 
-    /// <summary>Earlier program: put by query.</summary>
+    /// <summary>Compatibility route: put by query.</summary>
     QueryPut,
 
-    /// <summary>Earlier program: get by query.</summary>
+    /// <summary>Compatibility route: get by query.</summary>
     QueryGet,
 
-    /// <summary>Earlier program: delete by query.</summary>
+    /// <summary>Compatibility route: delete by query.</summary>
     QueryDelete,
 
-    /// <summary>Earlier program: get by path.</summary>
+    /// <summary>Compatibility route: get by path.</summary>
     PathGet,
 
-    /// <summary>Earlier program: put by path.</summary>
+    /// <summary>Compatibility route: put by path.</summary>
     PathPut,
 
     /// <summary>State of the cluster and warnings.</summary>
@@ -86,19 +86,19 @@ internal enum Route
     /// <summary>Watch.</summary>
     Watch,
 
-    /// <summary>Earlier program: add a shard.</summary>
+    /// <summary>Compatibility route: add a shard.</summary>
     AddShard,
 
-    /// <summary>Earlier program: remove a shard.</summary>
+    /// <summary>Compatibility route: remove a shard.</summary>
     RemoveShard,
 
-    /// <summary>Earlier program: add a node.</summary>
+    /// <summary>Compatibility route: add a node.</summary>
     RaftJoin,
 
-    /// <summary>Earlier program: remove a node.</summary>
+    /// <summary>Compatibility route: remove a node.</summary>
     RaftLeave,
 
-    /// <summary>Earlier program: add a node, by path.</summary>
+    /// <summary>Compatibility route: add a node, by path.</summary>
     AddVoter,
 
     /// <summary>Switch the replication mode.</summary>
@@ -131,7 +131,7 @@ internal enum Route
     /// <summary>Many commands in one request.</summary>
     Batch,
 
-    /// <summary>Users and their rights.</summary>
+    /// <summary>Users and their permissions.</summary>
     Users,
 
     /// <summary>One user.</summary>
@@ -174,7 +174,7 @@ internal enum Route
     ConfigQuota,
 }
 
-/// <summary>Who may use a route when rights are checked (docs/operate/security.md).</summary>
+/// <summary>Who may use a route when access control is on (docs/operate/security.md).</summary>
 internal enum RouteAccess
 {
     /// <summary>Everybody: probes, and pages without data.</summary>
@@ -189,13 +189,13 @@ internal enum RouteAccess
     /// <summary>Users that may write all keys.</summary>
     AllRecords,
 
-    /// <summary>Users with the right <c>backup</c> or <c>operate</c>.</summary>
+    /// <summary>Users with the <c>backup</c> or <c>operate</c> permission.</summary>
     Backup,
 
-    /// <summary>Users with the right <c>operate</c>.</summary>
+    /// <summary>Users with the <c>operate</c> permission.</summary>
     Operate,
 
-    /// <summary>Users with the right <c>admin</c>.</summary>
+    /// <summary>Users with the <c>admin</c> permission.</summary>
     Admin,
 }
 
@@ -206,7 +206,7 @@ internal enum RouteAccess
 /// <param name="Access">Who may use it.</param>
 internal sealed record RouteInfo(Route Route, string Template, Verbs Verbs, RouteAccess Access)
 {
-    /// <summary>True for a route of an earlier program that changes something even by GET. It accepts no HEAD.</summary>
+    /// <summary>True for a compatibility route that changes data even on GET. Such a route does not accept HEAD.</summary>
     public bool WritesByGet { get; } =
         Verbs.HasFlag(Verbs.Get) && !Verbs.HasFlag(Verbs.Head) && (Verbs & (Verbs.Put | Verbs.Post | Verbs.Delete)) != Verbs.None;
 

@@ -119,7 +119,7 @@ internal sealed class ServedRoutes(
         }
     }
 
-    /// <summary>Finds out who sends the request. Returns the error if TLS or the right for its route is missing.</summary>
+    /// <summary>Authenticates the request. Returns the error if it lacks TLS or the permission for its route.</summary>
     private (ProblemKind Kind, string? Detail)? Authenticate(HttpExchange exchange, RouteInfo info, bool isAsset)
     {
         if (!exchange.Security.IsTls && options.Credentials is { AlsoPlain: false })
@@ -130,7 +130,7 @@ internal sealed class ServedRoutes(
 
         if (served.Authorizer is not { } authorizer)
         {
-            // Whoever reaches the port now could make a token that is valid once rights are checked.
+            // Otherwise anyone who reaches the port could create a token that becomes valid when access control is turned on.
             return info is { Access: RouteAccess.Admin, Route: not Route.ConfigQuota }
                 ? (Problems.Forbidden, "Users can be changed once the node runs with --auth log or --auth on.")
                 : null;
@@ -143,7 +143,7 @@ internal sealed class ServedRoutes(
         return refusal is null ? null : (Problems.Of(refusal.Code), refusal.Detail);
     }
 
-    /// <summary>Writes down changes of the cluster and its users. The gate writes down what it refuses.</summary>
+    /// <summary>Writes changes of the cluster and its users to the audit log. The authorizer logs its own refusals.</summary>
     public void End(HttpExchange exchange)
     {
         exchange.Trace?.End();

@@ -8,10 +8,10 @@ internal static class ShortBody
 {
     private const int MaxBytes = 64 << 10;
 
-    /// <summary>Reads it. Returns what it says, or what is wrong with it, for the client.</summary>
+    /// <summary>Reads and parses the body. Returns the parsed request, or an error message for the client.</summary>
     /// <param name="exchange">The request.</param>
-    /// <param name="parse">Reads the bytes.</param>
-    /// <param name="maxBytes">The most bytes.</param>
+    /// <param name="parse">Parses the bytes.</param>
+    /// <param name="maxBytes">The maximum size of the body.</param>
     public static async Task<(T? Request, string? Problem)> ReadAsync<T>(
         HttpExchange exchange, Func<ReadOnlySequence<byte>, (T? Request, string? Problem)> parse, int maxBytes = MaxBytes)
         where T : class

@@ -11,7 +11,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Http;
 
-/// <summary>Routes for users, their rights and their tokens (docs/operate/security.md).</summary>
+/// <summary>Routes for users, their permissions and their tokens (docs/operate/security.md).</summary>
 /// <param name="users">Carries out the changes; null if this process can't.</param>
 /// <param name="gateway">Knows the format level.</param>
 internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
@@ -104,7 +104,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         return (await users!.SetAsync(name, permissions, Timeout, database), null);
     }
 
-    // Once one shard has the level, no process of an earlier release can connect.
+    // One shard at the required format level is enough: from then on, no process of an earlier release can connect.
     private (UserChange? Change, string? Problem)? LevelRefusal(List<Permission> permissions) =>
         permissions.Find(static permission => permission.NeedsUpgrade) is { } unknown
             && gateway.Status.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)

@@ -10,8 +10,8 @@ namespace Flotilla.Server.Http;
 /// </summary>
 /// <param name="reason">Returns why the node does not serve yet, and what to do; null if it will in a moment.</param>
 /// <param name="node">Returns what another node needs to know to add this one; null if it has a cluster.</param>
-/// <param name="exporter">The metrics; null if they need a right, which nobody has here yet.</param>
-/// <param name="credentials">What the process shows and trusts; null for no TLS.</param>
+/// <param name="exporter">The metrics; null if they need a permission, which nobody has here yet.</param>
+/// <param name="credentials">The process's certificate and trusted CAs; null for no TLS.</param>
 internal sealed class WaitingRoutes(
     Func<string?> reason, Func<WaitingDocument?> node, PrometheusExporter? exporter, Credentials? credentials)
     : IAnswers
@@ -24,7 +24,7 @@ internal sealed class WaitingRoutes(
     /// <inheritdoc cref="HttpServerOptions.NodeId"/>
     public string? NodeId { get; init; }
 
-    /// <summary>The node serves from now on. Requests that wait for that are answered by <paramref name="next"/>.</summary>
+    /// <summary>Called when the node starts serving. The requests that have been waiting are answered by <paramref name="next"/>.</summary>
     public void End(IAnswers next) => _next.TrySetResult(next);
 
     /// <inheritdoc/>

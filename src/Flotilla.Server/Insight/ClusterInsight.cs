@@ -8,7 +8,10 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Insight;
 
-/// <summary>Gathers the traffic of all processes, and the sizes and quotas of all shards. Answers others who do so. Thread-safe.</summary>
+/// <summary>
+/// Gathers the traffic of all processes, and the sizes and quotas of all shards. Also answers these queries from other processes.
+/// Thread-safe.
+/// </summary>
 internal sealed class ClusterInsight
 {
     /// <summary>How long to wait for other processes if the caller names no time.</summary>
@@ -147,14 +150,16 @@ internal sealed class ClusterInsight
         return null;
     }
 
-    /// <summary>As <see cref="QueryAsync"/>, but if the stream breaks because the process is so slow, asks again on the next one.</summary>
+    /// <summary>
+    /// Like <see cref="QueryAsync"/>, but retries on the next stream if the process is so slow that the current stream breaks.
+    /// </summary>
     private async Task<InquiryResponse> InsistAsync(NodeId process, Inquiry inquiry, int timeoutMs)
     {
         var beganMs = Machine.Current.NowMs;
         var endMs = beganMs + timeoutMs;
         var response = await QueryAsync(process, inquiry, timeoutMs);
 
-        // A process that is down, or of a release that can't tell, fails at once.
+        // A process that is down, or whose release does not support the query, fails at once.
         var isSlow = Machine.Current.NowMs - beganMs > RetryMs;
         while (isSlow && response == new InquiryResponse() && endMs - Machine.Current.NowMs > RetryMs)
         {
@@ -180,8 +185,8 @@ internal sealed class ClusterInsight
 
     private async Task<InquiryResponse> AnswerAsync(Inquiry inquiry) => inquiry switch
     {
-        { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Sight, all.Limit, all.WaitMs ?? UsualWaitMs)),
-        { Traffic: { } own } => new(_served.Traffic.Report(Status.Node.Value, own.Sight, own.Limit)),
+        { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Visible, all.Limit, all.WaitMs ?? UsualWaitMs)),
+        { Traffic: { } own } => new(_served.Traffic.Report(Status.Node.Value, own.Visible, own.Limit)),
         { Sizes: { } page } when _served.BulkReads is { } reads =>
             new(Sizes: await reads.ReadAsync(new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageMs)),
         { Quotas: true } => new(Quotas: QuotaSums.LedIn(Status)),
@@ -189,16 +194,18 @@ internal sealed class ClusterInsight
     };
 }
 
-/// <summary>Asks for the traffic of one process, or of all that it reaches.</summary>
-internal sealed record TrafficQuestion(VisiblePrefixes Sight, int Limit, bool IsOfAll, int? WaitMs = null);
+/// <summary>Requests the traffic of one process, or of all processes that it can reach.</summary>
+/// <remarks><c>Visible</c> is named <c>Sight</c> in JSON, because nodes of earlier releases read that name.</remarks>
+internal sealed record TrafficQuestion(
+    [property: JsonPropertyName("Sight")] VisiblePrefixes Visible, int Limit, bool IsOfAll, int? WaitMs = null);
 
-/// <summary>A question to another process. Later releases may add members.</summary>
+/// <summary>A query to another process. Later releases may add members.</summary>
 internal sealed record Inquiry(TrafficQuestion? Traffic = null, SizeQuestion? Sizes = null, bool? Quotas = null);
 
-/// <summary>The answer, which is empty if the process can't tell.</summary>
+/// <summary>The response to an <c>Inquiry</c>. It is empty if the process can't answer.</summary>
 internal sealed record InquiryResponse(TrafficDocument? Traffic = null, SizePage? Sizes = null, IReadOnlyList<QuotaShare>? Quotas = null);
 
-/// <summary>Their form between processes.</summary>
+/// <summary>The JSON format in which processes exchange inquiries and their responses.</summary>
 [JsonSourceGenerationOptions(DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingNull)]
 [JsonSerializable(typeof(Inquiry))]
 [JsonSerializable(typeof(InquiryResponse))]

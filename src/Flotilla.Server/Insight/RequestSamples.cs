@@ -3,15 +3,18 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Insight;
 
-/// <summary>One key of a request, or a request without keys. <paramref name="Lot"/> decides how long it stays in the sample.</summary>
+/// <summary>
+/// One key of a sampled request, or a request without keys. <paramref name="Lot"/> is a pseudo-random number that decides whether the entry
+/// stays when the sample is thinned out.
+/// </summary>
 internal readonly record struct Sample(byte[] Key, bool IsWrite, ClientDocument Client, ulong Lot);
 
 /// <summary>A uniform sample of the requests of the last minute (Wegman's adaptive sampling). Thread-safe.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A second keeps the requests whose lot is a multiple of its stride. So each stands for that many.</item>
-/// <item>The stride begins at 1, and doubles whenever the second is full. So light traffic is counted exactly.</item>
-/// <item>A lot is a hash of the time. So a request that is not sampled takes no lock, and writes no shared memory.</item>
+/// <item>Each second keeps the requests whose lot is a multiple of its stride, so each sample represents that many requests.</item>
+/// <item>The stride starts at 1, and doubles whenever the second is full. Light traffic is therefore counted exactly.</item>
+/// <item>A lot is a hash of the time, so a request that is not sampled takes no lock and writes no shared memory.</item>
 /// </list>
 /// </remarks>
 internal sealed class RequestSamples
@@ -26,10 +29,10 @@ internal sealed class RequestSamples
     private readonly Queue<Second> _seconds = [];
     private volatile Second _present = new(long.MinValue);
 
-    /// <summary>Whether a request should be added.</summary>
-    /// <param name="now">The timestamp of its arrival.</param>
-    /// <param name="number">Tells it from others of the same arrival.</param>
-    /// <param name="lot">For its <see cref="Sample"/>.</param>
+    /// <summary>Whether a request should be added to the sample.</summary>
+    /// <param name="now">The timestamp of the request's arrival.</param>
+    /// <param name="number">Distinguishes requests that arrived at the same time.</param>
+    /// <param name="lot">The lot to store in the request's <see cref="Sample"/>.</param>
     public bool Wants(long now, uint number, out ulong lot)
     {
         var present = _present;
@@ -37,7 +40,7 @@ internal sealed class RequestSamples
         return present.Keeps(lot) || now >= present.Ends;
     }
 
-    /// <summary>Adds a request that was wanted.</summary>
+    /// <summary>Adds a request for which <c>Wants</c> returned true.</summary>
     public void Add(long now, Sample sample)
     {
         lock (_gate)
@@ -72,7 +75,7 @@ internal sealed class RequestSamples
 
     private sealed class Second(long ends)
     {
-        // Requests with equal lots can't be thinned out, so the stride needs an end.
+        // Requests with equal lots can't be thinned out, so the stride needs an upper bound.
         private const uint MaxStride = 1 << 24;
 
         private readonly List<Sample> _samples = [];

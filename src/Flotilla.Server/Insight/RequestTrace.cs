@@ -4,18 +4,18 @@ using Flotilla.Node;
 namespace Flotilla.Server.Insight;
 
 /// <summary>
-/// Follows a request of HTTP or gRPC. The gateway tells it the keys, and a protocol says who has sent it, but only when that is needed.
-/// Only requests with keys can be slow: watches, backups and changes of the cluster take long on purpose. One task uses it.
+/// Traces an HTTP or gRPC request. The gateway reports the keys, and the protocol's subclass identifies the client, but only on demand.
+/// Only requests with keys can count as slow, because watches, backups and cluster changes are expected to take long. Not thread-safe.
 /// </summary>
 internal abstract class RequestTrace(Traffic traffic) : IRequestTrace
 {
     private ReadOnlyMemory<byte> _first;
     private int _keys;
 
-    /// <summary>The timestamp of its arrival.</summary>
+    /// <summary>The timestamp of the request's arrival.</summary>
     protected abstract long Began { get; }
 
-    /// <summary>Its route or method, without any text of the client.</summary>
+    /// <summary>The request's route or method, without any text that the client chose.</summary>
     protected abstract string Command { get; }
 
     protected abstract ClientDocument Client { get; }
@@ -44,7 +44,7 @@ internal abstract class RequestTrace(Traffic traffic) : IRequestTrace
         _first = prefix;
     }
 
-    /// <summary>The request is answered. The trace may then follow another one.</summary>
+    /// <summary>Called when the request has been answered. The trace can then be reused for another request.</summary>
     public void End()
     {
         var micros = (Machine.Current.GetTimestamp() - Began) / 1000;

@@ -15,7 +15,7 @@ internal static class Shown
 
     private const int NameChars = 64;
 
-    /// <summary>A copy of a key. A long one ends with a hash instead, so that it still differs from others.</summary>
+    /// <summary>Copies a key. A long key is truncated and ends with a hash, so that it still differs from other keys.</summary>
     public static byte[] Cut(ReadOnlySpan<byte> key)
     {
         if (key.Length <= KeyBytes)

@@ -6,10 +6,12 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Insight;
 
-/// <summary>Asks for the sizes under a prefix, from a key on. Keys are grouped by their part behind so many bytes.</summary>
+/// <summary>
+/// Requests the sizes under a prefix, starting at a key. Keys are grouped by the segment after their first <c>Depth</c> bytes.
+/// </summary>
 internal sealed record SizeQuestion(int Shard, byte[] Prefix, byte[] From, int Depth, int Limit);
 
-/// <summary>The sizes of a stretch of a shard's records, and the key at which the next one begins; null at the end.</summary>
+/// <summary>The sizes of a range of a shard's records, and the key at which the next range begins (null after the last range).</summary>
 internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
 {
     /// <summary>The most prefixes that a page, or a sum of pages, keeps.</summary>
@@ -18,7 +20,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
     // Release 1.9.0 looks for "The total is right" in this text: keep it (PinnedPhraseTests).
     private const string TooMany = "There are too many prefixes to count all. The total is right, but a row may be too low or missing.";
 
-    // A page holds a view of the disk, and changes in memory, so it must end soon.
+    // Reading a page pins a disk snapshot and the changes in memory, so a page must be finished quickly.
     private const int PageBytes = 64 << 20;
     private const int RecordCost = 128;
 
@@ -30,7 +32,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
         return counter.Finish();
     }
 
-    /// <summary>The sum of two stretches, with so many of the largest records.</summary>
+    /// <summary>Adds up the sizes of two ranges, and keeps the <c>limit</c> largest records.</summary>
     public static SizesDocument Sum(SizesDocument a, SizesDocument b, int limit)
     {
         var prefixes = a.Prefixes.Concat(b.Prefixes).GroupBy(static one => (one.Prefix, one.PrefixBase64))
@@ -44,7 +46,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
             [.. a.Warnings.Concat(b.Warnings).Union(prefixes.Count > MaxPrefixes ? [TooMany] : [], StringComparer.Ordinal)]);
     }
 
-    /// <summary>Keys come in order, so it counts one prefix at a time.</summary>
+    /// <summary>Counts the records of a page. Keys arrive in order, so only one prefix is counted at a time.</summary>
     private struct Counter(SlotSet slots, SizeQuestion question, int pageBytes) : IRecordVisitor
     {
         private readonly PriorityQueue<PrefixSize, long> _prefixes = new();
@@ -65,7 +67,7 @@ internal sealed record SizePage(SizesDocument Sizes, byte[]? Next)
             _readBytes += RecordCost + key.Length + value.Length;
             if (slots.Contains(Slot.Of(key)))
             {
-                // The top page of a collection knows the size of all, so the others are not read.
+                // The root page of a collection stores the total size, so the other pages are not read.
                 Count(key, RecordTypes.Of(value), key.Length + Root.SizeOf(value, value.Length));
             }
 

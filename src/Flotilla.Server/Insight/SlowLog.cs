@@ -3,8 +3,8 @@ using Flotilla.Contracts.Http;
 namespace Flotilla.Server.Insight;
 
 /// <summary>
-/// The last slow requests of a process. Of each command or script, a second keeps only the slowest few. Otherwise the requests that wait
-/// behind a slow one would push it out, and an overloaded node would spend its time here. Thread-safe.
+/// The most recent slow requests of a process. For each command or script, only the slowest few requests of each second are kept. Otherwise
+/// the requests queued behind a slow one would push it out of the log, and an overloaded node would spend its time on logging. Thread-safe.
 /// </summary>
 internal sealed class SlowLog
 {
@@ -13,14 +13,14 @@ internal sealed class SlowLog
 
     private const int OfKindPerSecond = 3;
 
-    // A program that writes values into its scripts sends another one each time.
+    // A limit across scripts is needed too, because a program that embeds values in its scripts sends a different script each time.
     private const int OfCommandPerSecond = 16;
 
     private readonly Lock _gate = new();
     private readonly LinkedList<Entry> _entries = []; // The newest is the first.
     private long _nextId;
 
-    /// <summary>From so many microseconds on a request is slow. As in Redis, 0 logs every request, and -1 none.</summary>
+    /// <summary>The duration in microseconds from which a request is slow. As in Redis, 0 logs every request, and -1 none.</summary>
     public long ThresholdMicros { get; set; } = (long)Node.NodeOptions.UsualSlowRequest.TotalMicroseconds;
 
     /// <summary>How many entries are kept.</summary>
@@ -42,7 +42,7 @@ internal sealed class SlowLog
     /// <summary>Whether a request that took so long is slow.</summary>
     public bool IsSlow(long micros) => (ulong)micros >= (ulong)ThresholdMicros;
 
-    /// <summary>Whether a slow request would be kept. Ask before you describe it.</summary>
+    /// <summary>Whether a slow request would be kept. Call this before building the request's description.</summary>
     public bool Wants(string command, string? script, long micros)
     {
         lock (_gate)
@@ -51,7 +51,7 @@ internal sealed class SlowLog
         }
     }
 
-    /// <summary>Adds a request that was wanted, with its first key or none.</summary>
+    /// <summary>Adds a request for which <c>Wants</c> returned true, with its first key, if it has one.</summary>
     public void Add(SlowRequest request, ReadOnlySpan<byte> key)
     {
         var (cut, timeMs) = (Shown.Cut(key), Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
@@ -72,8 +72,8 @@ internal sealed class SlowLog
     {
         lock (_gate)
         {
-            return _entries.ToArray().Where(
-                entry => visible.Shows(entry.Request.Client) && visible.Counts(entry.Key, entry.Request.Client));
+            return _entries.ToArray()
+                .Where(entry => visible.Shows(entry.Request.Client) && visible.Counts(entry.Key, entry.Request.Client));
         }
     }
 
@@ -86,11 +86,11 @@ internal sealed class SlowLog
         }
     }
 
-    // The entry that a new one of this kind would replace; null if there is room.
+    // The entry that a new one of this kind would replace; null if the limits for this second are not reached yet.
     private LinkedListNode<Entry>? RivalOf(string command, string? script) =>
         FastestOf(OfKindPerSecond, command, script, anyScript: false) ?? FastestOf(OfCommandPerSecond, command, script, anyScript: true);
 
-    // Null while this second has fewer such entries.
+    // The fastest matching entry of this second; null while there are fewer than `most` of them.
     private LinkedListNode<Entry>? FastestOf(int most, string command, string? script, bool anyScript)
     {
         var (fastest, count, second) = ((LinkedListNode<Entry>?)null, 0, Second);

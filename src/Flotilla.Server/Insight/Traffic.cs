@@ -8,7 +8,7 @@ internal sealed class Traffic
     /// <summary>The most rows of a list.</summary>
     public const int MaxRows = 500;
 
-    /// <summary>Among many cold keys, some are sampled a few times by chance.</summary>
+    /// <summary>The minimum number of samples of a hot key. Among many cold keys, some are sampled a few times by chance.</summary>
     private const int LeastSamples = 8;
 
     public RequestSamples Samples { get; } = new();
@@ -24,7 +24,10 @@ internal sealed class Traffic
         [.. parts.SelectMany(static part => part.Slow).OrderByDescending(static slow => slow.TimeMs).Take(limit)],
         [.. parts.SelectMany(static part => part.Missing)]);
 
-    /// <summary>The report of this process. It has more keys and clients than the limit, since the sums decide which are first.</summary>
+    /// <summary>
+    /// The report of this process. It lists more keys and clients than the limit, because the ranking depends on the sums over all
+    /// processes.
+    /// </summary>
     public TrafficDocument Report(string node, VisiblePrefixes visible, int limit)
     {
         var seen = Samples.Read(Machine.Current.GetTimestamp()).FindAll(one => visible.Counts(one.Sample.Key, one.Sample.Client));

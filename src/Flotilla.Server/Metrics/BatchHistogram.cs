@@ -11,6 +11,6 @@ internal sealed class BatchHistogram : Instrument
     /// <summary>Gets the values; null while no exporter collects them.</summary>
     public MetricSeries? Series { get; set; }
 
-    /// <summary>Records a value so many times.</summary>
+    /// <summary>Records a value the given number of times.</summary>
     public void Record(double value, int times) => Series?.RecordMany(value, times);
 }

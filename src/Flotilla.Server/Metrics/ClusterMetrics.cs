@@ -294,9 +294,8 @@ internal sealed class ClusterMetrics : IDisposable
     private IEnumerable<Measurement<int>> Differing() =>
         _gateway.Status.Local.Select(static replica => new Measurement<int>(replica.ReportsDivergence ? 1 : 0, Shard(replica)));
 
-    private IEnumerable<Measurement<int>> Nodes() =>
-        _gateway.Status.Nodes.Select(
-            node => new Measurement<int>(node.Alive ? 1 : 0, new KeyValuePair<string, object?>("node", node.Node)));
+    private IEnumerable<Measurement<int>> Nodes() => _gateway.Status.Nodes
+        .Select(node => new Measurement<int>(node.Alive ? 1 : 0, new KeyValuePair<string, object?>("node", node.Node)));
 
     private IEnumerable<Measurement<int>> Problems()
     {

@@ -40,7 +40,7 @@ internal sealed class MetricInstrument
         if (instrument is BatchHistogram batches)
         {
             batches.Series = _plain;
-            batches.Record(0, times: 0); // It is shown before its first value.
+            batches.Record(0, times: 0); // Makes the histogram appear before its first value.
         }
     }
 

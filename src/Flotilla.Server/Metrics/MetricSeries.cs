@@ -56,7 +56,7 @@ internal sealed class MetricSeries(string labels, double[]? bounds, bool adds)
         Touch(generation);
     }
 
-    /// <summary>Records a value of a histogram so many times.</summary>
+    /// <summary>Records a histogram value the given number of times.</summary>
     public void RecordMany(double value, int times)
     {
         var at = 0;

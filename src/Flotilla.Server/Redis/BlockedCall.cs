@@ -15,20 +15,23 @@ internal enum Unblocking
 }
 
 /// <summary>
-/// A blocking command at its client's node. It asks the shard's leader for a turn, and then runs the command as an ordinary piece, its pop.
-/// <c>Shards/Admission/Blocking/Waiters.cs</c> is the other side.
+/// A blocking command on its client's node. It asks the shard's leader for a turn, and then runs the command as an ordinary sub-batch,
+/// called the pop. The leader's side is in <c>Shards/Admission/Blocking/Waiters.cs</c>.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A wait ends for one reason. Once that is a turn, neither a timeout nor <c>CLIENT UNBLOCK</c> can drop the pop's reply.</item>
-/// <item>No pop begins for a client that is known to have hung up. The gateway checks the rights for each request.</item>
-/// <item>It pops again only if the last pop has certainly taken nothing.</item>
-/// <item>A timeout answers null only after the shard has said that it has no element.</item>
+/// <item>A wait ends for exactly one reason. If that is a turn, neither a timeout nor <c>CLIENT UNBLOCK</c> can drop the pop's
+/// reply.</item>
+/// <item>No pop starts for a client that is known to have disconnected. The gateway checks the permissions for each request.</item>
+/// <item>A pop is repeated only if the previous one has certainly removed nothing.</item>
+/// <item>A timeout replies with null only after the shard has reported that it has no element.</item>
 /// </list>
 /// </remarks>
 internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arguments, long timeoutMs)
 {
-    /// <summary>The time of one request. A pop gets as much, since an element is lost if its outcome stays unknown.</summary>
+    /// <summary>
+    /// The timeout of one request. A pop gets the same long timeout, because an element is lost if the pop's outcome stays unknown.
+    /// </summary>
     private const int RequestMs = 20_000;
 
     private const int PauseMs = 100;
@@ -37,7 +40,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private readonly long _began = Machine.Current.GetTimestamp();
     private volatile TaskCompletionSource<Unblocking> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Command _batch = RedisBatch.Of([arguments], [], client.HeadOf(BatchForm.SubBatch));
-    private Task<Answer>? _request; // The last one that could take long.
+    private Task<Answer>? _request; // The most recent long-running request.
     private long _place;
     private bool _hasFoundNothing;
     private bool _isServed;
@@ -61,7 +64,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         finally
         {
             client.IsBlocked = false;
-            _ = TryEnd(Unblocking.Error); // If it has failed, it must not count as waiting.
+            _ = TryEnd(Unblocking.Error); // After an exception, the call must not count as waiting.
             _ = _isServed ? null : LeaveAsync(client.Served.Gateway);
         }
     }
@@ -115,7 +118,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         new WaitMessage(step, _place, _batch.Value).ToRequest(_batch.Key, _ticket),
         client.Options with { TimeoutMs = requestMs, FailsFast = !_hasFoundNothing });
 
-    // This and the next ones return true if the reply is written.
+    // TryFinishAsync, TryPopAsync and TryFailAsync return true if they have written the reply.
     private async ValueTask<bool> TryFinishAsync(Answer answer)
     {
         if (answer.Result.Code != ResultCode.Ok)
@@ -165,7 +168,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         return true;
     }
 
-    // A pop whose reply has no room does not run. It is sent again with room for the longest.
+    // A pop does not run if its reply would exceed the reserved space. It is then sent again with space for the largest possible reply.
     private async ValueTask<Answer> PopAsync()
     {
         var (options, valueBytes) = (client.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
@@ -187,7 +190,7 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
             Delta = _ticket,
         };
 
-    // Spares the others the wait for a silent one. The gateway never throws, so this needs no awaiter.
+    // Leaves the queue, so that other waiters do not wait for one that is gone. The gateway never throws, so nobody needs to await this.
     private async Task LeaveAsync(IGateway gateway)
     {
         var (leave, late) = (new WaitMessage(WaitStep.Leave).ToRequest(_batch.Key, _ticket), _request is { IsCompleted: false });

@@ -3,8 +3,8 @@ using Flotilla.Node.Replicas.Memory;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Limits how many connections gather long pipelines at once. A few of them fill the log's entries, and more would only make short requests
-/// wait. A connection without a place commits after each read. Thread-safe.
+/// Limits how many connections may accumulate long pipelines at once. A few such connections are enough to fill the log entries, and more
+/// would only delay short requests. A connection without a place commits after each read from its socket. Thread-safe.
 /// </summary>
 internal sealed class BulkPlaces(RequestMemory memory)
 {

@@ -11,7 +11,7 @@ internal static class ClientCommands
     /// <summary>The error for a name that <see cref="NameIn"/> refuses.</summary>
     public const string BadName = "ERR Client names cannot contain spaces, newlines or special characters.";
 
-    /// <summary>Names stay as long as their connection, and their memory is not counted.</summary>
+    /// <summary>Bounds client names, because a name lives as long as its connection and its memory is not accounted for.</summary>
     private const int MaxNameBytes = 1024;
 
     private static readonly string[] Usual = ["noscript", "loading", "stale"];
@@ -31,7 +31,9 @@ internal static class ClientCommands
         new("client|no-touch", 3, Usual, Switch),
         new("client|reply", 3, Usual, SetReply));
 
-    /// <summary>A text of visible ASCII characters without spaces, as Redis wants names; null for any other. Cuts a long one.</summary>
+    /// <summary>
+    /// Parses a client name, and truncates a long one. Null unless it is visible ASCII without spaces, as Redis requires.
+    /// </summary>
     public static string? NameIn(ReadOnlyMemory<byte> text) => text.Span.ContainsAnyExceptInRange((byte)'!', (byte)'~') ? null
         : Encoding.ASCII.GetString(text.Span[..Math.Min(text.Length, MaxNameBytes)]);
 
@@ -116,10 +118,10 @@ internal static class ClientCommands
             return default;
         }
 
-        Func<RedisClient, bool>? isMeant = static _ => true;
+        Func<RedisClient, bool>? isSelected = static _ => true;
         if (command.Count == 4 && Is(command[2], "type"))
         {
-            isMeant = OfType(command[3]);
+            isSelected = OfType(command[3]);
         }
         else if (command.Count > 3 && Is(command[2], "id"))
         {
@@ -134,16 +136,16 @@ internal static class ClientCommands
                 ids.Add(id);
             }
 
-            isMeant = other => ids.Contains(other.Ends.Id);
+            isSelected = other => ids.Contains(other.Ends.Id);
         }
         else if (command.Count > 2)
         {
             return client.Fail(DataErrors.Syntax);
         }
 
-        return isMeant is null ? client.Fail(UnknownType(command[3]))
+        return isSelected is null ? client.Fail(UnknownType(command[3]))
             : client.ReplyVerbatim(
-                string.Concat(client.Server.Clients.Values.Where(isMeant).OrderBy(static one => one.Ends.Id).Select(LineOf)));
+                string.Concat(client.Server.Clients.Values.Where(isSelected).OrderBy(static one => one.Ends.Id).Select(LineOf)));
     }
 
     private static ValueTask Unblock(RedisClient client, RespCommand command)
@@ -157,7 +159,7 @@ internal static class ClientCommands
             : client.ReplyWith(client.Server.Clients.TryGetValue(id, out var other) && other.TryUnblock(reason) ? 1 : 0);
     }
 
-    /// <summary>Either the old form, an address, or filters that must all match.</summary>
+    /// <summary><c>CLIENT KILL</c>. Takes either an address (the old form), or filters that must all match.</summary>
     private static ValueTask Kill(RedisClient client, RespCommand command)
     {
         if (ConnectionCommands.Refuses(client, "client kill"))
@@ -223,10 +225,10 @@ internal static class ClientCommands
 
     private static string UnknownType(ReadOnlyMemory<byte> type) => $"ERR Unknown client type '{Encoding.UTF8.GetString(type.Span)}'";
 
-    private static int End(RedisClient client, Func<RedisClient, bool> isMeant)
+    private static int End(RedisClient client, Func<RedisClient, bool> isSelected)
     {
-        var meant = client.Server.Clients.Values.Where(isMeant).ToArray();
-        foreach (var other in meant)
+        var selected = client.Server.Clients.Values.Where(isSelected).ToArray();
+        foreach (var other in selected)
         {
             if (other == client)
             {
@@ -234,12 +236,12 @@ internal static class ClientCommands
             }
             else
             {
-                _ = client.Server.Clients.TryRemove(other.Ends.Id, out _); // The next CLIENT LIST must not show it.
+                _ = client.Server.Clients.TryRemove(other.Ends.Id, out _); // The next CLIENT LIST must not show the killed client.
                 other.Abort();
             }
         }
 
-        return meant.Length;
+        return selected.Length;
     }
 
     private static string LineOf(RedisClient client)

@@ -23,20 +23,25 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 {
     private const int ReadBytes = 16 << 10;
 
-    /// <summary>So much memory of a connection is not counted, since the limit on connections bounds it.</summary>
+    /// <summary>The memory per connection that is not accounted for, because the connection limit already bounds the total.</summary>
     private const int FreeBytes = 8 << 10;
 
-    /// <summary>The most bytes of commands that wait while their client reads no replies: a quarter of the memory at most.</summary>
+    /// <summary>
+    /// The maximum size of the commands that are buffered while the client reads no replies. A quarter of the request memory is a second
+    /// limit.
+    /// </summary>
     private const long MaxAheadBytes = 64 << 20;
 
-    /// <summary>How long a part of a long command may wait for more. It takes memory that other clients need.</summary>
+    /// <summary>
+    /// How long a partly received large command may wait for more bytes. Meanwhile it holds memory that other clients need.
+    /// </summary>
     private const int StalledMs = 30_000;
 
     private static readonly byte[] LineEnd = "\r\n"u8.ToArray();
 
-    private Task<byte[]>? _aside; // A read that goes on while something is sent.
+    private Task<byte[]>? _aside; // A background read, which continues while replies are sent.
     private long _heldBytes;
-    private long _arrivedBytes; // The commands since the last ReceiveAsync, also those that are taken from the reader.
+    private long _arrivedBytes; // Bytes of commands since the last ReceiveAsync, including those already taken from the reader.
     private bool _wasReadFull;
     private bool _hasPlace;
     private bool _hasUnread;
@@ -68,7 +73,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
     public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _aside ??= ReadAsideAsync();
 
-    /// <summary>Usually waits so that <see cref="ReceiveAsync"/> need not, which saves the memory of its task. The result is 0.</summary>
+    /// <summary>
+    /// Where possible, waits for data, so that <see cref="ReceiveAsync"/> completes synchronously and allocates no task. The result is 0.
+    /// </summary>
     public ValueTask<int> WaitAsync() =>
         _hasUnread || _hasEnded || _heldBytes > 0 || _aside is not null || stream != socket ? default : socket.ReadAsync(default);
 
@@ -102,7 +109,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return _hasPlace;
     }
 
-    /// <summary>Receives more of what has arrived already. False if there is nothing, or no room for it.</summary>
+    /// <summary>Receives more of the data that has already arrived. False if there is none, or no memory for it.</summary>
     public bool TryReceiveMore()
     {
         if (_hasEnded || _arrivedBytes >= BulkPlaces.Bytes)
@@ -126,7 +133,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return TryTakeAside() && TakeUnread();
     }
 
-    /// <summary>Receives until a task ends, or there is no room. The next <see cref="ReceiveAsync"/> reports any failure.</summary>
+    /// <summary>
+    /// Receives until a task completes or the buffer limit is reached. The next <see cref="ReceiveAsync"/> reports any failure.
+    /// </summary>
     public async Task ReceiveDuringAsync(Task work)
     {
         while (!work.IsCompleted && !_hasEnded && Commands.Waiting < BulkPlaces.Bytes / 2 && TryHoldAnotherRead())
@@ -139,7 +148,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
     }
 
-    /// <summary>Waits until a task ends, or something is received. So the end of a blocked client's connection is noticed.</summary>
+    /// <summary>Waits until a task completes or data arrives, so that the disconnection of a blocked client is noticed.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
     public async Task ReceiveAheadAsync(Task[] others)
     {
@@ -152,9 +161,11 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
     }
 
-    /// <summary>Sends replies from a pooled buffer. If many must wait for the client and there is no memory, cuts the connection.</summary>
+    /// <summary>
+    /// Sends replies from a pooled buffer. Aborts the connection if many replies must wait for the client and there is no memory for them.
+    /// </summary>
     /// <param name="replies">The replies.</param>
-    /// <param name="isPromised">Their memory was reserved before their commands ran, so no lack of memory cuts the connection.</param>
+    /// <param name="isPromised">The memory was reserved before the commands ran, so a lack of memory never aborts the connection.</param>
     /// <exception cref="IOException">The connection is broken.</exception>
     public ValueTask SendAsync(ReadOnlyMemory<byte> replies, bool isPromised = false) =>
         WriteAsync(replies, replies.Length > FreeBytes ? BitOperations.RoundUpToPowerOf2((uint)replies.Length) : 0, isPromised);
@@ -171,7 +182,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     /// <summary>Reserves memory for the bytes that wait, until <see cref="Release"/>. False if there is none.</summary>
     public bool TryHold() => TryHold(PartBytes);
 
-    /// <summary>All complete commands are answered, so only a long part of a command keeps its memory.</summary>
+    /// <summary>Releases memory once all complete commands are answered. Only a large, partly received command keeps its memory.</summary>
     public void Release()
     {
         ReturnPlace();
@@ -201,7 +212,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
     }
 
-    /// <summary>Cuts the connection. Any thread.</summary>
+    /// <summary>Aborts the connection. Any thread may call this.</summary>
     public void Abort() => socket.Abort();
 
     /// <inheritdoc/>
@@ -220,8 +231,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     }
 
     /// <summary>
-    /// Many libraries read no reply until they have sent all commands of a pipeline. So this goes on receiving, or both sides would wait
-    /// for each other.
+    /// Waits for a send to finish, and keeps receiving meanwhile. Many libraries read no reply until they have sent a whole pipeline, so
+    /// the two sides would otherwise deadlock.
     /// </summary>
     private async ValueTask WaitForClientAsync(Task sending, long cost, bool isPromised)
     {
@@ -233,7 +244,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
         else if (cost > 0 && !memory.TryTakeForAnswer(cost))
         {
-            // It does not wait for the send to fail: meanwhile other clients would need further buffers.
+            // Throw without waiting for the send to fail, because other clients would need more buffers in the meantime.
             Abort();
             throw new IOException("There is no memory for replies that the client does not read.");
         }
@@ -264,7 +275,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         !_hasEnded && Commands.Waiting + cost < Math.Min(MaxAheadBytes, memory.MaxBytes / 4)
         && TryHold(WaitingBytes + ReadBytes);
 
-    // A command is in memory twice: as it came, and in its piece. Half of the memory stays free for requests that can't do without.
+    // A command is in memory twice: as received, and in its sub-batch. Half of the memory stays free for requests that can't run without
+    // it.
     private bool TryHoldAnotherRead()
     {
         var bytes = (2 * (_arrivedBytes + ReadBytes)) + KeptBytes;
@@ -305,7 +317,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
     }
 
-    // It has a buffer of its own, because commands are taken from the reader while it waits.
+    // Reads into a separate buffer, because commands are taken from the reader while this read is pending.
     private async Task<byte[]> ReadAsideAsync()
     {
         _ = await stream.ReadAsync(Memory<byte>.Empty);

@@ -168,7 +168,9 @@ internal static class ClusterCommands
         new(client) { Slots = client.Masters.Own.Intersect(SlotSet.Of([new Slot((ushort)slot)])) };
 }
 
-/// <summary>Which commands a client of the cluster port wants to be carried out here, whoever the master is.</summary>
+/// <summary>
+/// The commands that a client of the cluster port wants this node to run instead of redirecting them to the slot's master.
+/// </summary>
 /// <param name="IsAsking">The next command or transaction (<c>ASKING</c>).</param>
 /// <param name="ReadsHere">All reads (<c>READONLY</c>). They stay linearizable.</param>
 internal readonly record struct Redirects(bool IsAsking, bool ReadsHere);

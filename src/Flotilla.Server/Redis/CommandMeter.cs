@@ -15,10 +15,10 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
     /// <summary>The timestamp at which the last commands arrived. Any thread may read it.</summary>
     public long Arrived { get; private set; } = Machine.Current.GetTimestamp();
 
-    /// <summary>Commands have arrived.</summary>
+    /// <summary>Records the time at which commands have arrived.</summary>
     public void Begin() => Arrived = Machine.Current.GetTimestamp();
 
-    /// <summary>A command is answered.</summary>
+    /// <summary>Counts a command that has been answered.</summary>
     public void Count(RedisCommand entry)
     {
         if (_calls == 0)
@@ -33,10 +33,10 @@ internal sealed class CommandMeter(RedisMetrics metrics, ClientEnds ends)
         (_entry, _calls) = (entry, _calls + 1);
     }
 
-    /// <summary>A command has found so many records. As in Redis, only reads count.</summary>
+    /// <summary>Counts the keyspace hits and misses of a command. As in Redis, only reads count.</summary>
     public void CountLookups(in QueuedCommand command, int found)
     {
-        // A command may look at a record twice, or at those of a pattern.
+        // A command may look up a record twice, or look up the records that a pattern names.
         var keys = command.Data.IsWrite ? 0 : command.Positions.Count;
         (_hits, _misses) = (_hits + Math.Min(found, keys), _misses + Math.Max(0, keys - found));
     }

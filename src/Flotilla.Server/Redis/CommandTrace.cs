@@ -8,8 +8,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Tells the process's <see cref="Traffic"/> of one client's commands. Their time begins when the commands before them are answered, so
-/// only those that run together share it. What a limit refuses counts as slow. One task uses it.
+/// Reports one client's commands to the process's <see cref="Traffic"/>. A command's duration starts when the commands before it are
+/// answered, so only commands that run together share a duration. A command that a limit refuses counts as slow. Not thread-safe.
 /// </summary>
 internal sealed class CommandTrace(RedisClient client)
 {
@@ -28,10 +28,10 @@ internal sealed class CommandTrace(RedisClient client)
 
     private ClientDocument Client => Shown.Client("redis", client.Ends.From.Address, client.Caller, client.Name, forwardedFor: null);
 
-    /// <summary>Commands have arrived, or the client has ended a wait of its own choice.</summary>
+    /// <summary>Restarts the timer, when commands have arrived or a wait that the client requested has ended.</summary>
     public void Begin(long now) => _began = now;
 
-    /// <summary>A command is accepted.</summary>
+    /// <summary>Samples the keys of an accepted command.</summary>
     public void Count(RedisCommand entry, RespCommand command)
     {
         var (samples, keys) = (Traffic.Samples, entry.KeysIn(command));
@@ -44,7 +44,7 @@ internal sealed class CommandTrace(RedisClient client)
         }
     }
 
-    /// <summary>These commands about records have got their answers together.</summary>
+    /// <summary>Ends data commands that were answered together, and logs the slow or refused ones.</summary>
     public void End(ReadOnlySpan<QueuedCommand> commands)
     {
         if (commands.IsEmpty)
@@ -63,7 +63,9 @@ internal sealed class CommandTrace(RedisClient client)
         }
     }
 
-    /// <summary>Any other command has ended, or several equal ones.</summary>
+    /// <summary>
+    /// Ends a command that is not a pipelined data command, or several equal ones, and logs it if it was slow or refused.
+    /// </summary>
     public void End(RedisCommand entry, RespCommand command, int count = 1)
     {
         if ((EndsSlowly(out var micros) && entry.Name != "wait") || Limit is not null)
@@ -79,7 +81,7 @@ internal sealed class CommandTrace(RedisClient client)
     private static bool AreAlike(in QueuedCommand one, in QueuedCommand other) =>
         ReferenceEquals(one.Entry, other.Entry) && one.Script == other.Script;
 
-    // Only a comment, because programs may write values into the code.
+    // The title is only the script's leading comment, because programs may embed values in the code.
     private static string? TitleOf(Script script)
     {
         var text = Encoding.UTF8.GetString(script.Text.Span[..Math.Min(script.Text.Length, TitleBytes)]);

@@ -8,8 +8,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// <c>CONFIG SET</c>, which changes all that it names or nothing. The settings of the slow log are those of this node. That for keyspace
-/// notifications is the cluster's, and survives restarts.
+/// <c>CONFIG SET</c>, which changes either all the given settings or none. The slow log settings apply to this node. The setting for
+/// keyspace notifications applies to the whole cluster, and survives restarts.
 /// </summary>
 internal static class ConfigSet
 {
@@ -26,7 +26,7 @@ internal static class ConfigSet
             error = Read(command[i], command[i + 1].Span, given);
         }
 
-        // Applications set this at each start. Only a change needs the right.
+        // Applications set this at each start, so only an actual change needs the permission.
         var changesEvents = given.TryGetValue(KeyEventSetting.Name, out var kinds) && kinds != (long)client.Server.Subscribers.Notified();
         var changesNothing = given.Count == 1 && given.ContainsKey(KeyEventSetting.Name) && !changesEvents;
         if (error is null && !changesNothing && ConnectionCommands.Refuses(client, "config set"))

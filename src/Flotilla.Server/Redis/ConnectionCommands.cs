@@ -86,8 +86,8 @@ internal static class ConnectionCommands
         : client.ReplyOk();
 
     /// <summary>
-    /// A password is a token of a user, which names the user too. Where rights are not checked, any password of Redis's default user is
-    /// right, so that programs can send one before rights are turned on.
+    /// Authenticates a client. The password is a user's token, which also identifies the user. While access control is off, any password is
+    /// accepted for Redis's default user, so that programs can start sending one before access control is turned on.
     /// </summary>
     private static string? Authenticate(RedisClient client, ReadOnlyMemory<byte> user, ReadOnlyMemory<byte> password)
     {

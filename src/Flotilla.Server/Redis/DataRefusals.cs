@@ -4,14 +4,14 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Refuses commands that must not be sent to a shard, or to the other nodes.</summary>
+/// <summary>Refuses commands that must not be sent to a shard or to the other nodes.</summary>
 internal static class DataRefusals
 {
     /// <summary>Why a command is refused; null if it is not.</summary>
     public static string? Of(RedisClient client, RedisCommand entry, RespCommand command) =>
         OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
 
-    /// <summary>Whether a shard has reached a level that all nodes must know.</summary>
+    /// <summary>Whether a shard has reached the format level for reserved channels, which implies that all nodes support them.</summary>
     public static bool HasReservedChannels(ShardStatus shard) => shard.Level >= FormatLevel.ReservedChannels;
 
     /// <summary>The error for something that earlier releases do not have.</summary>

@@ -34,8 +34,8 @@ internal static class DataRequests
     }
 
     /// <summary>
-    /// How to carry out a batch. One with scripts has twice their time limit, since replicas repeat their writes. A large one has twice
-    /// as long again.
+    /// The call options for a batch. A batch with scripts gets at least twice the script time limit, because replicas repeat a script's
+    /// writes. For a large batch, the timeout is doubled.
     /// </summary>
     public static CallOptions OptionsFor(RedisClient client, in Command batch)
     {
@@ -46,8 +46,9 @@ internal static class DataRequests
     }
 
     /// <summary>
-    /// Carries out a batch that has room for the longest replies. It does not run while this node's session stores too many long ones. Each
-    /// new request frees those that were answered. A script also runs again if what it has read has changed before its commit.
+    /// Executes a batch that allows the largest possible replies, and retries while the shard does not run it. That happens while this
+    /// node's session stores too many large replies; each new request frees those that were already answered. A script is also retried if
+    /// the data that it read has changed before its commit.
     /// </summary>
     public static async ValueTask<Answer> ExecuteAsync(RedisClient client, Command batch)
     {

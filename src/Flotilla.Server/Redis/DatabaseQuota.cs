@@ -14,7 +14,7 @@ internal static class DatabaseQuota
     /// <summary>The value of <c>maxmemory-policy</c>.</summary>
     public static string PolicyOf(RedisClient client) => Of(client) is { Evicts: true } ? "allkeys-lru" : "noeviction";
 
-    /// <summary>The use of that quota, and of those for prefixes within the database.</summary>
+    /// <summary>The usage of the selected database's quota, and of the quotas for prefixes within that database.</summary>
     public static async Task<IReadOnlyList<QuotaDocument>> GatherAsync(RedisClient client)
     {
         var whole = Of(client);

@@ -6,12 +6,13 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Checks the rights for a command when it arrives, if the check at its execution would be too late: a transaction would run without it,
-/// its script would be stored, or some of its keys would be written. That later check still happens, since rights may end meanwhile.
+/// Checks the permissions for a command on arrival, where a check at execution would be too late: a transaction would run without the
+/// command, its script would be stored, or some of its keys would be written. The check at execution still happens, because permissions may
+/// be revoked in between.
 /// </summary>
 internal static class EarlyPermissions
 {
-    /// <summary>The error for a command whose user lacks a right; null if the command may go on.</summary>
+    /// <summary>The error for a command whose user lacks a permission; null if the command may go on.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
         var isEarly = client.Transaction.IsOpen || entry.Data is { IsScript: true } or { IsWrite: true, Joining: not Joining.None };

@@ -16,7 +16,7 @@ namespace Flotilla.Server.Redis;
 /// <summary><c>INFO</c>. It has only fields with a true value: one that is not known is left out.</summary>
 internal static class InfoCommand
 {
-    /// <summary>The age up to which the report of another node tells the keys of a shard, and how long a new one is awaited.</summary>
+    /// <summary>The maximum age of another node's report whose key counts are used, and also how long to wait for a newer report.</summary>
     private const int ReportMs = 1000;
     private const int ReportPollIntervalMs = 10;
     private const int ReportPolls = 25;
@@ -75,7 +75,7 @@ internal static class InfoCommand
     {
         var (now, started) = (Machine.Current.GetUtcNow(), client.Server.Started);
 
-        // Clients recognize a restart by it.
+        // Clients detect a restart by a change of run_id.
         var runId = SHA256.HashData(Encoding.UTF8.GetBytes($"{Machine.Current.Process} {started:O}"));
         return
         [

@@ -4,7 +4,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary><c>COMMAND</c>: what clients are told about the commands.</summary>
+/// <summary><c>COMMAND</c>, which describes the supported commands to clients.</summary>
 internal static class Introspection
 {
     private static readonly string[] Usual = ["loading", "stale"];
@@ -35,7 +35,7 @@ internal static class Introspection
         return default;
     }
 
-    /// <summary>Clients use them for hints while one types.</summary>
+    /// <summary><c>COMMAND DOCS</c>, with an empty reply. Clients use the docs for hints while the user types.</summary>
     private static ValueTask NoDocs(RedisClient client, RespCommand command)
     {
         client.Reply.WriteMapHeader(0);
@@ -44,18 +44,18 @@ internal static class Introspection
 
     private static ValueTask List(RedisClient client, RespCommand command)
     {
-        Func<RedisCommand, bool>? isMeant = command.Count == 2 ? static _ => true
+        Func<RedisCommand, bool>? isSelected = command.Count == 2 ? static _ => true
             : command.Count != 5 || !Is(command[2], "filterby") ? null
             : Is(command[3], "module") ? static _ => false
             : Is(command[3], "aclcat") ? entry => CategoriesOf(entry).Any(category => Is(command[4], category))
             : Is(command[3], "pattern") ? entry => ServerCommands.Matches(command[4], entry.Name)
             : null;
-        if (isMeant is null || command[^1].Length > ServerCommands.MaxPatternBytes)
+        if (isSelected is null || command[^1].Length > ServerCommands.MaxPatternBytes)
         {
-            return client.Fail(isMeant is null ? DataErrors.Syntax : ServerCommands.LongPattern);
+            return client.Fail(isSelected is null ? DataErrors.Syntax : ServerCommands.LongPattern);
         }
 
-        var found = RedisCommand.WithSubcommands.Where(isMeant).ToList();
+        var found = RedisCommand.WithSubcommands.Where(isSelected).ToList();
         client.Reply.WriteArrayHeader(found.Count);
         found.ForEach(entry => client.Reply.WriteBulkString(entry.Name));
         return default;

@@ -8,13 +8,13 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Keyspace notifications on their way from a leader to the subscribers. They travel as lists on one reserved channel, since each client
-/// has its own numbers for databases, and its own rights.
+/// Encodes keyspace notifications for transport from a leader to the subscribers' nodes. They travel as lists on one reserved channel,
+/// because each client has its own database numbers and its own permissions.
 /// </summary>
 /// <remarks><code>list = setting:varint  (name:bytes  key:bytes) …</code></remarks>
 internal static class KeyspaceNotifications
 {
-    /// <summary>A list ends after about so many bytes.</summary>
+    /// <summary>The approximate maximum size of one list of notifications.</summary>
     public const int ListBytes = 32 << 10;
 
     /// <summary>The message that says that some notifications are missing.</summary>
@@ -37,7 +37,7 @@ internal static class KeyspaceNotifications
         }
     }
 
-    /// <summary>The messages for clients in such a list, each with those who may see it.</summary>
+    /// <summary>Decodes a list of notifications into the messages for clients, each with the clients that may see it.</summary>
     public static List<(ChannelMessage Message, Audience Audience)> Decode(ReadOnlyMemory<byte> list)
     {
         var messages = new List<(ChannelMessage, Audience)>();
@@ -68,14 +68,14 @@ internal static class KeyspaceNotifications
 }
 
 /// <summary>The clients that may see a keyspace notification.</summary>
-/// <param name="Number">They know the key's database under this number.</param>
-/// <param name="Key">They may read this record.</param>
+/// <param name="Number">The number under which a client must know the key's database.</param>
+/// <param name="Key">The key that a client must have permission to read.</param>
 internal sealed record Audience(int Number, ReadOnlyMemory<byte> Key)
 {
-    /// <summary>Only for the client's own task.</summary>
+    /// <summary>Whether a client may see the notification. Call this only from the client's own task.</summary>
     public bool Has(RedisClient client) =>
         Number < client.DatabaseCount
         && Key.Span[..RedisDatabase.PrefixLength(Key.Span)].SequenceEqual((client.DatabaseOf(Number)?.Prefix ?? default).Span)
         && (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
-        || authorizer.HasPermission(client.Caller, isWrite: false, Key.Span));
+            || authorizer.HasPermission(client.Caller, isWrite: false, Key.Span));
 }

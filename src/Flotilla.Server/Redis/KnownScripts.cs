@@ -5,10 +5,10 @@ using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>What this node knows of the <see cref="StoredScripts"/>. Thread-safe.</summary>
+/// <summary>This node's cache of the <see cref="StoredScripts"/>. Thread-safe.</summary>
 /// <remarks>
-/// It trusts its knowledge for a short lease, and then compares the generation. <c>SCRIPT FLUSH</c> waits as long. While the stored
-/// scripts can't be reached, known ones and <c>EVAL</c> go on working.
+/// The cache is trusted for a short lease, and then its generation is compared with the stored one. <c>SCRIPT FLUSH</c> waits for one
+/// lease. While the stored scripts are unreachable, cached scripts and <c>EVAL</c> keep working.
 /// </remarks>
 internal sealed class KnownScripts(ScriptEngine engine)
 {
@@ -47,7 +47,9 @@ internal sealed class KnownScripts(ScriptEngine engine)
         return found > 0 ? Remember(await CompileAsync(fields[found])) : (null, error ?? NoScript);
     }
 
-    /// <summary>Compiles and stores a script. For <c>EVAL</c>, which does not load it, the storing may fail.</summary>
+    /// <summary>
+    /// Compiles and stores a script. A failure to store it is an error only if <c>isLoaded</c> is true, and so not for <c>EVAL</c>.
+    /// </summary>
     public async ValueTask<(Script? Script, string? Error)> AddAsync(RedisClient client, ReadOnlyMemory<byte> text, bool isLoaded)
     {
         if (!isLoaded && await RecallAsync(client, Script.ShaOf(text.Span)) is { } known)
@@ -76,7 +78,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
 
     private async ValueTask<(Script? Script, string? Error)> CompileAsync(ReadOnlyMemory<byte> text)
     {
-        await Task.Yield(); // It may take too long for a loop.
+        await Task.Yield(); // Compiling may take too long for an event loop.
         return engine.Compile(text.Span, out var error) is { } script ? (script, null) : (null, error);
     }
 

@@ -53,7 +53,9 @@ internal sealed class LimitRefusals
         return isRefused ? Encoding.UTF8.GetString(reply[1..^2]) : null;
     }
 
-    /// <summary>The words of such an error that name the limit. A script can make them up, so they are bounded.</summary>
+    /// <summary>
+    /// The part of a limit's error that names the limit. Its length is bounded, because a script can return any error text.
+    /// </summary>
     public static string LimitOf(string error)
     {
         var limit = error.StartsWith(ScriptRun.Stopped, StringComparison.Ordinal) ? error[ScriptRun.Stopped.Length..]
@@ -83,7 +85,7 @@ internal sealed class LimitRefusals
         }
     }
 
-    /// <summary>A warning for each of the latest.</summary>
+    /// <summary>A warning for each of the most recent refusals.</summary>
     /// <param name="node">The name of this node.</param>
     public StatusProblem[] ProblemsOf(string node)
     {

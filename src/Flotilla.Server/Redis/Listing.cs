@@ -7,8 +7,8 @@ using Flotilla.Topology;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The records that a client sees under a prefix, page by page in the order of keys: those of one database that it has the right for. On
-/// the cluster port they are those of this node's slots, since such clients ask every master and add up the answers.
+/// Lists the records that a client can see under a prefix, page by page in key order: the records of one database for which the client has
+/// permission. On the cluster port, only this node's slots are listed, because cluster clients query every master and combine the results.
 /// </summary>
 internal sealed class Listing
 {
@@ -18,7 +18,9 @@ internal sealed class Listing
     /// <summary>The most bytes of a page.</summary>
     public const int PageBytes = 1 << 20;
 
-    /// <summary>The next database often follows at once, so a page behind a database is short.</summary>
+    /// <summary>
+    /// The size of a page that starts after a database. It is small, because the next database often follows immediately.
+    /// </summary>
     private const int RecordsBehindDatabase = 16;
 
     private static readonly ScanAnswer NeedsUpgrade = new(
@@ -26,9 +28,9 @@ internal sealed class Listing
         "Redis databases need format level 8: finish the upgrade first, with flotilla upgrade finish");
 
     private readonly RedisClient _client;
-    private readonly ReadOnlyMemory<byte> _database; // Its prefix; empty for the sharded one.
-    private readonly bool _isInDatabase; // Also if a pattern in the sharded one spells out a database's prefix.
-    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _prefixes; // In order; none begins with another.
+    private readonly ReadOnlyMemory<byte> _database; // The database's key prefix; empty for the sharded database.
+    private readonly bool _isInDatabase; // Also true if a pattern in the sharded database spells out another database's prefix.
+    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _prefixes; // Sorted; none is a prefix of another.
 
     /// <summary>Lists what the client may read in its database.</summary>
     public Listing(RedisClient client, ReadOnlyMemory<byte> prefix = default)
@@ -47,7 +49,7 @@ internal sealed class Listing
         Slots = client.Ends.IsCluster ? client.Masters.Own : null;
     }
 
-    /// <summary>The client has the right for none of the records.</summary>
+    /// <summary>True if the client has no permission for any of the records.</summary>
     public bool IsForbidden { get; }
 
     /// <summary>Only the records of these slots; null for all.</summary>
@@ -62,7 +64,7 @@ internal sealed class Listing
     /// <summary>The key of the record that a client's key names.</summary>
     public ReadOnlyMemory<byte> RecordKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(_database, key);
 
-    /// <summary>Reads a page, of whose values only the type is certain. It may be empty although more follow.</summary>
+    /// <summary>Reads a page. Values may be omitted, except for their type. A page may be empty although more pages follow.</summary>
     public async ValueTask<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, int count)
     {
         var at = 0;
@@ -71,7 +73,7 @@ internal sealed class Listing
             at++;
         }
 
-        await Task.Yield(); // Merging a page and matching its keys take too long for a loop.
+        await Task.Yield(); // Merging a page and matching its keys take too long for an event loop.
         using var turn = await _client.Server.Options.Memory.BeginPageAsync();
         if (turn is null)
         {
@@ -105,7 +107,9 @@ internal sealed class Listing
         return hasDatabases == _client.HasDatabases ? answer : null;
     }
 
-    /// <summary>Asks the shards for their present moments. Those in a register mode, or of an earlier release, tell none.</summary>
+    /// <summary>
+    /// Asks each shard for its current position (<c>ShardMoment</c>). Shards in a register mode, or of an earlier release, report none.
+    /// </summary>
     public ValueTask<ScanAnswer> ReadMomentsAsync() =>
         _client.Served.Gateway.ScanAsync(
             new ScanRequest(Prefixes.Behind(_prefixes[0].Span) ?? HiddenRange.Behind.ToArray(), _prefixes[0], Limit: 1, MaxBytes: 1)

@@ -9,14 +9,14 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Commands about all records of a <see cref="Listing"/>, or those that match a pattern. They see each shard at its own moment.
+/// Commands on all records of a <see cref="Listing"/>, or on those that match a pattern. Each shard is read at a different time.
 /// </summary>
 internal static class ListingCommands
 {
     private const int UsualCount = 10;
     private const int KeyOverhead = 32;
 
-    /// <summary>Shards have no count at the moment when a slot moves or a record is due. To ask again is cheaper than a listing.</summary>
+    /// <summary>Shards have no count while a slot is moving or a record is due to expire. Retrying is cheaper than a listing.</summary>
     private const int TriesOfCount = 3;
 
     public static RedisCommand[] All { get; } =
@@ -127,7 +127,7 @@ internal static class ListingCommands
             return;
         }
 
-        // The moments come first: what is written after them stays.
+        // Read the shards' positions first, so that records written after them survive the flush.
         var listings = ToFlush(client, isAll: ConnectionCommands.Is(command[0], "flushall")).ToList();
         var starts = await Task.WhenAll(listings.Select(static listing => listing.ReadMomentsAsync().AsTask()));
         if (Array.Find(starts, static start => start.Code != ResultCode.Ok) is { } refused)
@@ -162,7 +162,8 @@ internal static class ListingCommands
         }
     }
 
-    // A record goes only as it was listed, and not at all if it is newer than the flush. Shards without a moment can't compare versions.
+    // A record is deleted only in the version that was listed, and not at all if it is newer than the flush. Shards that report no position
+    // can't compare versions.
     private static Command[] DeleteOf(Record record, List<ShardMoment> moments) => moments.Find(one => one.Has(record.Key.Span)) switch
     {
         null => [Command.Delete(record.Key)],

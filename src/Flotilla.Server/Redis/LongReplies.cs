@@ -4,17 +4,17 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>
-/// Bounds the memory of replies with long values, for which a client can ask with a few bytes.
+/// <summary>Bounds the memory of replies with large values, which a client can request with a few bytes.</summary>
+/// <remarks>
 /// <list type="number">
-/// <item>GET and MGET send such a value from its record, without a copy.</item>
-/// <item>A piece ends before a reply for which no memory is reserved (<see cref="PipelineMemory"/>).</item>
-/// <item>A read for which no memory is free waits for one of the turns of pages.</item>
-/// <item>The reply to a write can't be refused afterwards, and may have the only copy of what was removed. So a write waits for that
+/// <item>GET and MGET send a large value directly from its record, without a copy.</item>
+/// <item>A sub-batch ends before a reply for which no memory is reserved (<see cref="PipelineMemory"/>).</item>
+/// <item>A read for which no memory is free waits for a turn, in the same queue as the pages of listings.</item>
+/// <item>The reply to a write can't be refused afterwards, and may hold the only copy of what was removed. So a write waits for that
 /// memory before it runs, and its client is not disconnected for lack of it.</item>
-/// <item>All other replies count while they wait for their client (<see cref="ClientStream.SendAsync"/>).</item>
+/// <item>All other replies are accounted for while they wait for their client (<see cref="ClientStream.SendAsync"/>).</item>
 /// </list>
-/// </summary>
+/// </remarks>
 internal static class LongReplies
 {
     private const int PollIntervalMs = 1;
@@ -33,11 +33,13 @@ internal static class LongReplies
         return returns;
     }
 
-    /// <summary>Reserves memory that a client may need, until its replies are sent. Leaves half of it to what can't wait.</summary>
+    /// <summary>
+    /// Reserves memory that a client may need, until its replies are sent. Half of the request memory is left for requests that can't wait.
+    /// </summary>
     public static bool TryReserve(RedisClient client, long bytes) =>
         client.Server.Options.Memory is var memory && memory.Held + bytes <= memory.MaxBytes / 2 && client.TryHold(bytes);
 
-    /// <summary>Waits until the client has so much memory for the reply to a write. False if that takes too long.</summary>
+    /// <summary>Waits until the given amount of memory is reserved for the reply to a write. False if that takes too long.</summary>
     public static async ValueTask<bool> TryReserveForWriteAsync(RedisClient client, long bytes)
     {
         var memory = client.Server.Options.Memory;
@@ -63,7 +65,7 @@ internal static class LongReplies
         return false;
     }
 
-    /// <summary>Whether a client's reserved memory stands for replies of a length. Short replies before them need none.</summary>
+    /// <summary>Whether a client's reserved memory covers replies of this size. Short replies before them need no reservation.</summary>
     public static bool Covers(RedisClient client, long reservedBytes, int replyBytes) =>
         2 * reservedBytes >= Math.Min(replyBytes, MostForWrite(client));
 
@@ -74,11 +76,11 @@ internal static class LongReplies
             ? entry.Run(client, command)
             : RunInTurnAsync(client, entry, command);
 
-    /// <summary>The bytes of a reply with so many values of the longest size.</summary>
+    /// <summary>The size of a reply with the given number of values of the maximum size.</summary>
     public static int BytesOf(RedisClient client, int values) =>
         (int)Math.Min((long)values * client.Server.Options.MaxValueBytes, RedisBatch.MaxReplyBytes);
 
-    // On the smallest nodes the longest reply would never find room.
+    // Without this cap, the largest reply would never fit into the memory of the smallest nodes.
     private static long MostForWrite(RedisClient client) => client.Server.Options.Memory.MaxBytes / 4;
 
     private static async ValueTask RunInTurnAsync(RedisClient client, RedisCommand entry, RespCommand command)

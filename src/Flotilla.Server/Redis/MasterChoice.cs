@@ -6,7 +6,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Chooses the node that clients of Redis Sentinel are told as their master. It does no I/O, and is not thread-safe.</summary>
+/// <summary>Chooses the node that is reported to Redis Sentinel clients as their master. Does no I/O, and is not thread-safe.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>The master is the first available node of a fixed order, so nodes agree without a vote. If they don't, no harm is done: any
@@ -25,7 +25,7 @@ internal sealed class MasterChoice(Slot? database)
     private long _round;
     private NodeId _master;
 
-    /// <summary>Returns the state for the newest view of the cluster.</summary>
+    /// <summary>Returns the state for the latest cluster status.</summary>
     /// <param name="status">The cluster as this node sees it.</param>
     /// <param name="isPartitioned">This node does not reach the shards that its clients need.</param>
     public SentinelState Next(ClusterStatus status, bool isPartitioned)

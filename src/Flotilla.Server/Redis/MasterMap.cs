@@ -7,30 +7,31 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>A node with a cluster port, as clients of a Redis Cluster see it.</summary>
-/// <param name="Id">40 hexadecimal digits, the same for as long as the node has its name.</param>
-/// <param name="Address">Its cluster port.</param>
-/// <param name="IsSelf">It is this node.</param>
-/// <param name="IsAlive">It answers this node.</param>
+/// <summary>A node with a cluster port, as Redis Cluster clients see it.</summary>
+/// <param name="Id">40 hexadecimal digits, which stay the same as long as the node keeps its name.</param>
+/// <param name="Address">The node's cluster port.</param>
+/// <param name="IsSelf">True for this node.</param>
+/// <param name="IsAlive">True if the node responds to this node.</param>
 internal sealed record Master(string Id, HostPort Address, bool IsSelf, bool IsAlive)
 {
-    /// <summary>Its slots, in order.</summary>
+    /// <summary>The master's slot ranges, in order.</summary>
     public List<(int First, int Last)> Ranges { get; } = [];
 }
 
 /// <summary>
-/// Gives each slot a master, as Redis Cluster has one. It only spreads the clients: any node can carry out any command, so a map that is
-/// old or differs from that of another node does no harm. Immutable once made.
+/// Assigns each slot a master, as Redis Cluster does. The map only spreads the clients: any node can run any command, so a map that is
+/// stale or differs from another node's does no harm. Immutable.
 /// </summary>
 /// <remarks>
-/// A shard has an order of nodes: its preferred leader, its other voters, all others. The first one that answers is the master. So the map
-/// stays while leaders move. All nodes have the same order, and a node sends a client only to one before itself, so never in a circle.
+/// Each shard ranks the nodes: its preferred leader, its other voters, then all others. The first node that responds is the master, so the
+/// map stays the same while leaders move. All nodes use the same ranking, and a node redirects a client only to a node ranked before
+/// itself, so redirects never form a loop.
 /// </remarks>
 internal sealed class MasterMap
 {
     private const ushort None = ushort.MaxValue;
 
-    // Places in All. An array of references would be a large object, which only a full garbage collection frees.
+    // Indexes into All. An array of references would be a large object, which only a full garbage collection frees.
     private readonly ushort[] _bySlot = new ushort[Slot.Count];
 
     /// <summary>Makes the map of a node that has a cluster port.</summary>
@@ -49,7 +50,7 @@ internal sealed class MasterMap
             var turn = Math.Max(0, Array.IndexOf(voters, shard.Preferred));
             var order = voters[turn..].Concat(voters[..turn]).Select(masters.GetValueOrDefault).OfType<Master>().Concat(All);
 
-            // A node that is cut off must not claim all slots, or clients that ask it would stay with it.
+            // A partitioned node must not claim all slots, or the clients that ask it would stay with it.
             var serves = !shard.Leader.IsNone || voters.Count(alive.Contains) > voters.Length / 2;
             var master = (ushort)Array.IndexOf(all, order.First(one => one.IsAlive || !serves));
             foreach (var (first, last) in shard.Ranges)
@@ -98,10 +99,10 @@ internal sealed class MasterMap
 /// <summary>The newest <see cref="MasterMap"/> of this node. Making one is too slow for each command. Thread-safe.</summary>
 internal sealed class KnownMasters
 {
-    /// <summary>The age up to which a map is told to clients.</summary>
+    /// <summary>The maximum age of a map that is sent to clients.</summary>
     public const int FreshMs = 20;
 
-    /// <summary>The age up to which a map lets a command run here, which is never wrong.</summary>
+    /// <summary>The maximum age of a map that lets a command run on this node, which is always safe.</summary>
     public const int UsableMs = 500;
 
     private volatile CachedMap? _last;

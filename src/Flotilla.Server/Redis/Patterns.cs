@@ -5,8 +5,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Bounds the time of <see cref="Glob"/> patterns. A match can take the product of both lengths, and other clients wait meanwhile. Replicas
-/// count their own steps, but those of earlier releases do not. So no pattern may get into their logs.
+/// Bounds the time for matching <see cref="Glob"/> patterns. A match can take time proportional to the product of both lengths, and other
+/// clients wait meanwhile. Replicas count their own steps, but replicas of earlier releases do not, so no pattern may reach their logs.
 /// </summary>
 internal static class Patterns
 {

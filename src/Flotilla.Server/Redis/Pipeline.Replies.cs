@@ -6,13 +6,13 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <content>Writes the replies, as far as the commands are answered without a gap.</content>
+/// <content>Writes the replies in order, up to the first command that has no answer yet.</content>
 internal sealed partial class Pipeline
 {
     private const int FlushBytes = 32 << 10;
     private const string Partly = "UNCERTAIN keys are changed one by one, and possibly only some of them were changed. The first error: ";
 
-    private int _written; // The commands before it have their replies written.
+    private int _written; // The number of commands whose replies have been written.
 
     private async ValueTask ReplyAsync()
     {
@@ -94,7 +94,7 @@ internal sealed partial class Pipeline
             return default;
         }
 
-        // A client decides how long it takes to read long values.
+        // Check the permission again, because a client can take any time to read large values.
         return (command.SplitAt > 0 || command.Reply.Length > RequestMemory.Small)
             && _client.Served.Authorizer is { Mode: AuthMode.On } authorizer
             && authorizer.Check(_client.Caller, isWrite: false, RedisDatabase.KeyOf(_client.Prefix, command[1]).Span, "get") is not null

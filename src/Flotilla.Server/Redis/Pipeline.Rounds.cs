@@ -11,12 +11,12 @@ internal sealed partial class Pipeline
     /// <summary>Longer answers are searched and copied in the thread pool.</summary>
     private const int MaxBytesOnLoop = 256 << 10;
 
-    private ILocalReads? _reads; // It has the memory of its replies, until they are written.
-    private int _answered; // The commands before it have their answers.
+    private ILocalReads? _reads; // Owns the memory of its replies until they are written.
+    private int _answered; // The number of leading commands that have their answers.
 
     /// <summary>
-    /// If all commands only read, runs them at the replicas of this node. <see cref="FinishAsync"/> does so too. But who awaits this first
-    /// lets that end without waiting, which saves the memory of its task.
+    /// If all commands are reads, runs them on the replicas of this node. <see cref="FinishAsync"/> does that too, but if the caller awaits
+    /// this method first, <c>FinishAsync</c> can complete synchronously and allocates no task.
     /// </summary>
     public ValueTask<bool> ReadHereAsync()
     {
@@ -51,9 +51,9 @@ internal sealed partial class Pipeline
         return _reads.RunAsync(_client.HeadOf(BatchForm.SubBatch, each));
     }
 
-    /// <summary>Carries out the commands, and writes the replies.</summary>
-    /// <param name="nextMayWait">The next command is for a shard that does not answer.</param>
-    /// <param name="readsOn">No further command has been received, so the next ones may be while writes commit.</param>
+    /// <summary>Executes the commands, and writes the replies.</summary>
+    /// <param name="nextMayWait">The next command is for a shard that does not respond.</param>
+    /// <param name="readsOn">No further command has been received, so more commands may be received while the writes commit.</param>
     public async ValueTask FinishAsync(bool nextMayWait = false, bool readsOn = false)
     {
         _mayWait = nextMayWait;
@@ -144,7 +144,7 @@ internal sealed partial class Pipeline
         }
     }
 
-    // A read's turn ends before the reply is sent, because a client may read slowly. From then on it counts as the client's memory.
+    // A read gives up its turn before the reply is sent, because a client may read slowly. The reply then counts as the client's memory.
     private async ValueTask RunByItselfAsync()
     {
         var isWrite = _commands[_answered].Data.IsWrite;

@@ -11,21 +11,21 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The commands about records that a client has sent together. They are carried out in rounds (<see cref="Round"/>), and answered in their
-/// order. Those of one slot also take effect in their order (docs/internals/redis.md).
+/// The data commands that a client has sent together. They are executed in rounds (<see cref="Round"/>), and answered in order. Commands
+/// for the same slot also take effect in order (docs/internals/redis.md).
 /// </summary>
 internal sealed partial class Pipeline
 {
-    /// <summary>So many commands may always wait together. Writes may be more, with one of the <see cref="BulkPlaces"/>.</summary>
+    /// <summary>The number of commands that can always be queued. With writes, one of the <see cref="BulkPlaces"/> allows more.</summary>
     private const int MaxTogether = 256;
 
-    /// <summary>After so many commands a client reads again only in its next turn on the loop.</summary>
+    /// <summary>After this many commands, a client is not read from again until its next turn on the event loop.</summary>
     private const int MaxInTurn = 4 * RedisBatch.MaxCommands;
 
     /// <summary>The most keys of a command that is split.</summary>
     private const int MaxKeys = 200_000;
 
-    /// <summary>The approximate bytes for each of them.</summary>
+    /// <summary>The approximate memory for each key of a command that is split.</summary>
     private const long KeyBytes = 512;
 
     private readonly RedisClient _client;
@@ -33,7 +33,7 @@ internal sealed partial class Pipeline
     private readonly List<QueuedCommand> _commands = [];
     private readonly PipelineMemory _memory;
     private readonly Round _round;
-    private readonly Publishing _messages; // They came before all other commands that wait.
+    private readonly Publishing _messages; // Queued PUBLISH commands, which arrived before all other queued commands.
     private bool _hasWrites;
     private bool _mayWait; // A command is for a shard that does not answer.
 
@@ -70,7 +70,7 @@ internal sealed partial class Pipeline
         return _mayWait;
     }
 
-    /// <summary>False if no more commands may wait together with these.</summary>
+    /// <summary>False if no more commands can be queued, so that the pipeline must be executed first.</summary>
     public bool TryMakeRoom() => _commands.Count switch
     {
         0 => _messages.HasCapacity,

@@ -5,8 +5,8 @@ using Flotilla.Shards.Requests.Batches;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The memory for the commands that a client's <see cref="Pipeline"/> carries out together, and for their replies. It expects values as
-/// long as those of the last round. Without free memory, rounds get shorter.
+/// Tracks the memory for the commands that a client's <see cref="Pipeline"/> executes together, and for their replies. Values are expected
+/// to be as large as in the previous round. When memory is short, rounds get smaller.
 /// </summary>
 internal sealed class PipelineMemory(RedisClient client)
 {
@@ -17,7 +17,7 @@ internal sealed class PipelineMemory(RedisClient client)
 
     private long _reserved = RequestMemory.Small;
     private long _held;
-    private int? _longest; // in this round
+    private int? _longest; // The size of the largest reply in this round.
 
     /// <summary>The expected length of a value.</summary>
     public int ValueBytes { get; private set; } = client.Server.Options.MaxValueBytes;
@@ -25,10 +25,10 @@ internal sealed class PipelineMemory(RedisClient client)
     /// <summary>The expected bytes of a command with its reply.</summary>
     public int BytesOf(in QueuedCommand command) => CommandBytes + (Returns(in command) ? ValueBytes : 0);
 
-    /// <summary>Reserves memory for a round of so many bytes. False if there is none.</summary>
+    /// <summary>Reserves memory for a round of the given size. False if there is none.</summary>
     public bool TryFit(long bytes)
     {
-        // It takes some more, so that the pipeline seldom asks the RequestMemory of the process.
+        // Reserve some extra, so that the pipeline seldom has to ask the process's RequestMemory.
         var more = _held + bytes - _reserved + Math.Min(bytes, MaxSpareBytes);
         _reserved += _held + bytes > _reserved && LongReplies.TryReserve(client, more) ? more : 0;
         return _held + bytes <= _reserved;
@@ -60,10 +60,12 @@ internal sealed class PipelineMemory(RedisClient client)
         return true;
     }
 
-    /// <summary>A reply is written.</summary>
+    /// <summary>Frees the memory of a reply that has been written.</summary>
     public void Free(in QueuedCommand command) => _held -= command.HeldBytes;
 
-    /// <summary>A command was in this round. If it has no reply, that may have been too long.</summary>
+    /// <summary>
+    /// Records the reply size of a command in this round. A missing reply may have been too large, so it counts as the maximum.
+    /// </summary>
     public void Note(in QueuedCommand command)
     {
         if (Returns(in command))
@@ -75,7 +77,7 @@ internal sealed class PipelineMemory(RedisClient client)
 
     public void EndRound() => (ValueBytes, _longest) = (_longest ?? ValueBytes, null);
 
-    /// <summary>All replies are written, and the client returns what was reserved.</summary>
+    /// <summary>Resets the counters once all replies are written. The client releases the reserved memory itself.</summary>
     public void End() => (_reserved, _held) = (RequestMemory.Small, 0);
 
     private static bool Returns(in QueuedCommand command) => LongReplies.ReturnsValue(command.Data, command.Command);

@@ -9,9 +9,9 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Redis commands as the requests of other protocols. Shards in a register mode, or below <see cref="FormatLevel.RedisDatabases"/>, take
-/// no pieces: reads then fetch their records and run here. Elsewhere only a lone GET, SET or DEL goes so, which means exactly the same,
-/// and copies no long value.
+/// Translates Redis commands into the plain requests that the other protocols use. Shards in a register mode, or below
+/// <see cref="FormatLevel.RedisDatabases"/>, accept no sub-batches, so reads fetch their records and run on this node. For other shards,
+/// only a single GET, SET or DEL is sent as a plain request, which has exactly the same meaning and copies no large value.
 /// </summary>
 internal static class PlainRequests
 {
@@ -22,14 +22,16 @@ internal static class PlainRequests
     private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
     private static readonly byte[] One = ":1\r\n"u8.ToArray();
 
-    /// <summary>Whether a command can go this way: earlier releases have it.</summary>
+    /// <summary>Whether a command can be sent as a plain request, which requires that earlier releases support it.</summary>
     public static bool Knows(DataCommand command) => command.Level == FormatLevel.RedisCommands;
 
-    /// <summary>Whether it needs <see cref="RunAsync"/>. The get of an earlier release does not tell the expiry.</summary>
+    /// <summary>
+    /// Whether a command needs <see cref="RunAsync"/>. TTL commands do, because a get in earlier releases returns no expiry.
+    /// </summary>
     public static bool IsByItself(in QueuedCommand command) => command.Dispatch == DispatchKind.Plain
         && (command.Keys > 1 || command.Data is { MatchFrom: > 0 } or { Name: "ttl" or "pttl" or "expiretime" or "pexpiretime" });
 
-    /// <summary>The request for a command; null if it must be a piece.</summary>
+    /// <summary>The plain request for a command; null if the command must be sent in a sub-batch.</summary>
     public static Command? Of(RedisClient client, in QueuedCommand command)
     {
         var (isPlain, level) = (command.Dispatch == DispatchKind.Plain, client.LevelOf(command.Slot));
@@ -49,7 +51,7 @@ internal static class PlainRequests
         return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
     }
 
-    /// <summary>Gives a command the reply that the answer to its request means.</summary>
+    /// <summary>Converts the answer to a plain request into the command's Redis reply.</summary>
     public static void Take(RedisClient client, ref QueuedCommand command, CommandKind kind, in Answer answer)
     {
         var (code, value) = (answer.Result.Code, answer.Result.Value);
@@ -88,7 +90,7 @@ internal static class PlainRequests
         }
     }
 
-    /// <summary>Carries out a command that goes by itself, and returns it with its answer.</summary>
+    /// <summary>Executes a command for which <c>IsByItself</c> is true, and returns it with its answer.</summary>
     public static async ValueTask<QueuedCommand> RunAsync(RedisClient client, QueuedCommand command)
     {
         var (gateway, arguments) = (client.Served.Gateway, command.Arguments());
@@ -99,7 +101,7 @@ internal static class PlainRequests
             return command;
         }
 
-        await Task.Yield(); // Matching a pattern may take too long for a loop.
+        await Task.Yield(); // Matching a pattern may take too long for an event loop.
         var keys = command.Data.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(client.Prefix, key));
         var page = await gateway.GetManyAsync([.. keys], client.Options);
         if (page.Code == ResultCode.Ok)
@@ -138,7 +140,8 @@ internal static class PlainRequests
         }
     }
 
-    // Null if anything in it is unusual. An increment can't say why it has failed, so it is only for logs without Redis commands.
+    // Null if the command has anything unusual. A plain increment can't report why it failed, so it is used only for shards whose logs
+    // can't hold Redis commands.
     private static Command? WriteOf(in QueuedCommand command, ReadOnlyMemory<byte> key, bool mayCount) => command.Data.Name switch
     {
         "set" => PutOf(in command, key),

@@ -9,18 +9,16 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>
-/// <c>PUBSUB</c>. The port that looks like a single Redis asks all nodes; the cluster port speaks of this node, as in a Redis Cluster.
-/// </summary>
+/// <summary><c>PUBSUB</c>. The standalone port queries all nodes; the cluster port reports only this node, as in Redis Cluster.</summary>
 /// <remarks>
-/// A question is a <see cref="Topic"/> and a list of names. Names in a list begin with their length. Lengths and counts have four bytes,
+/// A query is a <see cref="Topic"/> and a list of names. Each name is prefixed with its length. Lengths and counts have four bytes,
 /// little-endian. Nodes of different releases exchange these bytes.
 /// </remarks>
 internal static class PubSubCommand
 {
     private enum Topic : byte
     {
-        /// <summary>The list of the channels that begin with the one name. The node that asks matches the pattern.</summary>
+        /// <summary>The channels that start with the query's only name. The requesting node matches the pattern.</summary>
         Channels = 1,
 
         /// <summary>The count of the subscribers of each channel.</summary>
@@ -57,7 +55,7 @@ internal static class PubSubCommand
         });
     }
 
-    /// <summary>What one node says to a question. Nothing if it does not understand it.</summary>
+    /// <summary>This node's response to a query; empty if it does not understand the query.</summary>
     public static ReadOnlyMemory<byte> Answer(Subscribers subscribers, ReadOnlyMemory<byte> question)
     {
         var (topic, names, answer) = ((Topic)question.Span[0], NamesIn(question[1..]), new ArrayBufferWriter<byte>());
@@ -138,7 +136,7 @@ internal static class PubSubCommand
     private static Task<List<ReadOnlyMemory<byte>>> RequestAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte>[] names) =>
         RequestAsync(client.Server.Subscribers, client.Ends.IsCluster ? null : client.Served.Broadcast, topic, names);
 
-    /// <summary>The answers of this node and the others. Returns on the thread pool: they may be much work.</summary>
+    /// <summary>The responses of this node and the others. Returns on the thread pool, because processing them may be expensive.</summary>
     private static async Task<List<ReadOnlyMemory<byte>>> RequestAsync(
         Subscribers? own, IBroadcast? others, Topic topic, ReadOnlyMemory<byte>[] names)
     {

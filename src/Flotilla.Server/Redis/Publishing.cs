@@ -6,9 +6,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// <c>PUBLISH</c> and <c>SPUBLISH</c>. On the port that looks like a single Redis they wait for the other nodes, so the commands that a
-/// client sends together share one round trip. On the cluster port they count only this node's subscribers, and wait for nobody, as in a
-/// Redis Cluster.
+/// <c>PUBLISH</c> and <c>SPUBLISH</c>. On the standalone port they wait for the other nodes, so the commands that a client sends together
+/// share one round trip. On the cluster port they count only this node's subscribers and do not wait, as in Redis Cluster.
 /// </summary>
 internal sealed class Publishing(RedisClient client)
 {
@@ -18,11 +17,11 @@ internal sealed class Publishing(RedisClient client)
     private const int MaxMessages = 1024;
     private const int MaxBytes = 256 << 10;
 
-    /// <summary>A loop may give messages to so many subscribers itself.</summary>
+    /// <summary>The maximum number of subscribers to which messages are delivered directly on an event loop.</summary>
     private const int QuickWork = 4000;
 
     private readonly List<ChannelMessage> _messages = [];
-    private RedisCommand? _entry; // Null for a command by itself, which the caller counts.
+    private RedisCommand? _entry; // Null for a command that runs by itself, which the caller counts.
     private long _bytes;
     private long _work;
 

@@ -6,23 +6,25 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>How a command travels. A refusal may send it another way.</summary>
+/// <summary>How a command is sent to its shard. After a refusal, the command may be retried with another kind.</summary>
 internal enum DispatchKind : byte
 {
-    /// <summary>In one piece with its neighbours of the same slot.</summary>
+    /// <summary>In one sub-batch with the neighbouring commands for the same slot.</summary>
     SubBatch,
 
-    /// <summary>In a piece of its own, because it may be refused.</summary>
+    /// <summary>In a sub-batch of its own, because the command may be refused.</summary>
     Alone,
 
-    /// <summary>While the client has nothing else under way, with memory for the longest reply, and with the text of its script.</summary>
+    /// <summary>
+    /// While the client has nothing else in flight, with memory for the largest reply, and with the text of the script, if any.
+    /// </summary>
     Long,
 
     /// <summary>As one of the <see cref="PlainRequests"/>.</summary>
     Plain,
 }
 
-/// <summary>A command about records that waits in a <see cref="Pipeline"/>, or one key of a command that is split.</summary>
+/// <summary>A data command that waits in a <see cref="Pipeline"/>, or one key of a command that is split.</summary>
 internal struct QueuedCommand(RedisCommand entry, RespCommand command)
 {
     public readonly RedisCommand Entry => entry;
@@ -31,20 +33,20 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
 
     public readonly DataCommand Data => entry.Data!;
 
-    /// <summary>The index of its key in a command that is split; else 0.</summary>
+    /// <summary>For a part of a split command, the argument index of the part's key; otherwise 0.</summary>
     public int SplitAt { get; init; }
 
     public Slot Slot { get; init; }
 
-    /// <summary>Its keys have several slots: see <see cref="SpanningCommands"/>.</summary>
+    /// <summary>True if the command's keys are in several slots; see <see cref="SpanningCommands"/>.</summary>
     public bool Spans { get; init; }
 
-    /// <summary>What it runs, if it is <c>EVAL</c> or one of its forms.</summary>
+    /// <summary>The script to run, if the command is <c>EVAL</c> or one of its variants.</summary>
     public Script? Script { get; init; }
 
     public DispatchKind Dispatch { get; set; }
 
-    /// <summary>The number of its request in the present round; negative for none.</summary>
+    /// <summary>The index of the command's request in the current round; negative for none.</summary>
     public int Request { get; set; }
 
     public bool IsAnswered { get; private set; }
@@ -55,28 +57,28 @@ internal struct QueuedCommand(RedisCommand entry, RespCommand command)
     /// <summary>The reply is the value of a string, which may lie in its record.</summary>
     public bool IsValue { get; private set; }
 
-    /// <summary>The error of its request; null if it has run.</summary>
+    /// <summary>The error with which the command's request failed; null if the command has run.</summary>
     public string? Error { get; private set; }
 
-    /// <summary>The error is that of a limit.</summary>
+    /// <summary>True if the command failed because it exceeded a limit.</summary>
     public bool IsBeyondLimit { get; set; }
 
-    /// <summary>How its request has ended.</summary>
+    /// <summary>The result code of the command's request.</summary>
     public ResultCode Code { get; private set; }
 
-    /// <summary>What its reply counts in the <see cref="PipelineMemory"/>.</summary>
+    /// <summary>The bytes that the <see cref="PipelineMemory"/> has counted for the command's reply.</summary>
     public int HeldBytes { get; set; }
 
-    /// <summary>The number of its arguments, with the name.</summary>
+    /// <summary>The number of arguments, including the command's name.</summary>
     public readonly int Count => SplitAt == 0 ? command.Count : 1 + entry.KeyStep;
 
-    /// <summary>Where its keys are.</summary>
+    /// <summary>The positions of the keys among the arguments.</summary>
     public readonly KeyPositions Positions => SplitAt == 0 ? entry.KeysIn(command) : new(1, 1);
 
-    /// <summary>The number of its keys.</summary>
+    /// <summary>The number of the command's keys.</summary>
     public readonly int Keys => entry.LastKey < 0 ? (Count - 1) / entry.KeyStep : entry.LastKey;
 
-    /// <summary>At least the bytes of its arguments in a batch.</summary>
+    /// <summary>An upper bound on the size of the command's arguments in a batch.</summary>
     public readonly int Bytes => sizeof(int)
         + (SplitAt == 0 ? command.Bytes : this[0].Length + this[1].Length + this[Count - 1].Length + (Count * sizeof(int)));
 

@@ -4,15 +4,15 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// <c>RANDOMKEY</c>. Keys are stored in order, and have no ranks. So it sees them as a tree of prefixes, and takes a random branch at each
-/// fork, until few keys are left. Any key can come, but one in a small branch comes more often.
+/// <c>RANDOMKEY</c>. Keys are stored in order and can't be accessed by rank, so the search treats them as a prefix tree, and takes a random
+/// branch at each fork until few keys are left. Any key can be returned, but a key in a small branch is more likely.
 /// </summary>
 internal sealed class RandomKey(RedisClient client)
 {
-    /// <summary>Among so few keys it chooses evenly.</summary>
+    /// <summary>When at most this many keys are left, one of them is chosen uniformly.</summary>
     private const int FewKeys = 128;
 
-    /// <summary>Each branch costs a scan, so it looks at no more of one fork.</summary>
+    /// <summary>The maximum number of branches that are examined at one fork, because each branch costs a scan.</summary>
     private const int MaxBranches = 16;
 
     private string? _problem;
@@ -36,7 +36,7 @@ internal sealed class RandomKey(RedisClient client)
     private async Task<byte[]?> FindAsync()
     {
         byte[] prefix = [];
-        byte[]? chosen = null; // It is the answer if its branch is deleted meanwhile.
+        byte[]? chosen = null; // The result if the chosen branch is deleted during the search.
         while (true)
         {
             var (keys, mayHaveMore) = await ReadAsync(prefix, from: prefix, FewKeys);
@@ -56,7 +56,7 @@ internal sealed class RandomKey(RedisClient client)
         }
     }
 
-    // The longest prefix that all keys with this one share. The given keys are the first of them.
+    // Finds the longest prefix that is shared by all keys that start with `prefix`. `keys` are the first of those keys.
     private async Task<byte[]> FindForkAsync(byte[] prefix, List<byte[]> keys)
     {
         var shared = prefix.Length;
@@ -97,13 +97,13 @@ internal sealed class RandomKey(RedisClient client)
         return branches;
     }
 
-    // The first key with a prefix behind one of its branches; null for none.
+    // Finds the first key with the prefix that sorts after all keys of the branch; null if there is none.
     private async Task<byte[]?> NextBranchAsync(byte[] prefix, byte[] branch) =>
         Prefixes.Behind(branch) is { } from && from.AsSpan().StartsWith(prefix) ? await FirstAsync(prefix, from) : null;
 
     private async Task<byte[]?> FirstAsync(byte[] prefix, byte[] from) => (await ReadAsync(prefix, from, count: 1)).Keys.FirstOrDefault();
 
-    // After an error it finds nothing, so the search ends.
+    // Returns no keys after an error, which ends the search.
     private async Task<(List<byte[]> Keys, bool MayHaveMore)> ReadAsync(byte[] prefix, byte[] from, int count)
     {
         var listing = new Listing(client, prefix);

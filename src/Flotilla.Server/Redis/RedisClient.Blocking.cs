@@ -6,16 +6,16 @@ namespace Flotilla.Server.Redis;
 /// <content>Commands that wait for elements. In a transaction or a script they do not come here, and do not wait.</content>
 internal sealed partial class RedisClient
 {
-    /// <summary>A waiting command is in memory about so many times.</summary>
+    /// <summary>The approximate number of copies of a waiting command in memory.</summary>
     private const int CopiesOfCommand = 4;
 
     private volatile BlockedCall? _blocked;
     private volatile bool _abortsAfterPop;
 
-    /// <summary>Ends its blocking command. False if none waits. Any thread.</summary>
+    /// <summary>Unblocks the client. False if it is not waiting in a blocking command. Any thread may call this.</summary>
     public bool TryUnblock(Unblocking reason) => _blocked?.TryEnd(reason) == true;
 
-    /// <summary>Closes its connection, but first sends the reply of a blocking command that has begun to pop. Any thread.</summary>
+    /// <summary>Closes the connection, but first sends the reply of a blocking command that has begun to pop. Any thread.</summary>
     public void AbortAfterPop()
     {
         _abortsAfterPop = true;
@@ -26,7 +26,7 @@ internal sealed partial class RedisClient
         }
     }
 
-    /// <summary>Returns what <see cref="TryHold"/> has reserved.</summary>
+    /// <summary>Releases the memory that <see cref="TryHold"/> has reserved.</summary>
     public void ReleaseMemory() => _permit.Release();
 
     /// <summary>Waits until one of two tasks ends, the client sends something or hangs up, or a published message was sent to it.</summary>
@@ -51,7 +51,7 @@ internal sealed partial class RedisClient
         }
     }
 
-    // False if the command does not wait, or is invalid. Then it goes the way of all others.
+    // False if the command does not wait, or is invalid. It is then handled like any other command.
     private async ValueTask<bool> TryRunBlockingAsync(RedisCommand entry, RespCommand command)
     {
         var arguments = DataRequests.ArgumentsOf(command);
@@ -85,7 +85,7 @@ internal sealed partial class RedisClient
             _server.Intake.Resume();
         }
 
-        Meter.Begin(); // As in Redis, waiting is no latency.
+        Meter.Begin(); // As in Redis, time spent blocked does not count as latency.
         Trace.Begin(Meter.Arrived);
         EndReply();
         Meter.End();

@@ -10,19 +10,19 @@ internal sealed partial class RedisClient
 
     private (string? Name, RedisDatabase? Database) _authenticated;
 
-    /// <summary>Its database; null for the sharded key space. The same object as long as the database is the same.</summary>
+    /// <summary>The selected database; null for the sharded key space. Returns the same object until the database changes.</summary>
     public RedisDatabase? Database => DatabaseOf(DatabaseNumber);
 
     /// <summary>The number that <c>SELECT</c> has chosen. Any thread may read it.</summary>
     public int DatabaseNumber { get; set; }
 
-    /// <summary>The upgrade to databases is finished. Until then their prefixes mean nothing. Cheap once it is true.</summary>
+    /// <summary>Whether the upgrade to databases is finished. Until then, their prefixes have no meaning. Cheap once true.</summary>
     public bool HasDatabases => field = field || Served.Gateway.Status.HasRedisDatabases;
 
-    /// <summary>How many databases it can select.</summary>
+    /// <summary>The number of databases that the client can select.</summary>
     public int DatabaseCount => Ends.IsCluster ? 1 : RedisDatabase.Numbers;
 
-    /// <summary>Its user's setting when it was first needed. A later change must not split a pipeline or a transaction.</summary>
+    /// <summary>The user's database, read on first use, because a later change must not split a pipeline or a transaction.</summary>
     private RedisDatabase? UserDatabase
     {
         get

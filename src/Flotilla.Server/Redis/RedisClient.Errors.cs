@@ -5,27 +5,27 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <content>
-/// What a client is refused, and what follows from each error. No error may make a library repeat a write that was carried out:
+/// Refusals, and the consequences of each error. No error may cause a client library to repeat a write that was executed:
 /// <list type="number">
-/// <item>A library may send a pipeline again if its first reply has certain codes (<see cref="RedisErrors.RepeatsPipeline"/>). Such a
-/// library sends a pipeline only after it has all earlier replies, so that reply is the first for an arrival of bytes. If a write may be
-/// behind its command, the code becomes <c>UNAVAILABLE</c>, which no library knows.</item>
-/// <item>The node stops loading only between two pipelines, as far as it can tell them apart.</item>
-/// <item>Libraries also repeat a pipeline if its connection ends. So a command that is too long, or has no memory, is dropped.</item>
+/// <item>A library may resend a pipeline if its first reply has certain codes (<see cref="RedisErrors.RepeatsPipeline"/>). Such a library
+/// sends a pipeline only after it has all earlier replies, so that reply is the first one after new bytes arrive. If a write may follow
+/// the failed command, the code is changed to <c>UNAVAILABLE</c>, which no library knows.</item>
+/// <item>The node leaves the loading state only between two pipelines, as far as it can tell them apart.</item>
+/// <item>Libraries also resend a pipeline if its connection closes. So a command that is too long, or gets no memory, is dropped.</item>
 /// </list>
 /// </content>
 internal sealed partial class RedisClient
 {
     /// <summary>
-    /// So many bytes that were sent at once arrive at once. Of a longer pipeline, a part may still be on its way, even if exactly one
-    /// command has arrived: a packet or the library's buffer can end where a command ends.
+    /// Up to this many bytes that were sent together also arrive together. Part of a longer pipeline may still be in transit, even if
+    /// exactly one command has arrived: a packet or the library's buffer can end where a command ends.
     /// </summary>
     private const int PacketBytes = 1024;
 
     private const int NodeTimeoutMs = 20_000;
     private const int NodePollIntervalMs = 100;
 
-    private (int Commands, int Replies, bool MayHaveWrite) _arrival; // A write behind its first command.
+    private (int Commands, int Replies, bool MayHaveWrite) _arrival; // MayHaveWrite: a write may follow the first command.
     private (RedisCommand? Entry, bool Runs) _replying;
     private bool _answersWrite; // An unsent reply may have the only copy of what its command has removed.
     private bool _hasPart; // The last arrival ended within a command.
@@ -41,7 +41,7 @@ internal sealed partial class RedisClient
 
     private bool IsStranger => LacksTls || AwaitsPermissions || !IsAuthenticated;
 
-    /// <summary>Signs in with a token, if it is valid and the user's.</summary>
+    /// <summary>Authenticates with a token, if the token is valid and belongs to the user.</summary>
     /// <param name="authorizer">Knows the tokens.</param>
     /// <param name="user">The user's name; null for any.</param>
     /// <param name="token">The token.</param>
@@ -58,13 +58,13 @@ internal sealed partial class RedisClient
         return true;
     }
 
-    /// <summary>Writes a refusal into the audit log. The gate writes its own.</summary>
+    /// <summary>Writes a refusal to the audit log. The authorizer logs its own refusals.</summary>
     public void NoteRefusal(string what, string reason) =>
         _server.Options.Audit?.Refuse(Caller?.ToString(), _security.From, what, null, "refused", reason);
 
-    /// <summary>What is written from now on is the reply to this command.</summary>
+    /// <summary>Marks the start of the reply to a command.</summary>
     /// <param name="entry">The command; null if it is unknown.</param>
-    /// <param name="runs">It is neither refused nor queued.</param>
+    /// <param name="runs">True if the command is neither refused nor queued.</param>
     public void BeginReply(RedisCommand? entry, bool runs = true)
     {
         _replying = (entry, runs);
@@ -131,7 +131,7 @@ internal sealed partial class RedisClient
 
         if (error is RedisErrors.TooManyClients || error.EndsWith(RedisErrors.NoMemory, StringComparison.Ordinal))
         {
-            Served.Reports?.Refuse(); // The gateway counts the others for the console.
+            Served.Reports?.Refuse(); // The gateway counts all other refusals for the console.
         }
 
         _server.Metrics.CountError(Ends, word, _replying.Entry, _replying.Runs);
@@ -197,7 +197,7 @@ internal sealed partial class RedisClient
     /// <summary>Why a valid command is not carried out now; null if it is.</summary>
     private string? Refusal(RedisCommand entry, RespCommand command) =>
         AuthenticationRefusal(entry) ?? UserLimits.Refusal(Served.Authorizer, _caller, entry, command)
-            ?? EarlyPermissions.Refusal(this, entry, command)
+        ?? EarlyPermissions.Refusal(this, entry, command)
         ?? (IsLoading && !entry.IsServedWhileLoading ? RedisErrors.Loading : null) ?? LoadRefusal(entry)
         ?? Subscriptions.Refusal(entry)
         ?? (Ends.IsCluster && !IsLoading ? ClusterPortRefusal(entry) ?? ClusterCommands.Refusal(this, entry, command) : null)
@@ -210,7 +210,7 @@ internal sealed partial class RedisClient
             return null;
         }
 
-        // The gate writes the audit log. In mode log the command goes on, and one that needs a right is written down later.
+        // The authorizer writes the audit log. With --auth log the command proceeds; one that needs a permission is logged later.
         if (authorizer.Mode == AuthMode.On || !(entry.QueriesShards || entry.Flags.Contains("pubsub") || entry.Flags.Contains("admin")))
         {
             _ = authorizer.Check(_caller!, permission: null, entry.Name);
@@ -220,7 +220,7 @@ internal sealed partial class RedisClient
             : "NOAUTH Authentication required." + (_caller!.Problem is { } problem ? $" {problem}" : "");
     }
 
-    // MULTI is never refused for this: the commands behind it would be carried out one by one.
+    // MULTI is never refused because of load, since the commands after it would then be executed one by one.
     private string? LoadRefusal(RedisCommand entry)
     {
         if (_permit.IsFree || !entry.QueriesShards)

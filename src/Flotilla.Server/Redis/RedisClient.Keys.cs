@@ -6,13 +6,13 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <content>What the keys of its commands mean.</content>
+/// <content>Maps the keys of the client's commands to records and slots.</content>
 internal sealed partial class RedisClient
 {
-    /// <summary>What the keys of its records begin with.</summary>
+    /// <summary>The key prefix of the records in the selected database.</summary>
     public ReadOnlyMemory<byte> Prefix => Database?.Prefix ?? default;
 
-    /// <summary>Its transactions may have keys of several slots.</summary>
+    /// <summary>Whether the client's transactions may have keys in several slots.</summary>
     public bool SpansSlots => !Ends.IsCluster && Database is null && Served.Probes is not null;
 
     /// <summary>The error for keys of several slots.</summary>
@@ -22,7 +22,7 @@ internal sealed partial class RedisClient
     public string SizeRefusal => $"ERR a key has 1 to {_server.Options.MaxKeyBytes} bytes, a value up to {_server.Options.MaxValueBytes}, "
         + $"a command up to {RedisBatch.MaxBytes}, and a script or transaction up to {LargeBatch.MaxBytes}; nothing was written";
 
-    /// <summary>The head of a batch of its commands.</summary>
+    /// <summary>The head for a batch of this client's commands.</summary>
     public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) => new(form, Prefix, replyBytes, Protocol == 2);
 
     /// <summary>The slot of a command's keys; null if they have several.</summary>
@@ -69,7 +69,7 @@ internal sealed partial class RedisClient
         return true;
     }
 
-    /// <summary>Whether it certainly has the rights for a command. If not, the gateway decides, and writes the audit log.</summary>
+    /// <summary>Whether the client certainly has permission for a command. If not, the gateway decides, and writes the audit log.</summary>
     public bool HasPermissions(in QueuedCommand command)
     {
         var (authorizer, caller, data) = (Served.Authorizer, Caller, command.Data);

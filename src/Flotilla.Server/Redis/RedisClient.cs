@@ -12,7 +12,9 @@ namespace Flotilla.Server.Redis;
 /// </summary>
 internal sealed partial class RedisClient : IDisposable
 {
-    /// <summary>Replies are sent once there are so many bytes of them. Fewer may wait for later commands, and are not counted.</summary>
+    /// <summary>
+    /// Replies are sent once they reach this size. Smaller amounts may wait for later commands, and are not accounted for.
+    /// </summary>
     private const int FlushBytes = 8 << 10;
 
     private readonly RedisServer _server;
@@ -23,8 +25,8 @@ internal sealed partial class RedisClient : IDisposable
     private readonly Pipeline _pipeline;
     private Caller? _caller;
     private bool _isNoTouch;
-    private string? _failure; // Ends the connection, behind the replies to what came before.
-    private Intake.Permit _permit; // While commands are under way.
+    private string? _failure; // An error that closes the connection, after the replies to earlier commands.
+    private Intake.Permit _permit; // Held while commands are in flight.
 
     public RedisClient(RedisServer server, ClientEnds ends, ClientStream stream, ConnectionSecurity security)
     {
@@ -37,28 +39,28 @@ internal sealed partial class RedisClient : IDisposable
         Subscriptions = new Subscriptions(this);
     }
 
-    /// <summary>Its number and addresses.</summary>
+    /// <summary>The client's id and addresses.</summary>
     public ClientEnds Ends { get; }
 
-    /// <summary>What its port looks like, in the words of Redis.</summary>
+    /// <summary>The server mode that the client's port reports, in Redis's terms.</summary>
     public string Mode => Ends.IsCluster ? "cluster" : _server.Sentinel is null ? "standalone" : "sentinel";
 
     /// <summary>The present masters. Only for clients of the cluster port.</summary>
     public MasterMap Masters => _server.Masters.Get(Served.Gateway, KnownMasters.FreshMs);
 
-    /// <summary>When it is not sent to the master of a slot.</summary>
+    /// <summary>Which commands run here instead of being redirected to the master of their slot.</summary>
     public Redirects Redirects { get; set; }
 
-    /// <summary>The name that it gave itself, or empty. Any thread may read it.</summary>
+    /// <summary>The name that the client gave itself, or empty. Any thread may read it.</summary>
     public string Name { get; set; } = "";
 
-    /// <summary>The library that it uses, as <c>CLIENT SETINFO</c> said, or empty. Any thread may read it.</summary>
+    /// <summary>The client's library, from <c>CLIENT SETINFO</c>, or empty. Any thread may read it.</summary>
     public (string Name, string Version) Library { get; set; } = ("", "");
 
-    /// <summary>Its last command, in small letters. Any thread may read it.</summary>
+    /// <summary>The client's last command, in lower case. Any thread may read it.</summary>
     public string LastCommand { get; private set; } = "";
 
-    /// <summary>When it connected.</summary>
+    /// <summary>When the client connected.</summary>
     public DateTimeOffset Since { get; } = Machine.Current.GetUtcNow();
 
     /// <summary>The listener.</summary>
@@ -67,26 +69,26 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>What the process serves.</summary>
     public Served Served => _server.Served;
 
-    /// <summary>Counts its commands.</summary>
+    /// <summary>Counts the client's commands.</summary>
     public CommandMeter Meter { get; }
 
-    /// <summary>Samples its commands, and finds the slow ones.</summary>
+    /// <summary>Samples the client's commands, and finds the slow ones.</summary>
     public CommandTrace Trace { get; }
 
-    /// <summary>What <c>CLIENT NO-EVICT</c> and <c>NO-TOUCH</c> have set. The second always holds, because no key is evicted.</summary>
+    /// <summary>The flags of <c>CLIENT NO-EVICT</c> and <c>NO-TOUCH</c>. The latter is only reported back, and has no effect.</summary>
     public (bool NoEvict, bool NoTouch) Switches
     {
         get => (_stream.IsSpared, _isNoTouch);
         set => (_stream.IsSpared, _isNoTouch) = value;
     }
 
-    /// <summary>The name of its user when it last sent a command. Any thread may read it.</summary>
+    /// <summary>The name of the client's user at its last command. Any thread may read it.</summary>
     public string User => _caller?.Identity?.Name ?? "default";
 
-    /// <summary>It waits in <c>WAIT</c>, or for an element. Any thread may read it.</summary>
+    /// <summary>True while the client waits in <c>WAIT</c>, or for an element. Any thread may read it.</summary>
     public bool IsBlocked { get; set; }
 
-    /// <summary>It sends no more, or the listener stops.</summary>
+    /// <summary>True if the client has stopped sending, or the listener is stopping.</summary>
     public bool HasEnded => _stream.HasEnded || _abortsAfterPop;
 
     /// <summary>Where the reply to the present command goes.</summary>
@@ -95,7 +97,7 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>Replies wait to be sent.</summary>
     public bool HasUnsent => !_replies.Unsent.IsEmpty;
 
-    /// <summary>Where confirmations of subscriptions go, which are sent always.</summary>
+    /// <summary>The writer for subscription confirmations, which are sent even if replies are turned off.</summary>
     public RespWriter Push => _replies;
 
     /// <summary>Whether replies are sent (<c>CLIENT REPLY</c>).</summary>
@@ -104,22 +106,22 @@ internal sealed partial class RedisClient : IDisposable
     /// <summary>The connection ends after the replies so far.</summary>
     public bool IsLeaving { get; set; }
 
-    /// <summary>The commands behind <c>MULTI</c>, and what <c>WATCH</c> has seen.</summary>
+    /// <summary>The commands queued since <c>MULTI</c>, and the versions that <c>WATCH</c> has read.</summary>
     public Transaction Transaction { get; } = new();
 
-    /// <summary>What it has subscribed to.</summary>
+    /// <summary>The client's pub/sub subscriptions.</summary>
     public Subscriptions Subscriptions { get; }
 
-    /// <summary>How to carry out its requests.</summary>
+    /// <summary>The call options for the client's requests.</summary>
     public CallOptions Options => CallOptions.Default with { Caller = Caller, FailsFast = true };
 
-    /// <summary>Who it is, by the newest rights; null if rights are not checked.</summary>
+    /// <summary>The client's identity, with its latest permissions; null if access control is off.</summary>
     public Caller? Caller => _caller = Served.Authorizer is not { } authorizer ? null
         : _caller is null ? authorizer.Identify(null, _security, null, _security.From)
         : authorizer.Renew(_caller);
 
-    /// <summary>Serves it until it leaves.</summary>
-    /// <param name="connection">Its place among the connections.</param>
+    /// <summary>Serves the client until it disconnects.</summary>
+    /// <param name="connection">The client's entry among the open connections.</param>
     /// <exception cref="IOException">The connection is broken.</exception>
     public async Task ServeAsync(OpenConnection connection)
     {
@@ -131,7 +133,7 @@ internal sealed partial class RedisClient : IDisposable
             IsLeaving = true;
         }
 
-        // As in Redis, a client keeps its connection however long it is idle. Only a stranger's may be replaced by a new one.
+        // As in Redis, an idle client keeps its connection indefinitely. Only an unauthenticated one may be replaced by a new one.
         for (var isKept = !IsStranger && connection.TryBegin(); !IsLeaving;)
         {
             if (Subscriptions.Count > 0)
@@ -173,7 +175,7 @@ internal sealed partial class RedisClient : IDisposable
         await _stream.EndAsync(dropsRest: _failure is not null);
     }
 
-    /// <summary>Forgets who it is and all that it has set.</summary>
+    /// <summary>Resets the client's identity and all its settings.</summary>
     public void Reset()
     {
         _caller = null;
@@ -191,7 +193,7 @@ internal sealed partial class RedisClient : IDisposable
         set => (_replies.Version, _nowhere.Version) = (value, value);
     }
 
-    /// <summary>Carries out the commands that wait for each other, and sends the replies if there are many.</summary>
+    /// <summary>Executes the queued commands, and sends the replies if there are many.</summary>
     private async ValueTask FinishPipelineAsync(bool nextMayWait = false)
     {
         await _pipeline.FinishAsync(nextMayWait);
@@ -199,7 +201,7 @@ internal sealed partial class RedisClient : IDisposable
         _permit.Release();
     }
 
-    /// <summary>Sends the replies if there are at least so many bytes of them. Waits for a client that does not read.</summary>
+    /// <summary>Sends the replies if they have at least <c>atLeastBytes</c> bytes. Waits if the client does not read.</summary>
     public ValueTask FlushAsync(int atLeastBytes = 1)
     {
         if (!_nowhere.Unsent.IsEmpty)
@@ -241,7 +243,7 @@ internal sealed partial class RedisClient : IDisposable
         }
     }
 
-    /// <summary>Closes its connection. Any thread may call it.</summary>
+    /// <summary>Closes the client's connection. Any thread may call this.</summary>
     public void Abort() => _stream.Abort();
 
     /// <inheritdoc/>

@@ -4,7 +4,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>What a command does with records.</summary>
+/// <summary>Whether a command reads records, writes records, or does neither.</summary>
 internal enum CommandClass
 {
     Read,
@@ -13,13 +13,13 @@ internal enum CommandClass
 }
 
 /// <summary>
-/// A command that Redis clients can send, and who carries it out. Those about the content of records are from <see cref="DataCommand"/>,
-/// which runs on the replicas.
+/// A command that Redis clients can send, with its handler. Commands on the content of records come from <see cref="DataCommand"/>, and run
+/// on the replicas.
 /// </summary>
-/// <param name="Name">Its name in small letters.</param>
-/// <param name="Arity">How many arguments it has with its name; negative: at least so many.</param>
-/// <param name="Flags">What <c>COMMAND</c> says about it.</param>
-/// <param name="Run">Carries it out, and writes the reply.</param>
+/// <param name="Name">The command's name in lower case.</param>
+/// <param name="Arity">The number of arguments, including the name. A negative number -N means at least N.</param>
+/// <param name="Flags">The flags that <c>COMMAND</c> reports.</param>
+/// <param name="Run">Executes the command, and writes the reply.</param>
 internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func<RedisClient, RespCommand, ValueTask> Run)
     : CommandSpec(Name, Arity)
 {
@@ -49,36 +49,36 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>All commands, each followed by its subcommands.</summary>
     public static IReadOnlyList<RedisCommand> WithSubcommands { get; }
 
-    /// <summary>Its index in <see cref="WithSubcommands"/>.</summary>
+    /// <summary>The command's index in <see cref="WithSubcommands"/>.</summary>
     public int Number { get; private set; }
 
-    /// <summary>What it does with records.</summary>
+    /// <summary>Whether the command reads records, writes records, or does neither.</summary>
     public CommandClass Class { get; } = Flags.Contains("readonly") ? CommandClass.Read
         : Flags.Contains("write") || Name == "exec" ? CommandClass.Write : CommandClass.Other;
 
-    /// <summary>It asks shards, so it may have to wait for one.</summary>
+    /// <summary>Whether the command sends requests to shards, and so may have to wait for one.</summary>
     public bool QueriesShards =>
         Class != CommandClass.Other || IsListing || Name is "watch" or "wait" or "script|load" or "script|exists" or "script|flush";
 
     /// <summary>Whether the command is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
     public bool Publishes => Name is "publish" or "spublish";
 
-    /// <summary>It is served while the node loads its data.</summary>
+    /// <summary>Whether the command is served while the node loads its data.</summary>
     public bool IsServedWhileLoading => Flags.Contains("loading");
 
-    /// <summary>The commands that its second word chooses from; none if it has no such word.</summary>
+    /// <summary>The subcommands, which the command's second word selects; empty if it has none.</summary>
     public IReadOnlyList<RedisCommand> Subcommands { get; init; } = [];
 
     /// <summary>What runs on the replicas; null for other commands.</summary>
     public DataCommand? Data { get; init; }
 
-    /// <summary>It may come before the client has signed in.</summary>
+    /// <summary>Whether the command is allowed before the client has authenticated.</summary>
     public bool IsNoAuth { get; init; }
 
-    /// <summary>It is about all records, so only the transaction of a database may have it.</summary>
+    /// <summary>Whether the command concerns all records, so that a transaction may contain it only in an unsharded database.</summary>
     public bool IsListing { get; init; }
 
-    /// <summary>It is carried out at once, even behind <c>MULTI</c>.</summary>
+    /// <summary>Whether the command is executed immediately, even after <c>MULTI</c>.</summary>
     public bool IsControl { get; init; }
 
     /// <summary>A command that runs on the replicas.</summary>

@@ -8,8 +8,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The errors that Redis clients get. Those that Redis has too are in its words. Some codes make clients send a command again, so they
-/// stand only for commands that were certainly not carried out, and only where that is safe (<see cref="RepeatsPipeline"/>).
+/// The errors that Redis clients get. Errors that Redis also has use its wording. Some codes make clients resend a command, so they are
+/// used only for commands that were certainly not executed, and only where that is safe (<see cref="RepeatsPipeline"/>).
 /// </summary>
 internal static class RedisErrors
 {
@@ -22,13 +22,13 @@ internal static class RedisErrors
     public const string Loading = "LOADING this node has not joined its cluster yet, or is loading its data";
     public const string TooManyClients = "ERR max number of clients reached";
 
-    /// <summary>Why the listener itself refuses a command, behind the word OOM.</summary>
+    /// <summary>The text after <c>OOM</c> when the listener itself refuses a command for lack of memory.</summary>
     public const string NoMemory = "this node has no memory for so many or such large requests now; nothing was written";
 
     private const int LongestName = 128;
     private const int LongestLimit = 512;
 
-    /// <summary>For a command that is not in the table.</summary>
+    /// <summary>The error for an unknown command.</summary>
     public static string Unknown(RespCommand command)
     {
         var arguments = new StringBuilder();
@@ -41,11 +41,11 @@ internal static class RedisErrors
         return $"ERR unknown command '{Shown(command[0])}', with args beginning with: {arguments}";
     }
 
-    /// <summary>For an unknown second word.</summary>
+    /// <summary>The error for an unknown subcommand.</summary>
     public static string UnknownSubcommand(string command, ReadOnlyMemory<byte> subcommand) =>
         $"ERR unknown subcommand '{Shown(subcommand)}'. Try {command.ToUpperInvariant()} HELP.";
 
-    /// <summary>For the answer to commands that run on the replicas.</summary>
+    /// <summary>The error for a failed batch of commands that run on the replicas.</summary>
     public static string OfRedisBatch(RedisClient client, in Answer answer, bool isTransaction = false) => answer.Result.Code switch
     {
         ResultCode.BadRequest when answer.Result.Value.IsEmpty => "ERR a key must not be empty, a command has at most "
@@ -60,23 +60,23 @@ internal static class RedisErrors
         _ => Of(in answer),
     };
 
-    /// <summary>Says that something needs a log. This node may not have heard of the shard's new mode yet.</summary>
+    /// <summary>The error for a feature that needs a mode with a log. This node may not know the shard's new mode yet.</summary>
     public static string NotInMode(string what, in Answer answer) =>
         $"{what} needs the mode raft, sync or chain, but shard {answer.Shard} is in mode "
         + $"{(answer.Mode is ShardMode.Quorum or ShardMode.Async ? ShardModes.NameOf(answer.Mode.Value) : "quorum or async")}; "
         + "nothing was written";
 
-    /// <summary>For the answer to a request.</summary>
+    /// <summary>The error for a failed request.</summary>
     public static string Of(in Answer answer) => answer.Result.Reason is Reason.Busy busy
         ? $"TRYAGAIN {answer.Detail ?? busy.Text}"
         : Of(answer.Result.Code, answer.Detail);
 
-    /// <summary>For the answer to a scan. Only this node refuses one for lack of memory.</summary>
+    /// <summary>The error for a failed scan. Only this node refuses a scan for lack of memory.</summary>
     public static string Of(ScanAnswer page) => page is { Code: ResultCode.Overloaded, Detail: not NoMemory }
         ? $"TRYAGAIN {page.Detail ?? new Reason.Busy(BusyCause.Queue).Text}"
         : Of(page.Code, page.Detail);
 
-    /// <summary>For a result.</summary>
+    /// <summary>The error for a result code.</summary>
     public static string Of(ResultCode code, string? detail)
     {
         var kind = Problems.Of(code);

@@ -7,13 +7,13 @@ namespace Flotilla.Server.Redis;
 /// <summary>What <c>INFO commandstats</c> says about a command.</summary>
 internal struct CommandCounts
 {
-    /// <summary>How often it was carried out.</summary>
+    /// <summary>How often the command was executed.</summary>
     public long Calls;
 
-    /// <summary>The time from its arrival to its reply, of all calls, in ticks of <see cref="Machine"/>.</summary>
+    /// <summary>The total time from arrival to reply over all calls, in ticks of <see cref="Machine"/>.</summary>
     public long Ticks;
 
-    /// <summary>How often it was refused before it began.</summary>
+    /// <summary>How often the command was refused before it began.</summary>
     public long Rejected;
 
     /// <summary>The calls that ended with an error.</summary>
@@ -28,7 +28,7 @@ internal sealed class RedisMetrics : IDisposable
 
     private static readonly string[] Ports = ["resp", "resp-cluster"];
 
-    // They are shown before they occur, because Prometheus does not see the first rise of a new series.
+    // These errors are exported before they occur, because Prometheus does not see the first increase of a new series.
     private static readonly string[] UsualErrors =
         ["CLUSTERDOWN", "ERR", "LOADING", "MISCONF", "NOREPLICAS", "OOM", "TRYAGAIN", "UNAVAILABLE", "UNCERTAIN"];
 
@@ -87,7 +87,7 @@ internal sealed class RedisMetrics : IDisposable
             "Bytes received from (in) and sent to (out) Redis clients.");
     }
 
-    /// <summary>What limits have refused.</summary>
+    /// <summary>The commands that were refused because they exceeded a limit.</summary>
     public LimitRefusals Refusals { get; } = new();
 
     /// <summary>Keys that reads have found.</summary>
@@ -105,7 +105,7 @@ internal sealed class RedisMetrics : IDisposable
     /// <summary>All commands that were carried out.</summary>
     public long Calls => _commands.Sum(static counts => counts.Calls);
 
-    /// <summary>The commands of the last one or two seconds, a second.</summary>
+    /// <summary>The commands per second, measured over the last one or two seconds.</summary>
     public long CallsPerSecond => SampleAt(Machine.Current.GetTimestamp()).PerSecond;
 
     /// <summary>The errors that have occurred, by their first word.</summary>
@@ -128,9 +128,9 @@ internal sealed class RedisMetrics : IDisposable
 
     /// <summary>Counts an error.</summary>
     /// <param name="ends">The client.</param>
-    /// <param name="word">Its first word.</param>
-    /// <param name="entry">Its command; null for none.</param>
-    /// <param name="hasBegun">The command was not refused before it began.</param>
+    /// <param name="word">The error's first word.</param>
+    /// <param name="entry">The command that failed; null for none.</param>
+    /// <param name="hasBegun">False if the command was refused before it began.</param>
     public void CountError(ClientEnds ends, string word, RedisCommand? entry, bool hasBegun)
     {
         // A script can make up any number of codes, and each would be a series of its own.
@@ -173,7 +173,8 @@ internal sealed class RedisMetrics : IDisposable
     private static Measurement<long> Of(long value, string label, string text) =>
         new(value, new KeyValuePair<string, object?>(label, text));
 
-    // Commands take the samples, so an idle node does nothing. After two seconds without a sample, the last one had no commands.
+    // Samples are taken when commands run, so an idle node does no work. If two seconds pass without a sample, the last second had no
+    // commands.
     private Sample SampleAt(long now)
     {
         var last = _sample;

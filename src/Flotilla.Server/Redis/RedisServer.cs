@@ -11,9 +11,9 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The listeners for Redis clients: one looks like a single Redis, whatever the cluster's shards do, and one speaks Redis Cluster. Each
-/// connection is a task (<see cref="RedisClient"/>) on one of the node's <see cref="EventLoops"/>. It translates commands into requests and
-/// makes no decisions.
+/// The listeners for Redis clients. The standalone port looks like a single Redis server, however the cluster is sharded, and the cluster
+/// port speaks Redis Cluster. Each connection is a task (<see cref="RedisClient"/>) on one of the node's <see cref="EventLoops"/>. The
+/// server translates commands into requests, and makes no decisions.
 /// </summary>
 public sealed partial class RedisServer : IAsyncDisposable
 {
@@ -27,7 +27,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     private readonly List<(Acceptor Acceptor, Task Accepting)> _listeners = [];
     private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _open = new();
     private readonly Lazy<long> _firstTicket = new(static () => (long)Machine.Current.UniqueNumber() << 32);
-    private RedisServer? _sentinelPort; // It has clients and subscribers of its own.
+    private RedisServer? _sentinelPort; // The Sentinel port has its own clients and subscribers.
     private volatile Served _served;
     private volatile bool _isLoading = true;
     private volatile bool _isStopping;
@@ -50,13 +50,13 @@ public sealed partial class RedisServer : IAsyncDisposable
         Sentinel = ofData is null ? null : new Sentinel(this, ofData);
     }
 
-    /// <summary>The limit on its connections.</summary>
+    /// <summary>The limit on the server's connections.</summary>
     public ConnectionLimit Connections { get; }
 
     /// <summary>The address that looks like a single Redis, with the real port instead of 0; null for none.</summary>
     public HostPort? Address { get; private set; }
 
-    /// <summary>The same for the address that speaks Redis Cluster.</summary>
+    /// <summary>The address that speaks Redis Cluster, with the real port instead of 0; null for none.</summary>
     public HostPort? ClusterAddress { get; private set; }
 
     /// <summary>The address of the listener for clients of Redis Sentinel; null if there is none.</summary>
@@ -80,7 +80,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>The counters of both ports.</summary>
     internal RedisMetrics Metrics { get; }
 
-    /// <summary>How many connections it has accepted.</summary>
+    /// <summary>The number of connections that the server has accepted.</summary>
     internal long Accepted => Volatile.Read(ref _lastId);
 
     internal RedisServerOptions Options { get; }
@@ -99,13 +99,13 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>The listings under way, at all nodes.</summary>
     internal ScanCursors Cursors { get; } = new();
 
-    /// <summary>The masters that clients of a Redis Cluster are told.</summary>
+    /// <summary>The masters that are reported to Redis Cluster clients.</summary>
     internal KnownMasters Masters { get; } = new();
 
-    /// <summary>When it was started.</summary>
+    /// <summary>When the server was started.</summary>
     internal DateTimeOffset Started { get; } = Machine.Current.GetUtcNow();
 
-    /// <summary>Clients get the answers to what they have sent, and no more.</summary>
+    /// <summary>True while the server is stopping. Clients then get replies only to the commands that they have already sent.</summary>
     internal bool IsStopping => _isStopping;
 
     /// <summary>Opens the listeners. Until <see cref="Serve"/> they answer as a Redis that loads its data.</summary>
@@ -136,7 +136,9 @@ public sealed partial class RedisServer : IAsyncDisposable
         }
     }
 
-    /// <summary>Names a blocking command among those of all processes. The upper half is random, and changes only rarely.</summary>
+    /// <summary>
+    /// Returns an id for a blocking command that is unique across all processes. Its upper half is random, and rarely changes.
+    /// </summary>
     internal long NewTicket() => _firstTicket.Value + Interlocked.Increment(ref _lastTicket);
 
     /// <summary>From now on the process serves.</summary>
@@ -262,7 +264,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         {
             if (Sentinel is not null && _isLoading)
             {
-                return; // It knows no master yet, and a failed connection is the one answer after which all libraries ask the next.
+                return; // The Sentinel knows no master yet. Only a failed connection makes all libraries try the next Sentinel.
             }
 
             var admitted = Connections.Add(socket.Abort, closed.Token);
@@ -299,9 +301,9 @@ public sealed partial class RedisServer : IAsyncDisposable
 }
 
 /// <summary>The two ends of a client's connection.</summary>
-/// <param name="Id">The client's number, unique in this process.</param>
-/// <param name="From">Its address.</param>
-/// <param name="To">The address that it connected to.</param>
-/// <param name="IsCluster">That address speaks Redis Cluster.</param>
-/// <param name="IsReplica">That address reports the role of a replica.</param>
+/// <param name="Id">The client's id, unique in this process.</param>
+/// <param name="From">The client's address.</param>
+/// <param name="To">The address that the client connected to.</param>
+/// <param name="IsCluster">True if the client connected to the cluster port.</param>
+/// <param name="IsReplica">True if the client connected to the port that reports the role of a replica.</param>
 internal sealed record ClientEnds(long Id, IPEndPoint From, IPEndPoint To, bool IsCluster, bool IsReplica);

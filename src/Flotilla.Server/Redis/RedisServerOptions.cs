@@ -12,7 +12,7 @@ namespace Flotilla.Server.Redis;
 /// <summary>
 /// Settings of the listeners for Redis clients. A name means all its addresses, and port 0 any free port. Immutable.
 /// </summary>
-/// <param name="limits">What they accept.</param>
+/// <param name="limits">The limits on requests.</param>
 public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(limits)
 {
     /// <summary>The address that looks like a single Redis; null for none.</summary>
@@ -36,7 +36,7 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>Compiles scripts. A node shares it with its replicas.</summary>
     public ScriptEngine Scripts { get; init; } = new();
 
-    /// <summary>The time of an ordinary request.</summary>
+    /// <summary>The timeout of an ordinary request.</summary>
     public TimeSpan RequestTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>If another process uses a port, do without it instead of failing.</summary>
@@ -45,22 +45,24 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>The loops that serve the clients. Null, the default, for the shared ones.</summary>
     public EventLoops? Loops { get; init; }
 
-    /// <summary>What the listeners show and trust; null, the default, for no TLS.</summary>
+    /// <summary>The listeners' certificate and trusted CAs; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>Gets the refusals; null, the default, if rights are not checked.</summary>
+    /// <summary>Gets the refusals; null, the default, if access control is off.</summary>
     public AuditLog? Audit { get; init; }
 
-    /// <summary>False while rights are checked and the node has not learned its users yet.</summary>
+    /// <summary>False while access control is on and the node has not learned its users yet.</summary>
     public Func<bool> KnowsUsers { get; init; } = static () => true;
 
     /// <summary>The scope of the exporter that shows the metrics; null, the default, for none.</summary>
     public object? MetricsScope { get; init; }
 
-    /// <summary>The most open connections of both, if this process may open enough files. Default 10,000, as in Redis.</summary>
+    /// <summary>
+    /// The maximum number of open connections on both ports, if the open file limit allows it. Default 10,000, as in Redis.
+    /// </summary>
     public int MaxConnections { get; init; } = 10_000;
 
-    /// <summary>The limits for the commands of a client that has signed in.</summary>
+    /// <summary>The limits for the commands of a client that has authenticated.</summary>
     internal RespLimits CommandLimits => new()
     {
         // A value that is a little too long is read, and gets the usual error.

@@ -2,7 +2,7 @@ using System.Text;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Replies with which a command ends.</summary>
+/// <summary>Helpers that write a command's reply and complete the command.</summary>
 internal static class Replies
 {
     public static ValueTask ReplyOk(this RedisClient client)
@@ -25,7 +25,7 @@ internal static class Replies
         return default;
     }
 
-    /// <summary>Lines for people.</summary>
+    /// <summary>Replies with human-readable text.</summary>
     public static ValueTask ReplyVerbatim(this RedisClient client, string text)
     {
         client.Reply.WriteVerbatimString("txt"u8, Encoding.UTF8.GetBytes(text));

@@ -9,41 +9,43 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>The requests that a <see cref="Pipeline"/> has under way together: one piece for each slot.</summary>
+/// <summary>The requests that a <see cref="Pipeline"/> has in flight together: one sub-batch for each slot.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A piece has the first commands of its slot that have no answer. Later ones wait for a later round.</item>
-/// <item>It is one request with one name. So it runs once and in order, whichever leader or shard has the slot by then.</item>
-/// <item>A command goes into another round only if it certainly has not run, nor any behind it in its piece.</item>
-/// <item>A command with keys of several slots has them all to itself. Only such reads share theirs.</item>
+/// <item>A sub-batch holds the first unanswered commands of its slot. Later commands wait for a later round.</item>
+/// <item>A sub-batch is one request with one identity, so it runs once and in order, whichever leader or shard has the slot by then.</item>
+/// <item>A command moves to another round only if neither it nor any later command of its sub-batch can have run.</item>
+/// <item>A command with keys in several slots uses those slots exclusively. Only multi-slot reads can share slots with each other.</item>
 /// </list>
-/// A slot has several requests only for the keys of one <c>MGET</c>, or if its shard takes no pieces.
+/// A slot has several requests only for the keys of one <c>MGET</c>, or if its shard accepts no sub-batches.
 /// </remarks>
 internal sealed class Round(RedisClient client, PipelineMemory memory)
 {
-    /// <summary>A piece has room for all that a pipeline gathers.</summary>
+    /// <summary>The maximum size of a sub-batch, which is large enough for everything that a pipeline accumulates.</summary>
     private const int MaxSubBatchBytes = 640 << 10;
 
     private const int RetainedRequests = 32;
 
-    /// <summary>In place of a request: only reads of several slots may follow.</summary>
+    /// <summary>Stored in <c>_last</c> instead of a request index: only multi-slot reads may follow in this slot.</summary>
     private const int ReadTogether = -2;
 
     private readonly Dictionary<Slot, int> _last = []; // the last request of each slot; negative if later commands must wait
     private readonly List<SubBatch> _subBatches = [];
-    private int _maxSubBatchCommands = RedisBatch.MaxCommands; // fewer after a piece has named too many bytes of records
-    private int _count; // of the commands that it has looked at
+    private int _maxSubBatchCommands = RedisBatch.MaxCommands; // Lowered when a sub-batch touches too many bytes of records.
+    private int _count; // The number of commands that Plan has examined.
 
     /// <summary>What to send.</summary>
     public List<Command> Requests { get; } = [];
 
-    /// <summary>The longest of the requests that have scripts; null if none has.</summary>
+    /// <summary>The largest of the requests that have scripts; null if none has.</summary>
     public Command? WithScripts { get; private set; }
 
-    /// <summary>What runs beside the requests; null for nothing.</summary>
+    /// <summary>The multi-slot commands that run alongside the requests; null if there are none.</summary>
     public SpanningCommands? Spanning { get; private set; }
 
-    /// <summary>Makes the requests. The first command must have no answer, and not run by itself unless it is the only one.</summary>
+    /// <summary>
+    /// Builds the requests. The first command must be unanswered, and may be one that runs by itself only if it is the only one.
+    /// </summary>
     public void Plan(Span<QueuedCommand> commands)
     {
         var bytes = 0L;
@@ -77,7 +79,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
     }
 
-    /// <summary>Gives the same commands their replies or errors, or another way for the next round.</summary>
+    /// <summary>Gives the planned commands their replies or errors, or a different dispatch kind for the next round.</summary>
     public void End(Span<QueuedCommand> commands, ReadOnlySpan<Answer> answers)
     {
         var subBatches = CollectionsMarshal.AsSpan(_subBatches);
@@ -127,7 +129,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             && (Spanning ??= new(client, memory)).TryAdd(_count, in command);
         Array.ForEach(slots, slot => _last[slot] = isPlaced && isRead ? ReadTogether : -1);
         (command.Request, bytes) = (-1, bytes + (isPlaced ? space : 0));
-        command.Dispatch = isPlaced || _count > 0 ? command.Dispatch : DispatchKind.Plain; // It waits for a turn, since there is no memory.
+        // If the first command gets no memory, it runs by itself and waits for a turn.
+        command.Dispatch = isPlaced || _count > 0 ? command.Dispatch : DispatchKind.Plain;
     }
 
     // Returns the number of the next command's request, or -1 if it must wait.
@@ -178,8 +181,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     private Command RequestOf(in SubBatch subBatch, in QueuedCommand first)
     {
         var space = Math.Max(subBatch.FreeSpace, RequestMemory.Small / _subBatches.Count);
-        var head = client.HeadOf(
-            BatchForm.SubBatch, space) with { Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default };
+        var head = client.HeadOf(BatchForm.SubBatch, space)
+            with { Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default };
         return (subBatch.Several is null ? PlainRequests.Of(client, in first) : null)
             ?? RedisBatch.Of(subBatch.Several ?? [first.Arguments()], [], head);
     }
@@ -204,7 +207,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
             command.Dispatch = DispatchKind.Long;
         }
 
-        // A get has no limit for its reply. Only it may be refused now: the error says that nothing was written.
+        // A plain get has no limit on its reply. Only a get may be refused this late, because the error says that nothing was written.
         var isCopy = !command.IsValue || answer.HoldsValue || command.Reply.Length < Data.Record.LongBytes;
         if (isCopy && !memory.TryHold(ref command) && kind == CommandKind.Get)
         {
@@ -240,7 +243,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         }
     }
 
-    // Only the leader can tell whether a script or an increment needs more room, and which keys a quota has.
+    // Only the leader can tell whether a script or an increment needs more space, and which keys a quota covers.
     private static bool MayPassAlone(in QueuedCommand command, in CommandResult refusal) => refusal.Reason is Reason.OverQuota
         || (refusal.Code == ResultCode.Overloaded && refusal.Reason is not Reason.Busy && command.Data.Flags.HasFlag(DataFlags.Grows)
             && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true));
@@ -257,6 +260,6 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         public int Bytes;
         public int Arguments;
         public int FreeSpace;
-        public ReadOnlyMemory<byte> Replies; // those that are not taken yet
+        public ReadOnlyMemory<byte> Replies; // The replies that have not been taken yet.
     }
 }

@@ -4,17 +4,17 @@ using Flotilla.Node;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The cursors of listings under way. A listing continues at a key, but Redis clients expect a number. So a node draws one, and tells all
-/// nodes which key it stands for. They keep the newest; an unknown cursor is an error, never the end of a listing. Thread-safe.
+/// The cursors of scans in progress. A scan continues at a key, but Redis clients expect a number, so a node picks a number and tells all
+/// nodes which key it stands for. Nodes keep the newest cursors. An unknown cursor is an error, never the end of a scan. Thread-safe.
 /// </summary>
 internal sealed class ScanCursors
 {
-    /// <summary>How long a cursor of another node may be on its way here. Its client can be faster.</summary>
+    /// <summary>How long to wait for a cursor from another node, because the client may arrive before the broadcast does.</summary>
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
 
     private const int HeadBytes = 2 * sizeof(long);
 
-    // JavaScript has exact numbers up to here.
+    // The largest integer that JavaScript represents exactly.
     private const long Highest = (1L << 53) - 1;
 
     private readonly Lock _gate = new();

@@ -19,7 +19,8 @@ internal static class ScriptRequests
         "script", [],
         new("script|load", 3, Usual, LoadAsync),
         new("script|exists", -3, Usual, ExistsAsync),
-        new("script|show", 3, Usual, ShowAsync) { IsListing = true }, // Nothing would bound its replies in a transaction.
+        // Marked as a listing, because nothing would bound its replies in a transaction.
+        new("script|show", 3, Usual, ShowAsync) { IsListing = true },
         new("script|flush", -2, Usual, FlushAsync),
         new("script|kill", 2, Usual, static (client, _) => client.Fail("NOTBUSY No scripts in execution right now.")),
         new("script|debug", 3, Usual, static (client, command) =>
@@ -41,11 +42,11 @@ internal static class ScriptRequests
         };
     }
 
-    /// <summary>The arguments of a command for a leader that may not know its script, if it has one.</summary>
+    /// <summary>The arguments of a command, with the full text of its script (if any), for a leader that may not know the script.</summary>
     public static ReadOnlyMemory<byte>[] WithText(ReadOnlyMemory<byte>[] arguments, DataCommand form, Script? script) =>
         script is null ? arguments : [form.IsWrite ? Eval : EvalReadOnly, script.Text, .. arguments.AsSpan(2)];
 
-    /// <summary>A script that runs one command, and has its reply.</summary>
+    /// <summary>Wraps one command in a script that runs it and returns its reply.</summary>
     public static ReadOnlyMemory<byte>[] Around(DataCommand command, ReadOnlyMemory<byte>[] arguments) =>
         [command.IsWrite ? Eval : EvalReadOnly, "return redis.pcall(unpack(ARGV))"u8.ToArray(), "0"u8.ToArray(), .. arguments];
 
@@ -59,8 +60,8 @@ internal static class ScriptRequests
             return default;
         }
 
-        var permissions =
-            (caller?.User?.Permissions ?? []).Where(static permission => permission.Kind is PermissionKind.Read or PermissionKind.Write)
+        var permissions = (caller?.User?.Permissions ?? [])
+            .Where(static permission => permission.Kind is PermissionKind.Read or PermissionKind.Write)
             .Select(static permission =>
                 (MayWrite: permission.Kind == PermissionKind.Write, Prefix: Encoding.UTF8.GetBytes(permission.Prefix)));
         var channels = caller?.User is { } user ? user.Channels : [];
@@ -89,8 +90,8 @@ internal static class ScriptRequests
     /// <summary>Why a client may not ask which scripts exist; null if it may, because it may run or manage them.</summary>
     public static AuthRefusal? CheckExists(RedisClient client) =>
         client.Caller is { User: { } user } caller && user.Has(PermissionKind.Operate)
-        ? client.Served.Authorizer?.Check(caller, PermissionKind.Operate, "script exists")
-        : client.Served.Authorizer?.CheckAnyKey(client.Caller, "script exists");
+            ? client.Served.Authorizer?.Check(caller, PermissionKind.Operate, "script exists")
+            : client.Served.Authorizer?.CheckAnyKey(client.Caller, "script exists");
 
     private static async ValueTask LoadAsync(RedisClient client, RespCommand command)
     {
@@ -104,7 +105,7 @@ internal static class ScriptRequests
         await (script is null ? client.Fail(error!) : client.ReplyWith(script.Sha));
     }
 
-    // As in Valkey. The slow log has only the SHA-1.
+    // SCRIPT SHOW, as in Valkey. It is useful because the slow log has only a script's SHA-1.
     private static async ValueTask ShowAsync(RedisClient client, RespCommand command)
     {
         if (!ConnectionCommands.Refuses(client, "script show"))

@@ -39,8 +39,8 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
     public string MasterName => data.Options.SentinelName;
 
     /// <summary>
-    /// What clients are told now. A client asks the moment that it loses its master, and node-redis 5.8 never asks again if it gets the
-    /// same one. So the loss of the master can't wait for the next poll.
+    /// The state that is reported to clients now. A client asks as soon as it loses its master, and node-redis 5.8 never asks again if it
+    /// gets the same master. So the loss of the master can't wait for the next poll.
     /// </summary>
     public SentinelState State
     {
@@ -121,7 +121,7 @@ internal sealed class Sentinel(RedisServer port, RedisServer data)
         return isReplaced && status.IsDrained ? NodeCondition.Removed : NodeCondition.Serves;
     }
 
-    // If it does, the missing shard is probably down for all nodes. Clients of the other shards would then be sent away in vain.
+    // If this node reaches most nodes, the missing shard is probably down for all. Disconnecting clients of other shards would not help.
     private bool ReachesMostNodes()
     {
         var nodes = data.Served.Gateway.Status.Nodes;

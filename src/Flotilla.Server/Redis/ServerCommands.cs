@@ -10,13 +10,13 @@ namespace Flotilla.Server.Redis;
 /// <summary>Commands about the server. Clients read some of them when they connect.</summary>
 internal static class ServerCommands
 {
-    /// <summary>The release of Redis whose commands are here, as far as they are.</summary>
+    /// <summary>The Redis version whose commands Flotilla implements, as far as it supports them.</summary>
     public const string RedisVersion = "7.2.0";
 
-    /// <summary>The most bytes of the patterns for names of settings or commands. They are matched on the loop.</summary>
+    /// <summary>The maximum size of the patterns for names of settings or commands, because they are matched on the event loop.</summary>
     public const int MaxPatternBytes = 4096;
 
-    /// <summary>The error for longer ones.</summary>
+    /// <summary>The error for patterns that exceed <c>MaxPatternBytes</c>.</summary>
     public const string LongPattern = "ERR the patterns of this command may have at most 4096 bytes";
 
     /// <summary>How long <c>WAIT</c> gives the replicas at a time, and how long it pauses before it asks again.</summary>
@@ -43,11 +43,10 @@ internal static class ServerCommands
             "ERR SWAPDB is not supported, because databases may be on different shards: let the clients select the other one")),
     ];
 
-    /// <summary>Whether a pattern in any case matches a name in small letters.</summary>
+    /// <summary>Whether a pattern matches a lower-case name, ignoring the pattern's case.</summary>
     public static bool Matches(ReadOnlyMemory<byte> pattern, string name) =>
         Glob.Matches(Encoding.UTF8.GetBytes(Encoding.UTF8.GetString(pattern.Span).ToLowerInvariant()), Encoding.ASCII.GetBytes(name));
 
-    // As in INFO: every node takes writes, and has no replicas of Redis's kind.
     private static ValueTask Time(RedisClient client, RespCommand command)
     {
         var now = client.Served.Gateway.Clock.GetUtcNow();
@@ -58,7 +57,9 @@ internal static class ServerCommands
         return default;
     }
 
-    /// <summary>Waits until so many replicas beside one have all acknowledged writes, and answers with their number.</summary>
+    /// <summary>
+    /// <c>WAIT</c>: waits until the requested number of additional replicas have all acknowledged writes, and replies with their number.
+    /// </summary>
     private static async ValueTask WaitAsync(RedisClient client, RespCommand command)
     {
         var timeoutMs = 0L;

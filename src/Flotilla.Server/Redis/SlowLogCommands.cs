@@ -5,7 +5,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary><c>SLOWLOG</c>. It is about this node, and all its protocols.</summary>
+/// <summary><c>SLOWLOG</c>, which shows this node's slow requests from all protocols.</summary>
 internal static class SlowLogCommands
 {
     public const string Threshold = "slowlog-log-slower-than";

@@ -7,8 +7,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The commands of a <see cref="Round"/> whose keys have several slots. Each write is a transaction. All reads share one moment. Reads
-/// that meet a limit, and commands for shards without transactions, are left for <see cref="DispatchKind.Plain"/>.
+/// The commands of a <see cref="Round"/> whose keys are in several slots. Each write is a transaction, and all reads see the same point in
+/// time. Reads that hit a limit, and commands for shards without transactions, fall back to <see cref="DispatchKind.Plain"/>.
 /// </summary>
 internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory)
 {
@@ -18,18 +18,21 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
 
     private readonly List<(int Index, Command Request)> _writes = [];
     private readonly List<int> _reads = [];
-    private readonly List<ReadOnlyMemory<byte>> _keys = []; // of the reads
+    private readonly List<ReadOnlyMemory<byte>> _keys = []; // The keys of the reads.
     private int _writtenKeys;
     private Answer[] _answers = [];
     private ScanAnswer? _page;
 
     public bool HasReads => _reads.Count > 0;
 
-    /// <summary>Whether a command can be one. Only the shards can rule that out by mode or level: this node's view may be old.</summary>
+    /// <summary>
+    /// Whether a command can run across slots. Mode and format level are left to the shards to check, because this node's information may
+    /// be stale.
+    /// </summary>
     public static bool Fits(RedisClient client, in QueuedCommand command) =>
         command.Data.MaySpanSlots && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
 
-    /// <summary>False if the round has enough keys.</summary>
+    /// <summary>Adds a command. False if the round already has too many keys.</summary>
     public bool TryAdd(int index, in QueuedCommand command)
     {
         if (_keys.Count + _writtenKeys + command.Keys > ScanRequest.MaxKeys)
@@ -52,7 +55,9 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
         return true;
     }
 
-    /// <summary>Sends all at once. After its first wait it leaves the client alone, so the pieces may run meanwhile.</summary>
+    /// <summary>
+    /// Sends all requests at once. After its first await this method does not use the client, so the sub-batches may run meanwhile.
+    /// </summary>
     public async Task RunAsync(CallOptions options)
     {
         var gateway = client.Served.Gateway;
@@ -61,7 +66,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
         _answers = await writes;
     }
 
-    /// <summary>Gives the commands their replies or errors, or another way.</summary>
+    /// <summary>Gives the commands their replies or errors, or a different dispatch kind.</summary>
     public void End(Span<QueuedCommand> commands)
     {
         for (var i = 0; i < _writes.Count; i++)
@@ -81,7 +86,7 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
             ref var command = ref commands[index];
             var reply = _page.Code == ResultCode.Ok && !isRefused ? records.Read(command.Arguments()) : default;
 
-            // A key may be named many times. Later reads must not overtake one that is left.
+            // A key may be named many times, so replies can be large. Once a read falls back, later reads must not overtake it.
             isRefused |= _page.Code == ResultCode.Ok && (reply.IsEmpty || (bytes += reply.Length) > RedisBatch.MaxReplyBytes / 2);
             if (isRefused)
             {
@@ -95,14 +100,14 @@ internal sealed class SpanningCommands(RedisClient client, PipelineMemory memory
             {
                 command.Answer(reply);
                 client.Meter.CountLookups(in command, records.Found);
-                _ = memory.TryHold(ref command); // The round has reserved it.
+                _ = memory.TryHold(ref command); // The round has already reserved this memory.
             }
         }
     }
 
     /// <summary>
-    /// Whether a refused command may go key by key. A write within the manual's sizes is atomic or refused, wherever shards have
-    /// transactions.
+    /// Whether a refused command may be retried key by key. On shards that support transactions, a write within the documented size limits
+    /// is either atomic or refused.
     /// </summary>
     public static bool AllowsSplit(ResultCode refusal, bool isWrite) =>
         refusal is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode

@@ -15,13 +15,13 @@ namespace Flotilla.Server.Redis;
 /// <param name="log">Gets the reason when connections are closed.</param>
 internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : ISubscribers
 {
-    /// <summary>How soon a subscriber that gets no messages is disconnected when its rights end.</summary>
+    /// <summary>How soon a subscriber that gets no messages is disconnected after it loses its permissions.</summary>
     private static readonly TimeSpan ReviewInterval = TimeSpan.FromSeconds(1);
 
-    private readonly Lock _gate = new(); // Loops wait for it, so no pattern is matched under it.
+    private readonly Lock _gate = new(); // Event loops wait for this lock, so no pattern is matched while it is held.
     private readonly Dictionary<string, SubscriberSet> _channels = new(StringComparer.Ordinal);
     private readonly Dictionary<string, SubscriberSet> _patterns = new(StringComparer.Ordinal);
-    private readonly HashSet<Subscriptions> _clients = []; // Also those that have unsubscribed, until their messages are sent.
+    private readonly HashSet<Subscriptions> _clients = []; // Includes clients that have unsubscribed, until their messages are sent.
     private SubscriberSet[]? _allPatterns; // A copy; null after a change.
     private long _waitingBytes;
     private long _lastNumber;
@@ -33,7 +33,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>The bytes of messages that wait for clients.</summary>
     public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
 
-    /// <summary>The bytes of all subscriptions. They have a limit of their own, so that they leave room for messages.</summary>
+    /// <summary>The memory of all subscriptions. It has its own limit, so that subscriptions leave memory for messages.</summary>
     public RequestMemory Subscribed { get; } = new(maxWaitingBytes / 2);
 
     /// <summary>How many patterns have subscribers.</summary>
@@ -49,12 +49,12 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     }
 
     /// <summary>
-    /// Every connection of StackExchange.Redis subscribes to such a channel, behind a prefix if it has one. Its messages only say that a
-    /// master has changed, so missing one is no reason to close a connection that also carries commands.
+    /// Whether a channel is the one to which every StackExchange.Redis connection subscribes, possibly with a prefix. Its messages only say
+    /// that a master has changed, so missing one is no reason to close a connection that also carries commands.
     /// </summary>
     public static bool IsForHints(ReadOnlyMemory<byte> name) => name.Span.EndsWith("__Booksleeve_MasterChanged"u8);
 
-    /// <summary>Any bytes as a text that can be a key: each byte is one character.</summary>
+    /// <summary>Converts arbitrary bytes to a string that can be a dictionary key, with one character per byte.</summary>
     public static string NameOf(ReadOnlyMemory<byte> bytes) => Encoding.Latin1.GetString(bytes.Span);
 
     /// <summary>The channels, with the sharded ones, or the patterns that have subscribers.</summary>
@@ -108,7 +108,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>From now on the client gets no more of them.</summary>
+    /// <summary>Unsubscribes a client from a channel or pattern.</summary>
     public void Remove(Subscriptions client, string name, bool isPattern)
     {
         lock (_gate)
@@ -122,7 +122,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>The client has no subscriptions any more, and no message waits for it.</summary>
+    /// <summary>Removes a client that has no subscriptions and no pending messages.</summary>
     public void Forget(Subscriptions client)
     {
         lock (_gate)
@@ -131,11 +131,11 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>A message begins to wait for one more client.</summary>
+    /// <summary>Accounts for a message that is queued for one more client.</summary>
     public void Hold(SharedMessage message) =>
         Interlocked.Add(ref _waitingBytes, Delivery.OwnBytes + (message.CountReaders(1) == 1 ? message.Bytes : 0));
 
-    /// <summary>A message waits for one client less.</summary>
+    /// <summary>Accounts for a message that has left one client's queue.</summary>
     public void Drop(SharedMessage message) =>
         Interlocked.Add(ref _waitingBytes, -Delivery.OwnBytes - (message.CountReaders(-1) == 0 ? message.Bytes : 0));
 
@@ -147,7 +147,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             return Take(message, release, audience: null);
         }
 
-        // There is no list if this node was too late, or if the sender had too many. Subscribers must hear that they miss some.
+        // The payload is empty if this node fell behind, or the sender had too many events. Subscribers must learn that they missed some.
         if (message.Payload.IsEmpty)
         {
             Close(NotifiedClients(), "keyspace notifications came faster than the nodes could pass them on");
@@ -157,7 +157,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         return KeyspaceNotifications.Decode(message.Payload).Sum(one => Take(one.Message, release, one.Audience));
     }
 
-    // The subscribers of all names that may be those of notifications.
+    // The subscribers of all channels and patterns that could match a keyspace notification.
     private HashSet<Subscriptions> NotifiedClients()
     {
         lock (_gate)
@@ -192,7 +192,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
             }
         }
 
-        // Not under the lock, because clients that end leave the lists.
+        // Close outside the lock, because a client that closes removes itself from the lists.
         slow?.ForEach(static client => client.Close());
         if (WaitingBytes > maxWaitingBytes)
         {
@@ -260,8 +260,8 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     }
 
     /// <summary>
-    /// Closes the clients that are furthest behind, until the messages of the others fit. Those that asked for it are spared, as long as
-    /// they leave half of the memory to the others.
+    /// Closes the clients that are furthest behind, until the messages of the others fit. Clients with <c>CLIENT NO-EVICT</c> are spared,
+    /// as long as they leave half of the memory to the others.
     /// </summary>
     private void MakeRoom()
     {
@@ -285,7 +285,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>Runs while there are subscribers.</summary>
+    /// <summary>Periodically has subscribers check their permissions. Runs as long as there are subscribers.</summary>
     private async Task ReviewPermissionsAsync()
     {
         while (true)
@@ -342,7 +342,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
 /// <summary>A message that waits for subscribers, who share its bytes. Thread-safe.</summary>
 internal sealed class SharedMessage(ChannelMessage content, Task<string?> release, long number)
 {
-    /// <summary>The approximate bytes that it takes beside its content.</summary>
+    /// <summary>The approximate memory overhead of a message, in addition to its content.</summary>
     public const long OwnBytes = 160;
 
     private int _readers;
@@ -350,19 +350,19 @@ internal sealed class SharedMessage(ChannelMessage content, Task<string?> releas
     /// <summary>What was published.</summary>
     public ChannelMessage Content => content;
 
-    /// <summary>Who may see it, if it is a keyspace notification; otherwise null.</summary>
+    /// <summary>The clients that may see the message, if it is a keyspace notification; otherwise null.</summary>
     public Audience? Audience { get; init; }
 
-    /// <summary>Completes with null when subscribers may see it, or with the reason why they miss it.</summary>
+    /// <summary>Completes with null when subscribers may see the message, or with the reason why they miss it.</summary>
     public Task<string?> Release => release;
 
     /// <summary>Later messages have higher numbers.</summary>
     public long Number => number;
 
-    /// <summary>The approximate bytes that it takes.</summary>
+    /// <summary>The approximate memory that the message takes.</summary>
     public long Bytes => content.Channel.Length + content.Payload.Length + OwnBytes;
 
-    /// <summary>Changes for how many clients it waits, and returns their number.</summary>
+    /// <summary>Changes the number of clients for which the message is queued, and returns the new number.</summary>
     public int CountReaders(int more) => Interlocked.Add(ref _readers, more);
 }
 
@@ -371,15 +371,15 @@ internal sealed class SharedMessage(ChannelMessage content, Task<string?> releas
 /// <param name="Message">The message.</param>
 internal readonly record struct Delivery(ReadOnlyMemory<byte>? Pattern, SharedMessage Message)
 {
-    /// <summary>The approximate bytes of its place in a queue.</summary>
+    /// <summary>The approximate memory of a delivery's entry in a queue.</summary>
     public const long OwnBytes = 64;
 
-    /// <summary>Why its client must be closed; null if the message is not missed so far, or is only a hint.</summary>
+    /// <summary>Why the subscriber must be disconnected; null if the message has not been missed so far, or is only a hint.</summary>
     public string? Missed =>
         Message.Release is { IsCompleted: true, Result: { } reason } && !Subscribers.IsForHints(Pattern ?? Message.Content.Channel)
             ? reason
             : null;
 
-    /// <summary>What it counts for the limit of its client.</summary>
+    /// <summary>The bytes that the delivery counts towards its client's limit.</summary>
     public long Cost => Message.Content.Channel.Length + Message.Content.Payload.Length + OwnBytes;
 }

@@ -7,8 +7,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// What a client has subscribed to, and the messages that wait for it. Any thread adds a message and wakes the client's own task, which
-/// alone writes to the connection, between two replies. Members are for that task, except where they say otherwise.
+/// A client's subscriptions and pending messages. Any thread may add a message and wake the client's own task. Only that task writes to the
+/// connection, between two replies. Members must be called from that task, unless they say otherwise.
 /// </summary>
 internal sealed class Subscriptions(RedisClient client)
 {
@@ -22,10 +22,10 @@ internal sealed class Subscriptions(RedisClient client)
     private readonly Lock _gate = new();
     private readonly HashSet<string> _channels = new(StringComparer.Ordinal);
     private readonly HashSet<string> _patterns = new(StringComparer.Ordinal);
-    private readonly HashSet<string> _sharded = new(StringComparer.Ordinal); // By their names between nodes.
+    private readonly HashSet<string> _sharded = new(StringComparer.Ordinal); // Keyed by the names that nodes use internally.
     private readonly Queue<Delivery> _waiting = new();
     private TaskCompletionSource _arrival = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private volatile Caller? _checked; // Whose rights were checked last.
+    private volatile Caller? _checked; // The caller whose permissions were checked last.
     private long _waitingBytes;
     private long _subscribedBytes;
     private bool _isClosed;
@@ -44,13 +44,13 @@ internal sealed class Subscriptions(RedisClient client)
         new("pubsub", -2, ["pubsub", "loading", "stale"], PubSubCommand.RunAsync),
     ];
 
-    /// <summary>How many channels and patterns it has subscribed to.</summary>
+    /// <summary>The total number of the client's subscriptions to channels and patterns.</summary>
     public int Count => _channels.Count + _patterns.Count + _sharded.Count;
 
-    /// <summary>The same apart. Any thread may read it.</summary>
+    /// <summary>The numbers of channels, patterns and sharded channels. Any thread may read them.</summary>
     public (int Channels, int Patterns, int Sharded) Counts => (_channels.Count, _patterns.Count, _sharded.Count);
 
-    /// <summary>The timestamp of the first of them. Any thread that has found it among the subscribers.</summary>
+    /// <summary>The timestamp of the first subscription. Any thread that has found this client among the subscribers may read it.</summary>
     public long Since { get; private set; }
 
     /// <summary>The number of the oldest message that waits; null if none does. Any thread.</summary>
@@ -92,7 +92,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    /// <summary>Why a command is refused now; null if it is not. In version 2, a message could be taken for a reply.</summary>
+    /// <summary>Why a command is refused while subscribed; null if it is not. In RESP2, a message could be mistaken for a reply.</summary>
     public string? Refusal(RedisCommand entry) =>
         Count == 0 || client.Protocol == 3 || entry.Name is "ping" or "quit" or "reset"
             or "subscribe" or "psubscribe" or "ssubscribe" or "unsubscribe" or "punsubscribe" or "sunsubscribe" ? null
@@ -118,7 +118,7 @@ internal sealed class Subscriptions(RedisClient client)
     }
 
     /// <summary>Sends the messages that wait now, each once it is released. Later ones wait, so that commands get their turn.</summary>
-    /// <exception cref="IOException">The connection is broken, the client has missed a message, or its rights have ended.</exception>
+    /// <exception cref="IOException">The connection is broken, the client has missed a message, or it has lost its permissions.</exception>
     public async ValueTask SendAsync()
     {
         int left;
@@ -148,7 +148,7 @@ internal sealed class Subscriptions(RedisClient client)
             }
             else if (First().Missed is not null)
             {
-                client.Server.Subscribers.CloseMissed(); // All at once, for one line in the log.
+                client.Server.Subscribers.CloseMissed(); // Close all affected clients at once, so that the log gets only one line.
                 throw new IOException("This subscriber has missed messages.");
             }
 
@@ -158,7 +158,7 @@ internal sealed class Subscriptions(RedisClient client)
         await client.FlushAsync();
     }
 
-    /// <summary>Has the client's task check its rights, if they may have changed. Any thread.</summary>
+    /// <summary>Makes the client's task check its permissions, if they may have changed. Any thread.</summary>
     public void ReviewPermissions()
     {
         if (client.Served.Authorizer is { Mode: AuthMode.On } authorizer && (_checked is not { } known || authorizer.Renew(known) != known))
@@ -252,7 +252,8 @@ internal sealed class Subscriptions(RedisClient client)
         var caller = client.Caller!;
         var hasLostChannel = caller != _checked && caller.User?.Channels is not null
             && !Enum.GetValues<Kind>().All(AreAllowed);
-        if (hasLostChannel ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
+        if (hasLostChannel
+            ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
             : authorizer.Check(caller, permission: null, What) is not null)
         {
             throw new IOException("The permissions of this subscriber have expired or were revoked.");
@@ -289,7 +290,9 @@ internal sealed class Subscriptions(RedisClient client)
         return client.FlushAsync(FlushBytes);
     }
 
-    /// <summary>Clients with many subscriptions leave a quarter of the memory to those with few.</summary>
+    /// <summary>
+    /// Reserves memory for a subscription. Clients with many subscriptions must leave a quarter of it to clients with few.
+    /// </summary>
     private bool TryReserve(long bytes)
     {
         var memory = client.Server.Subscribers.Subscribed;
@@ -309,7 +312,7 @@ internal sealed class Subscriptions(RedisClient client)
         : ConnectionCommands.Is(command[0], "ssubscribe") || ConnectionCommands.Is(command[0], "sunsubscribe") ? Kind.Sharded
         : Kind.Channel;
 
-    // The name between nodes for an argument.
+    // Converts an argument to the channel name that nodes use internally.
     private static ReadOnlyMemory<byte> NameOf(ReadOnlyMemory<byte> argument, Kind kind) =>
         kind == Kind.Sharded ? ChannelNames.OfSharded(argument.Span) : argument;
 
@@ -378,7 +381,7 @@ internal sealed class Subscriptions(RedisClient client)
             client.Server.Subscribers.Remove(own, name, kind == Kind.Pattern);
         }
 
-        await own.SendAsync(); // None may come behind the confirmation.
+        await own.SendAsync(); // No message may be sent after the confirmation.
         foreach (var name in leaving)
         {
             own.Return(names.Remove(name) ? CostOf(name) : 0);
@@ -396,7 +399,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    // As in Redis, sharded channels are counted apart.
+    // As in Redis, sharded channels are counted separately.
     private void Confirm(Kind kind, string what, ReadOnlyMemory<byte>? name)
     {
         client.Push.WritePushHeader(3);
@@ -413,7 +416,7 @@ internal sealed class Subscriptions(RedisClient client)
         client.Push.WriteInteger(kind == Kind.Sharded ? _sharded.Count : Count - _sharded.Count);
     }
 
-    /// <summary>Refuses a command behind <c>MULTI</c>. Its confirmations have no place in the reply to <c>EXEC</c>.</summary>
+    /// <summary>Refuses a command after <c>MULTI</c>, because its confirmations can't be part of the reply to <c>EXEC</c>.</summary>
     private static bool IsInTransaction(RedisClient client, RespCommand command)
     {
         if (client.Transaction.IsOpen)

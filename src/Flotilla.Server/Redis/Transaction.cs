@@ -13,19 +13,20 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// The commands of a client between <c>MULTI</c> and <c>EXEC</c>, and the versions of the records that it watches. Those about records are
-/// one log entry, or one transaction: they run in their order with nothing between them, and none if a watched record has changed.
+/// A client's commands between <c>MULTI</c> and <c>EXEC</c>, and the versions of the records that it watches. The data commands form one
+/// log entry, or one transaction: they run in order with nothing between them, and none runs if a watched record has changed.
 /// </summary>
 /// <remarks>
-/// One Redis never fails to watch or read a key, so libraries do not look at these replies. Therefore such an error makes <c>EXEC</c> fail.
-/// And <c>EXEC</c> ends the watch, so it must then give no error after which a library sends the transaction again by itself.
+/// A single Redis server never fails to watch or read a key, so libraries do not check those replies. Such an error therefore makes
+/// <c>EXEC</c> fail. Because <c>EXEC</c> ends the watch, it must then not return an error after which a library resends the transaction by
+/// itself.
 /// </remarks>
 internal sealed class Transaction
 {
     /// <summary>The most commands that run at this node, where nothing else bounds their replies.</summary>
     private const int MaxOthers = 1000;
 
-    /// <summary>The approximate memory of a kept command beside its bytes.</summary>
+    /// <summary>The approximate memory overhead of a queued command, in addition to its bytes.</summary>
     private const int KeptBytes = 128;
 
     private static readonly byte[] Exists = "EXISTS"u8.ToArray();
@@ -42,7 +43,7 @@ internal sealed class Transaction
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
-    private BitArray? _movedSlots; // The same for these slots only. The client was sent elsewhere, but a slot can come back.
+    private BitArray? _movedSlots; // Like _isUnguarded, but only for these slots. The client was redirected, but a slot can come back.
     private string? _limit; // The error of a command that was refused because the transaction is too large.
     private int _others;
     private int _bytes;
@@ -61,25 +62,25 @@ internal sealed class Transaction
         new("unwatch", 1, ["noscript", "loading", "stale", "fast"], Unwatch),
     ];
 
-    /// <summary>Commands are kept until <c>EXEC</c>.</summary>
+    /// <summary>True after <c>MULTI</c>, while commands are queued for <c>EXEC</c>.</summary>
     public bool IsOpen { get; private set; }
 
     /// <summary><c>EXEC</c> is carrying out its commands, so none may wait for long.</summary>
     public bool IsRunning { get; private set; }
 
-    /// <summary>How many commands are kept.</summary>
+    /// <summary>The number of queued commands.</summary>
     public int Count => _commands.Count;
 
-    /// <summary>The bytes of the commands and the watched keys that are kept.</summary>
+    /// <summary>The memory of the queued commands and the watched keys.</summary>
     public int Bytes => (_commands.Count == 0 ? 0 : _bytes + (_commands.Count * KeptBytes)) + _watchedBytes;
 
-    /// <summary>How many of them can return a record's value.</summary>
+    /// <summary>The number of queued commands that can return a record's value.</summary>
     public int Values => _commands.Count(static one => one.Data is { } data && LongReplies.ReturnsValue(data, one.Command));
 
-    /// <summary>A kept command may write.</summary>
+    /// <summary>Whether any queued command may write.</summary>
     public bool Writes => _commands.Exists(static one => one.Data is { IsWrite: true });
 
-    /// <summary>Keeps a command. Returns the error if it can't.</summary>
+    /// <summary>Queues a command. Returns the error if that is not possible.</summary>
     public string? Add(RedisClient client, RedisCommand entry, RespCommand command)
     {
         var data = entry.Data ?? (client.Database is null ? null : DataCommand.Find(command[0].Span));
@@ -107,7 +108,7 @@ internal sealed class Transaction
         return null;
     }
 
-    /// <summary>A command is refused, so <c>EXEC</c> will refuse all. Returns the error.</summary>
+    /// <summary>Records that a command was refused, so that <c>EXEC</c> will refuse the whole transaction. Returns the error.</summary>
     public string Refuse(RespCommand command, string refusal)
     {
         _isAborted |= IsOpen;
@@ -120,7 +121,9 @@ internal sealed class Transaction
         return Aborted(refusal);
     }
 
-    /// <summary>A command has got this error, which begins with this code.</summary>
+    /// <summary>
+    /// Records that a command has failed, which may invalidate the watch. <c>word</c> is the code at the start of the error.
+    /// </summary>
     public void NoteError(RedisCommand? entry, string word, string error)
     {
         var isTransient = RedisErrors.IsTransient(word);
@@ -131,7 +134,7 @@ internal sealed class Transaction
         }
         else if (breaksWatch)
         {
-            // Programs try again if a watched record has changed, which would never end if the error stays.
+            // Programs retry if a watched record has changed. With a permanent error they would retry forever, so EXEC fails instead.
             _isUnguarded |= isTransient;
             _isAborted |= !isTransient;
         }
@@ -186,7 +189,7 @@ internal sealed class Transaction
 
     private static ValueTask Unwatch(RedisClient client, RespCommand command)
     {
-        client.Transaction.End(); // Behind MULTI it only runs as a part of EXEC.
+        client.Transaction.End(); // After MULTI, UNWATCH runs only as part of EXEC.
         client.Reply.WriteSimpleString("OK"u8);
         return default;
     }
@@ -209,7 +212,7 @@ internal sealed class Transaction
         var missing = Version.None;
         if (client.Database is not null && !client.IsLoading)
         {
-            // The version of a read is the moment since which a key must stay missing.
+            // The version that a read returns marks the point in time since which a missing key must stay missing.
             var read = RedisBatch.Of([[Exists, command[1]]], [], new BatchHead(BatchForm.SubBatch, client.Prefix));
             var moment = await client.Served.Gateway.ExecuteAsync(read, client.Options);
             if (moment.Result.Code != ResultCode.Ok)
@@ -339,7 +342,7 @@ internal sealed class Transaction
             }
             else if (commands[i].Entry.Name == "script|load")
             {
-                // A later command may use it.
+                // A later command in the transaction may use the script.
                 admitted = await client.Server.Scripts.AddAsync(client, commands[i].Command[2], isLoaded: false);
             }
 
@@ -358,12 +361,12 @@ internal sealed class Transaction
 
     private static string Aborted(string error) => RedisErrors.Discarded + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
-    // Shards of earlier levels take a lack of room for the replies of several slots as a conflict.
+    // Shards at earlier format levels report a conflict if the replies of a multi-slot transaction exceed the requested space.
     private static bool CanRequestSpace(RedisClient client, Kept[] data) =>
         data.SelectMany(static one => one.Data!.KeysOf(DataRequests.ArgumentsOf(one.Command)))
             .All(key => client.LevelOf(Slot.Of(key.Span)) >= FormatLevel.EntryLimits);
 
-    // Null if it has written the reply to EXEC, because the commands have not run.
+    // Returns null if the commands have not run. In that case this method has written the reply to EXEC.
     private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
         RedisClient client, Slot? slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
     {
@@ -386,7 +389,7 @@ internal sealed class Transaction
             : DataRequests.NoMemory;
         if (answer.Result.ReasonOfBatch is Reason.NotRun)
         {
-            // Its replies are longer than expected, or the leader does not know a script.
+            // The replies are larger than expected, or the leader does not know a script.
             foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))
             {
                 commands[i] = ScriptRequests.WithText(commands[i], first.Data!, first.Script);
@@ -397,7 +400,7 @@ internal sealed class Transaction
                 : DataRequests.NoMemory;
         }
 
-        // Only a script lists a large database. A reply without messages is the same there.
+        // Only a script can list a large database, so wrap those commands in scripts. A script that publishes nothing gives the same reply.
         if (RedisBatch.ListsTooMuch(answer.Result) && slot is { } own && client.LevelOf(own) >= FormatLevel.ScriptGuards)
         {
             commands = [.. data.Zip(commands, static (one, arguments) => one.Data!.IsOfDatabase

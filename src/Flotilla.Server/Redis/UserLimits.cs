@@ -5,11 +5,13 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>Refuses what needs no right, but is beyond a limit of the user: other channels, or anything but backups.</summary>
-/// <remarks>A pattern is within the limit if its text before the first wildcard is, because it then matches no other channel.</remarks>
+/// <summary>
+/// Enforces a user's channel list, and the role that may only back up. These limits also apply to commands that need no permission.
+/// </summary>
+/// <remarks>A pattern is allowed if its text before the first wildcard is allowed, because it can then match no other channel.</remarks>
 internal static class UserLimits
 {
-    /// <summary>What Redis answers within <c>EXEC</c>.</summary>
+    /// <summary>Redis's error within <c>EXEC</c> for a channel that the user has lost access to since the command was queued.</summary>
     public const string ChangedSinceMulti =
         "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer "
         + "allowed for the following reason: no permission to access one of the channels used as arguments";

@@ -44,7 +44,7 @@ internal static class BatchAnswerLimit
             {
                 answer = answer with { Result = CommandResult.Of(ResultCode.Overloaded), Detail = None };
 
-                // Otherwise a batch could make gigabytes of JSON, only to find that it does not fit.
+                // Stop converting values, or a batch could generate gigabytes of JSON only to find that it does not fit.
                 takesJson &= isString;
             }
             else

@@ -7,14 +7,14 @@ namespace Flotilla.Server.Requests;
 /// <summary>Puts and deletes under a condition.</summary>
 internal static class ConditionalWrite
 {
-    // As the gateway's default for one call.
+    // Equals the gateway's default timeout for one call.
     private const int DefaultMs = 5000;
 
     private const string TooBusy = "Other clients keep changing the record, so the condition could not be checked. Nothing was written.";
 
-    /// <summary>The same put or delete, only if the record has a version.</summary>
+    /// <summary>Makes a put or delete conditional on the record's version.</summary>
     /// <param name="command">A put or a delete.</param>
-    /// <param name="version">The version; null to put only where there is no record.</param>
+    /// <param name="version">The required version; null to put only if there is no record.</param>
     public static Command Over(in Command command, Version? version) => command with
     {
         Kind = command.Kind == CommandKind.Delete ? CommandKind.CompareAndDelete

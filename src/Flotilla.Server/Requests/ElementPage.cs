@@ -36,7 +36,7 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
     /// <summary>The id that follows another; null after the highest.</summary>
     public static string? IdAfter(string id) => IdOf(id) + 1 is { } next && next != 0 ? $"{next >> 64}-{(ulong)next}" : null;
 
-    /// <summary>Whether a page of this type can have given a cursor.</summary>
+    /// <summary>Whether a text is a valid cursor for a collection of this type.</summary>
     public static bool IsCursor(RecordType type, string text) => type switch
     {
         RecordType.Stream => text is First || IdOf(text) is not null,
@@ -44,7 +44,7 @@ internal sealed record ElementPage(List<ReadOnlyMemory<byte>[]> Elements, string
         _ => NumberOf(text) is not null,
     };
 
-    /// <summary>Reads about so many elements, or fewer if they are too long for one reply.</summary>
+    /// <summary>Reads about <c>count</c> elements, or fewer if they are too large for one reply.</summary>
     public static async Task<ElementPage> ReadAsync(RedisCall send, RecordType type, ReadOnlyMemory<byte> key, string cursor, int count)
     {
         var end = NumberOf(cursor) + (ulong)count;

@@ -12,15 +12,16 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Server.Requests;
 
 /// <summary>
-/// The one entrance of all protocols. It lets requests for records pass if the <see cref="CallOptions.Caller"/> has the right for all
-/// their keys, and never throws: a defect is <c>indeterminate</c> after a write, and <c>internal</c> after a read.
+/// The single entry point of all protocols. Passes a request for records on if the <see cref="CallOptions.Caller"/> has permission for all
+/// its keys. Never throws: a bug is reported as <c>indeterminate</c> for a write, and as <c>internal</c> for a read.
 /// </summary>
 /// <remarks>
-/// The real gateway itself catches what a single write or get meets later. Another asynchronous method would cost each of them memory.
+/// For a single write or get, the inner gateway catches asynchronous exceptions itself. Awaiting them here would add an async method, which
+/// would cost memory for each request.
 /// </remarks>
-/// <param name="gateway">Carries the requests out.</param>
-/// <param name="authorizer">Decides; null to let everybody do everything.</param>
-/// <param name="log">Gets the defects.</param>
+/// <param name="gateway">Executes the requests.</param>
+/// <param name="authorizer">Checks permissions; null to allow everything.</param>
+/// <param name="log">Logs unexpected exceptions.</param>
 internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, ILogger log) : IGateway
 {
     private static readonly FrozenDictionary<CommandKind, string> Names =
@@ -70,7 +71,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
 
             for (var i = 0; options.Trace is not null && i < commands.Count; i++)
             {
-                _ = Inspect(commands[i], options); // Without a gate it refuses nothing.
+                _ = Inspect(commands[i], options); // Without an authorizer, Inspect refuses nothing.
             }
 
             return await gateway.ExecuteManyAsync(commands, options);
@@ -180,7 +181,7 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
     private static Answer Refused(AuthRefusal refusal) =>
         new(CommandResult.Of(CodeOf(refusal)), default, default, null, refusal.Detail);
 
-    // Notes the keys of a command in its trace, and checks the rights for them. It parses the command only if one of both needs that.
+    // Adds the keys of a command to its trace, and checks the permissions for them. Parses the command only if either needs that.
     private Answer? Inspect(in Command command, CallOptions options)
     {
         var tracesParts = command.Kind == CommandKind.Atomic && options.Trace is not null;
@@ -202,12 +203,12 @@ internal sealed class GuardedGateway(IGateway gateway, Authorizer? authorizer, I
                 Note(parsed.Atomic[i], options.Trace);
             }
 
-            // A client decides how long its body takes, and its rights may have ended meanwhile.
+            // A client can take any time to send its body, and may have lost its permissions in the meantime.
             return authorizer is null ? null : Check(authorizer, in parsed, options.Caller is { } caller ? authorizer.Renew(caller) : null);
         }
         catch (MalformedPayloadException)
         {
-            // Without a gate the replica refuses it.
+            // Without an authorizer, the replica refuses the malformed command.
             return authorizer is null ? null : new Answer(CommandResult.Of(ResultCode.BadRequest), default, default, null, null);
         }
     }

@@ -104,7 +104,7 @@ internal static class IdempotencyHeader
         return null;
     }
 
-    // Leave room for a slash and the highest index, 9999.
+    // Leaves space for a slash and the highest index, 9999.
     private const int MaxBatchKeyBytes = WriteIdentity.ByKey.MaxKeyBytes - 5;
     private const long MaxLifeSeconds = 3_153_600_000;
     private const long MaxUntilMs = long.MaxValue / 2;

@@ -18,13 +18,15 @@ internal sealed class Intake(RequestLimits limits)
         return new Permit(this);
     }
 
-    /// <summary>A request with a permit may be idle for long. It does not count until <see cref="Resume"/>.</summary>
+    /// <summary>Stops counting a request that may be idle for a long time, until <see cref="Resume"/> is called.</summary>
     public void Pause() => Interlocked.Decrement(ref _inFlight);
 
-    /// <summary>It counts again.</summary>
+    /// <summary>Counts a paused request as in flight again.</summary>
     public void Resume() => Interlocked.Increment(ref _inFlight);
 
-    /// <summary>The permit of one request, and its memory. Not thread-safe, and changes: do not copy it.</summary>
+    /// <summary>
+    /// The permit of one request, with its reserved memory. Not thread-safe. This is a mutable struct, so do not copy it.
+    /// </summary>
     internal struct Permit(Intake intake) : IDisposable
     {
         /// <summary>The number of requests under way is within the limit, including this one.</summary>
@@ -62,7 +64,9 @@ internal sealed class Intake(RequestLimits limits)
             return true;
         }
 
-        /// <summary>The reserved bytes wait for the client, until the result is disposed. Null if there are none.</summary>
+        /// <summary>
+        /// Marks the reserved bytes as waiting for the client to read, until the result is disposed. Null if no bytes are reserved.
+        /// </summary>
         public readonly IDisposable? AwaitClient(Action disconnect) =>
             Bytes is > 0 and var bytes ? intake.Limits.Memory.AwaitClient(() => bytes, disconnect) : null;
 
@@ -73,7 +77,7 @@ internal sealed class Intake(RequestLimits limits)
             Release();
         }
 
-        /// <summary>Returns the reserved bytes.</summary>
+        /// <summary>Releases the reserved bytes.</summary>
         public void Release()
         {
             if (Bytes != 0)

@@ -3,7 +3,7 @@ using Flotilla.Shards;
 
 namespace Flotilla.Server.Requests;
 
-/// <summary>What may name a node and its address, and what clients are told otherwise.</summary>
+/// <summary>Validates node names and addresses, and provides the error messages for clients.</summary>
 internal static class NodeRules
 {
     private const int MaxAddress = 250;

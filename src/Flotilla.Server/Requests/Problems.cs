@@ -214,7 +214,7 @@ internal static class Problems
         ResultCode.ReplicaUnavailable => ReplicaSilent,
         ResultCode.Indeterminate => Indeterminate,
 
-        ResultCode.SessionExpired => Indeterminate, // Its outcome can no longer be found out.
+        ResultCode.SessionExpired => Indeterminate, // The outcome of the write can no longer be determined.
         ResultCode.KeyReused => KeyReused,
         ResultCode.KeyExpired => KeyExpired,
         ResultCode.TooLarge => TooLarge,
@@ -226,7 +226,7 @@ internal static class Problems
     /// <summary>The problem for a result, whose reason may say more than its code.</summary>
     public static ProblemKind Of(in CommandResult result) => result.Reason is Reason.TooManyRecords ? OverMemory : Of(result.Code);
 
-    /// <summary>The problem for a refusal of the gate.</summary>
+    /// <summary>The problem for a request that the authorizer has refused.</summary>
     public static ProblemKind Of(AuthCode code) => code switch
     {
         AuthCode.Unauthenticated => Unauthenticated,

@@ -3,7 +3,7 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Requests;
 
-/// <summary>How long a key, a value, a life and a page may be, and what clients are told otherwise. Every protocol asks here.</summary>
+/// <summary>The limits on keys, values, TTLs and pages, with the error messages for clients. Shared by all protocols.</summary>
 internal static class RecordRules
 {
     /// <summary>The longest time to live: 100 years.</summary>

@@ -9,17 +9,17 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server.Requests;
 
-/// <summary>What a process serves, whatever the protocol. Every request for records passes its gate here.</summary>
-/// <param name="gateway">Carries out the requests.</param>
-/// <param name="authorizer">Decides who may do what; null to let everybody do everything.</param>
+/// <summary>The services that a process offers through all protocols. Every request for records is authorized here.</summary>
+/// <param name="gateway">Executes the requests.</param>
+/// <param name="authorizer">Checks permissions; null to allow everything.</param>
 /// <param name="watches">Provides changes of records; null if the process can't.</param>
-/// <param name="loggers">Logs defects; null for none.</param>
+/// <param name="loggers">Logs unexpected exceptions; null for none.</param>
 public sealed class Served(IGateway gateway, Authorizer? authorizer = null, IWatches? watches = null, ILoggerFactory? loggers = null)
 {
     /// <summary>Decides who may do what; null to let everybody do everything.</summary>
     public Authorizer? Authorizer => authorizer;
 
-    /// <summary>Carries out what the caller may do. It never throws.</summary>
+    /// <summary>Executes the requests that the caller has permission for. Never throws.</summary>
     public IGateway Gateway { get; } = new GuardedGateway(
         gateway, authorizer, (loggers ?? NullLoggerFactory.Instance).CreateLogger("Flotilla.Requests"));
 
@@ -38,7 +38,7 @@ public sealed class Served(IGateway gateway, Authorizer? authorizer = null, IWat
     /// <summary>Backs up the shards of this process; null for a router.</summary>
     public IBackups? Backups { get; init; }
 
-    /// <summary>Makes views for backups; null if the process can't.</summary>
+    /// <summary>Creates backup snapshots; null if the process can't.</summary>
     public IBackupSnapshots? BackupSnapshots { get; init; }
 
     /// <summary>Changes users; null if the process can't.</summary>

@@ -10,20 +10,20 @@ using Flotilla.Redis.Collections;
 namespace Flotilla.Server.Requests;
 
 /// <summary>
-/// A value as HTTP and gRPC show it: a string as it is, and every other type as JSON with the type's name. Of a collection that
-/// is only a summary, which <see cref="ToStored"/> can't turn back.
+/// A value as HTTP and gRPC return it: a string unchanged, and every other type as JSON with the type's name. For a collection, the JSON is
+/// only a summary, which <see cref="ToStored"/> can't convert back.
 /// </summary>
 /// <param name="Bytes">The value. JSON is a copy of up to six times the stored size, which the caller must count as its memory.</param>
 /// <param name="Type">The name of the type; null for a string.</param>
 internal readonly partial record struct ShownValue(ReadOnlyMemory<byte> Bytes, string? Type)
 {
-    /// <summary>A JSON object with the fields in their order.</summary>
+    /// <summary>The type of a small hash, which is shown as a JSON object with its fields in order.</summary>
     public const string Hash = "hash";
 
-    /// <summary>The same with all names and values in base64, because one of them is not UTF-8.</summary>
+    /// <summary>The type of a small hash whose field names and values are all shown in base64, because one of them is not UTF-8.</summary>
     public const string HashBase64 = "hash-base64";
 
-    /// <summary>A hash that is a collection. It has another name, so that no client takes its summary for its fields.</summary>
+    /// <summary>The type of a large hash. It has its own name, so that no client mistakes the summary for the fields.</summary>
     public const string LargeHash = "hash-large";
 
     /// <summary>The stored bytes of a type that this release does not know.</summary>

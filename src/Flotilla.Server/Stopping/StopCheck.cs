@@ -11,8 +11,8 @@ namespace Flotilla.Server.Stopping;
 internal sealed class StopCheck(Func<NodeDocument, Task<RaftStatusDocument?>> readStatus, Func<TimeSpan, Task> delay)
 {
     /// <summary>
-    /// Under load even a healthy voter is some entries behind. It counts as up to date if it reaches the first round's commit index within
-    /// so many further rounds.
+    /// Under load, even a healthy voter is a few entries behind. A voter counts as up to date if it reaches the commit index of the first
+    /// round within this many further rounds.
     /// </summary>
     private const int MaxRounds = 5;
 

@@ -1,6 +1,6 @@
 namespace Flotilla.Server.Http.Compatibility;
 
-/// <summary>The routes of earlier programs for one record. They have key and value in the target.</summary>
+/// <summary>The compatibility routes for one record, which take the key and the value in the URL.</summary>
 internal sealed class ShortRoutes(RecordRoutes records)
 {
     /// <summary><c>/put?key=&amp;val=</c>, <c>/get?key=</c> and <c>/delete?key=</c>.</summary>

@@ -3,10 +3,10 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
-/// <summary>Attempts at replicas and their outcomes, in the words of <see cref="Verdicts"/>.</summary>
+/// <summary>Translates attempts at replicas and their outcomes into the inputs of <see cref="Verdicts"/>.</summary>
 public static class Answers
 {
-    /// <summary>How an attempt is named.</summary>
+    /// <summary>The kind of identity by which a shard recognizes a retry of this attempt.</summary>
     public static Naming NamingOf(in ReplicaRequest request) => !request.IsWrite ? Naming.Read : request.Command.WriteIdentity switch
     {
         null => Naming.Plain,
@@ -18,7 +18,7 @@ public static class Answers
         _ => Naming.Housekeeping,
     };
 
-    /// <summary>What an outcome says.</summary>
+    /// <summary>Classifies an outcome by its result code.</summary>
     public static Said SaidIn(in Outcome outcome) => outcome.Code switch
     {
         ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch or ResultCode.BadRequest or ResultCode.KeyReused => Said.Result,

@@ -8,20 +8,21 @@ using Flotilla.Topology;
 namespace Flotilla.Calls;
 
 /// <summary>
-/// Commands that are under way together. The writes for one shard make their first attempt as one <see cref="ShardBatch"/>, which usually
-/// ends them. Every other command becomes a <see cref="ClientCall"/>, so only calls decide about retries.
+/// A batch of commands that are executed together. The writes for one shard make their first attempt as one <see cref="ShardBatch"/>, which
+/// usually completes them. Every other command becomes a <see cref="ClientCall"/>, so only calls decide about retries.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A write of a batch is sent as its own <see cref="WriteCall"/> would send it. So the shard can't tell the two apart.</item>
-/// <item>Only a result ends it. After any other reply a call takes over its name, and judges that reply.</item>
-/// <item>The writes for a shard go all as a batch or all as calls, so they arrive in their order.</item>
+/// <item>Only a result completes a write of a batch. After any other reply, a call takes over the write's identity and evaluates that
+/// reply.</item>
+/// <item>The writes for a shard are sent either all as a batch or all as calls, so they arrive in order.</item>
 /// </list>
 /// </remarks>
 /// <param name="book">The sessions of this process.</param>
-/// <param name="terms">What all commands share, such as the deadline. Its command is ignored.</param>
+/// <param name="terms">The settings that all commands share, such as the deadline. Its command is ignored.</param>
 /// <param name="inDoubt">Another process may have executed earlier attempts of the writes.</param>
-/// <param name="expected">How many commands it will probably get.</param>
+/// <param name="expected">The expected number of commands.</param>
 public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDoubt, int expected)
 {
     private readonly List<ShardBatch> _shards = [];
@@ -49,7 +50,9 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
         _places.Add((batch, batch.Add(in command), null));
     }
 
-    /// <summary>Chooses targets and names for the <see cref="Shards"/>. Returns the calls of all other commands, in their order.</summary>
+    /// <summary>
+    /// Chooses targets and write identities for the <see cref="Shards"/>. Returns the calls of all other commands, in order.
+    /// </summary>
     public IReadOnlyList<ClientCall> Begin(Instant now)
     {
         for (var i = 0; i < _shards.Count && !inDoubt; i++)
@@ -76,8 +79,8 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
     }
 
     /// <summary>
-    /// All <see cref="Shards"/> have their outcomes. Returns a call for each write without a result, in their order, with the outcome to
-    /// pass to its <see cref="ClientCall.Answered"/>. Null if all have results.
+    /// Call this once all <see cref="Shards"/> have their outcomes. Returns a call for each write without a result, in order, with the
+    /// outcome to pass to its <see cref="ClientCall.Answered"/>. Null if all writes have results.
     /// </summary>
     public List<(ClientCall Call, Outcome Outcome)>? Answered()
     {
@@ -104,7 +107,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
         return unended;
     }
 
-    /// <summary>How a command has ended, once all calls have.</summary>
+    /// <summary>The outcome of a command. Valid once all calls have finished.</summary>
     /// <param name="number">Counts the commands from 0, in the order in which they were added.</param>
     public ref readonly Outcome OutcomeOf(int number)
     {
@@ -122,7 +125,7 @@ public sealed class CallBatch(SessionBook book, ReplicaRequest terms, bool inDou
             }
         }
 
-        // Half more than an even share is usually enough.
+        // 1.5 times an even share is usually enough.
         var share = shards > 1 ? Math.Max(1, _places.Capacity * 3 / 2 / shards) : _places.Capacity;
         _shards.Add(new ShardBatch(shard, terms.Forward, terms.Deadline, share));
         return _shards[^1];

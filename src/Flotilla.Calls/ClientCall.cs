@@ -3,27 +3,27 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
-/// <summary>What is to be done for a call now.</summary>
+/// <summary>What the host must do next for a call.</summary>
 public enum Step : byte
 {
     /// <summary>
-    /// Ask <see cref="ClientCall.Target"/> for <see cref="ClientCall.Attempt"/>, then tell <see cref="ClientCall.Answered"/> how that
-    /// ended.
+    /// Send <see cref="ClientCall.Attempt"/> to <see cref="ClientCall.Target"/>, then pass the outcome to
+    /// <see cref="ClientCall.Answered"/>.
     /// </summary>
     Send,
 
     /// <summary>
-    /// Wait for <see cref="ClientCall.News"/>, for <see cref="ClientCall.WaitMs"/> at most, then go on with <see cref="ClientCall.Next"/>.
+    /// Wait for <see cref="ClientCall.News"/>, at most for <see cref="ClientCall.WaitMs"/>, then call <see cref="ClientCall.Next"/>.
     /// </summary>
     Wait,
 
-    /// <summary>It has ended: <see cref="ClientCall.Outcome"/> is the client's.</summary>
+    /// <summary>The call has finished. Return <see cref="ClientCall.Outcome"/> to the client.</summary>
     Done,
 }
 
 /// <summary>
-/// One client's call on its way to an answer, as a deterministic state machine: it is told what happened, and says what to do next. Whoever
-/// steps it has the threads, the clock and the network. It tries again until there is an answer or time is up
+/// One client call as a deterministic state machine: the host reports what happened, and the call returns what to do next. The host owns
+/// the threads, the clock and the network. The call retries until it has an answer or its deadline passes
 /// (docs/internals/write-deduplication.md).
 /// </summary>
 public abstract class ClientCall
@@ -40,34 +40,34 @@ public abstract class ClientCall
         Wanted = request;
     }
 
-    /// <summary>Whom to ask.</summary>
+    /// <summary>Where to send the next attempt.</summary>
     public ref readonly Target Target => ref _target;
 
-    /// <summary>For what.</summary>
+    /// <summary>The request to send as the next attempt.</summary>
     public ref readonly ReplicaRequest Attempt => ref _attempt;
 
-    /// <summary>How it ended.</summary>
+    /// <summary>The final outcome, once the call has finished.</summary>
     public ref readonly Outcome Outcome => ref _outcome;
 
-    /// <summary>How long to wait, in milliseconds; may be endless.</summary>
+    /// <summary>How long to wait, in milliseconds; may be unlimited.</summary>
     public double WaitMs { get; private protected set; }
 
-    /// <summary>What ends the wait sooner, as <see cref="ITargets"/> gave it; null for nothing.</summary>
+    /// <summary>The change notification from <see cref="ITargets"/> that ends the wait early; null if there is none.</summary>
     public object? News { get; private protected set; }
 
-    /// <summary>The end of any call of <see cref="Sessions.SessionBook.TakeDue"/> ends the wait, too.</summary>
+    /// <summary>The wait also ends when any call from <see cref="Sessions.SessionBook.TakeDue"/> finishes.</summary>
     public bool WaitsForSession { get; private protected set; }
 
     /// <summary>When the answer is due.</summary>
     public Instant Deadline => Wanted.Deadline;
 
-    /// <summary>What is wanted, as it is asked for now.</summary>
+    /// <summary>The client's request in its current form, from which each attempt is derived.</summary>
     private protected ReplicaRequest Wanted { get; set; }
 
-    /// <summary>What earlier attempts have taught.</summary>
+    /// <summary>The retry state that earlier attempts have built up. Created on first use.</summary>
     private protected RetryPolicy RetryPolicy => _retryPolicy ??= new RetryPolicy();
 
-    /// <summary>Begins, or goes on after a wait. A time after the deadline ends it as soon as nothing is under way.</summary>
+    /// <summary>Starts the call, or resumes it after a wait. After the deadline, the call ends as soon as nothing is in flight.</summary>
     public Step Next(Instant now)
     {
         _attempt = _retryPolicy?.Next(Wanted) ?? Wanted;
@@ -75,7 +75,7 @@ public abstract class ClientCall
         return _target.IsReachable ? Send(now) : Rest(now);
     }
 
-    /// <summary>The attempt has ended so; unclear if nobody will ever say how.</summary>
+    /// <summary>Processes the outcome of an attempt. If no reply will ever arrive, the host passes an indeterminate outcome.</summary>
     public Step Answered(in Outcome outcome, Instant now)
     {
         if (Judge(in outcome, now) is { } decided)
@@ -98,40 +98,40 @@ public abstract class ClientCall
         return Rest(now);
     }
 
-    /// <summary>Asks the target, unless something is missing for that.</summary>
+    /// <summary>Returns the step that sends the attempt to the target, unless a prerequisite such as a session is missing.</summary>
     private protected virtual Step Send(Instant now) => Step.Send;
 
-    /// <summary>Decides by an answer; null to try again after a pause.</summary>
+    /// <summary>Decides the next step from the outcome of an attempt; null to retry after a pause.</summary>
     private protected abstract Step? Judge(in Outcome outcome, Instant now);
 
-    /// <summary>The end, if all attempts together make one; null to go on.</summary>
+    /// <summary>The final outcome, if the attempts so far together decide the call; null to continue.</summary>
     private protected virtual Outcome? Ends(in Outcome outcome) => null;
 
-    /// <summary>What the client is told when no more is tried.</summary>
+    /// <summary>The outcome that the client gets when the call stops retrying.</summary>
     private protected virtual Outcome GivenUp(in Outcome refusal) => refusal;
 
-    /// <summary>Asks for what is wanted now, at the same place as before.</summary>
+    /// <summary>Sends the current form of the request to the target that is already chosen.</summary>
     private protected Step Retry()
     {
         _attempt = _retryPolicy?.Next(Wanted) ?? Wanted;
         return Step.Send;
     }
 
-    /// <summary>Takes note that a <see cref="CallBatch"/> has made the first attempt at what is wanted.</summary>
+    /// <summary>Records that a <see cref="CallBatch"/> has already made the first attempt of this call.</summary>
     private protected void NoteAttempt(in Target target)
     {
         _target = target;
         _attempt = Wanted;
     }
 
-    /// <summary>Ends with this.</summary>
+    /// <summary>Finishes the call with an outcome.</summary>
     private protected virtual Step End(in Outcome outcome, Instant now)
     {
         _outcome = outcome;
         return Step.Done;
     }
 
-    /// <summary>Waits for something newer than the last attempt knew, or ends.</summary>
+    /// <summary>Waits for newer routing information than the last attempt had, or finishes the call.</summary>
     private protected virtual Step Rest(Instant now)
     {
         if (_target.Location == Location.Elsewhere)
@@ -150,7 +150,7 @@ public abstract class ClientCall
         return Pause(now);
     }
 
-    /// <summary>Waits as the course has it, or ends.</summary>
+    /// <summary>Waits as long as the retry policy says, or finishes the call if its deadline has passed.</summary>
     private protected Step Pause(Instant now)
     {
         if (now >= Deadline)

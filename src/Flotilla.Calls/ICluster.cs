@@ -10,7 +10,7 @@ public interface ICluster
     /// <summary>This process: a node with replicas, or a router without any.</summary>
     NodeId Self { get; }
 
-    /// <summary>Changes when slots get other shards. Read it before the routes.</summary>
+    /// <summary>A change notification, which is replaced when slots move to other shards. Read it before the routes.</summary>
     object? News { get; }
 
     /// <summary>The shard that owns a key's slot; null if it is not known yet.</summary>
@@ -32,16 +32,16 @@ public interface IRoute
     /// <summary>The shard.</summary>
     ShardId Shard { get; }
 
-    /// <summary>Its Raft group.</summary>
+    /// <summary>The shard's Raft group.</summary>
     GroupId Group { get; }
 
-    /// <summary>Its leader, or none if unknown, and an object that changes with it.</summary>
+    /// <summary>The shard's leader, or none if unknown, and a change notification that is replaced when the leader changes.</summary>
     (NodeId Node, object? News) Leader { get; }
 
-    /// <summary>Its voters.</summary>
+    /// <summary>The shard's voters.</summary>
     IReadOnlyList<NodeId> Voters { get; }
 
-    /// <summary>Its replication mode.</summary>
+    /// <summary>The shard's replication mode.</summary>
     ShardMode Mode { get; }
 
     /// <summary>The voters in the in-sync set; null for all voters.</summary>
@@ -50,7 +50,7 @@ public interface IRoute
     /// <summary>The voters of the open register epoch, any of which executes calls; empty if the shard uses its log.</summary>
     IReadOnlyList<NodeId> EpochVoters { get; }
 
-    /// <summary>This process has a replica of it.</summary>
+    /// <summary>This process has a replica of the shard.</summary>
     bool IsHere { get; }
 
     /// <summary>This replica votes, so it may serve reads. A learner may be far behind, and a removed replica stays behind.</summary>

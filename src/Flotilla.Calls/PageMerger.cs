@@ -4,21 +4,21 @@ using Flotilla.Topology;
 
 namespace Flotilla.Calls;
 
-/// <summary>What counts of a shard's page.</summary>
+/// <summary>One shard's page of a listing, and the slots whose records are to be used from it.</summary>
 /// <param name="Page">The page.</param>
 /// <param name="Slots">Only the records of these slots; null for all.</param>
 public readonly record struct PagePart(ScanPage Page, SlotSet? Slots);
 
-/// <summary>Merges one page of each shard into one page of all.</summary>
+/// <summary>Merges one page from each shard into one page of a listing over all shards.</summary>
 public static class PageMerger
 {
     /// <summary>
-    /// The first records in key order. A shard that has more says nothing of the keys after its page's last one, so the merged page ends
-    /// there at the latest.
+    /// Returns the first records in key order. If a shard has more records, the keys after the last one on its page are unknown, so the
+    /// merged page ends at that key at the latest.
     /// </summary>
-    /// <param name="pages">Pages of all shards, each from the same key on; each slot is in one of them.</param>
-    /// <param name="limit">At most so many records.</param>
-    /// <param name="next">The key to go on from (inclusive), or null if there is certainly nothing more.</param>
+    /// <param name="pages">The pages of all shards, which start at the same key. Each slot belongs to one of them.</param>
+    /// <param name="limit">The maximum number of records.</param>
+    /// <param name="next">The key at which to continue (inclusive), or null if there are certainly no more records.</param>
     public static List<Record> Merge(IReadOnlyList<PagePart> pages, int limit, out ReadOnlyMemory<byte>? next)
     {
         var merged = new List<Record>(limit);
@@ -56,7 +56,7 @@ public static class PageMerger
         ReadOnlySpan<byte> KeyAt(int page) => pages[page].Page.Records[indexes[page]].Key.Span;
     }
 
-    // The last key that every page speaks of; null if all do to the end. A page that has more holds at least one record.
+    // The last key that every page covers; null if all pages reach the end. A page that has more holds at least one record.
     private static ReadOnlyMemory<byte>? EndOf(IReadOnlyList<PagePart> pages)
     {
         ReadOnlyMemory<byte>? end = null;
@@ -81,7 +81,7 @@ public static class PageMerger
         return index;
     }
 
-    /// <summary>The smallest key above another: the same with a zero byte behind it.</summary>
+    /// <summary>The smallest key that is greater than a given key: that key with a zero byte appended.</summary>
     private static ReadOnlyMemory<byte> Successor(ReadOnlyMemory<byte> key)
     {
         var successor = new byte[key.Length + 1];

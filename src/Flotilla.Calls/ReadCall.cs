@@ -5,12 +5,13 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;
 
-/// <summary>A get, or a page of one shard's records.</summary>
+/// <summary>A call that reads one key, or one page of a shard's records.</summary>
 public sealed class ReadCall : ClientCall
 {
     private readonly bool _isStale;
-    private bool _isBehind; // Async: a voter whose disk is full lacks what was written since, and says so.
-    private bool _takesAny; // All that answer do: what one of them has is better than nothing, unless the shard has left async meanwhile.
+    private bool _isBehind; // Async mode: a voter has reported a full disk, so it lacks the writes since the disk became full.
+    // All voters that answer are behind. The data of any of them is better than nothing, unless the shard has left async mode meanwhile.
+    private bool _takesAny;
 
     /// <summary>A call that has not begun.</summary>
     public ReadCall(ITargets targets, in ReplicaRequest request)
@@ -33,7 +34,7 @@ public sealed class ReadCall : ClientCall
         return null;
     }
 
-    // A shard that is retired has nothing.
+    // A retired shard has no records.
     private protected override Step Rest(Instant now) => Wanted.Page is not null && Target.Route is null
         ? End(new Outcome(default, new ScanPage(ResultCode.Ok, [], More: false), default, null), now)
         : base.Rest(now);

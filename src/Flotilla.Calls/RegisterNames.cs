@@ -3,30 +3,31 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
-/// <summary>How a write happens once while its shard is open in a register mode: what its attempts carry.</summary>
+/// <summary>Chooses the identity that the attempts of a write carry in a register mode, so that the write takes effect only once.</summary>
 /// <remarks>
-/// <para><b>The name of a register write is its version</b>: two attempts under one version are one write, wherever they are made. A write
-/// that was tried under none, and whose attempt ended without an answer, could only be tried again under another version, as another write:
-/// it may be seen before and after somebody else's. So no attempt that may store something leaves this process before its name is known
-/// here. The replica on this node draws one by itself, since its answer can't get lost while this process lives. From another node the name
-/// comes first, which stores nothing, and then the write goes there under it: one more exchange, for gateways without a replica.</para>
-/// <para><b>Behind the end of its epoch</b> nobody can tell of a write in doubt whether it was stored: once all voters have been asked that
-/// is the answer.</para>
-/// <para>What registers don't carry, conditions and increments, is sent such that it never goes into a log either, and so is refused
-/// definitely.</para>
+/// <para><b>The name of a register write is its version</b>: two attempts with the same version are one write, wherever they are made. If
+/// an attempt without a known version got no answer, the retry would need a new version and would be a second write. The value could then
+/// be seen both before and after another client's write. So no attempt that may store something leaves this process before its name is
+/// known here. The replica on this node chooses a name by itself, because its answer can't be lost while this process lives. With another
+/// node, the call first requests a name, which stores nothing, and then sends the write under that name. This costs gateways without a
+/// replica one more round trip.</para>
+/// <para><b>After its epoch has ended,</b> nobody can tell whether a write in doubt was stored. The call reports this once it has asked all
+/// voters.</para>
+/// <para>Registers do not support conditions and increments. These are sent in a form that never enters a log either, so their refusal is
+/// definite.</para>
 /// </remarks>
 internal static class RegisterNames
 {
-    /// <summary>What a first attempt carries.</summary>
-    /// <param name="command">As the client wants it.</param>
-    /// <param name="name">The name that was drawn for it; null for none yet.</param>
-    /// <param name="location">Where it goes.</param>
+    /// <summary>The command to send as a first attempt: the write itself, or a request for its name.</summary>
+    /// <param name="command">The client's command.</param>
+    /// <param name="name">The name that was issued for the write; null if it has none yet.</param>
+    /// <param name="location">Where the attempt is sent.</param>
     public static Command First(in Command command, RegisterName? name, Location location) =>
         name is null && location == Location.There && command.FitsRegisters
             ? command with { Value = default, WriteIdentity = new WriteIdentity.NameWanted() }
             : command with { WriteIdentity = new WriteIdentity.ByRegister(name) };
 
-    /// <summary>The name under which an attempt may have been stored; null if none is known, since this process is about to end.</summary>
+    /// <summary>The name under which an attempt may have been stored; null if unknown, because this process is about to exit.</summary>
     public static RegisterName? NameOf(WriteIdentity? once, in Outcome outcome) => once switch
     {
         WriteIdentity.SameWrite same => same.Name,

@@ -8,53 +8,54 @@ namespace Flotilla.Calls;
 /// <summary>A client's request, or one attempt at it.</summary>
 /// <param name="Command">The write, the get, or the opening or closing of a session.</param>
 /// <param name="Shard">The shard to ask; default for the one that the key belongs to.</param>
-/// <param name="Stale">Any replica's applied state will do.</param>
-/// <param name="Forward">Ask other nodes too.</param>
+/// <param name="Stale">A stale read: any replica may answer from its applied state.</param>
+/// <param name="Forward">The request may be forwarded to other nodes.</param>
 /// <param name="Deadline">When the answer is due.</param>
 public readonly record struct ReplicaRequest(Command Command, ShardId Shard, bool Stale, bool Forward, Instant Deadline)
 {
-    private readonly object? _page; // Boxed, because every call copies its Ask several times.
+    private readonly object? _page; // Boxed, because every call copies its request several times.
 
-    /// <summary>The page wanted, of a shard's records; null for a command.</summary>
+    /// <summary>The requested page of a shard's records; null for a command.</summary>
     public ScanRequest? Page { get => (ScanRequest?)_page; init => _page = value; }
 
-    /// <summary>Asked before a value with memory of its own is kept, with its length; null to keep any. For gets.</summary>
+    /// <summary>For gets: decides by its length whether a value that needs its own memory may be kept. Null to keep any value.</summary>
     public Func<int, bool>? TryHold { get; init; }
 
-    /// <summary>It may change something.</summary>
+    /// <summary>The request may change the shard's state.</summary>
     public bool IsWrite => _page is null && !Command.IsRead;
 
-    /// <summary>No follower can answer it.</summary>
+    /// <summary>Only the leader can answer the request.</summary>
     public bool NeedsLeader => IsWrite || Command.Kind == CommandKind.RedisWait;
 
-    /// <summary>Whether the shard is to be asked as one whose register epoch runs, although the table may say otherwise; null for as the
-    /// table says.</summary>
+    /// <summary>
+    /// Overrides the routing table: whether to treat the shard as having an open register epoch. Null to follow the table.
+    /// </summary>
     public bool? AsOpen { get; init; }
 }
 
-/// <summary>How an <see cref="ReplicaRequest"/>, or one attempt at it, ended.</summary>
+/// <summary>The outcome of a <see cref="ReplicaRequest"/>, or of one attempt at it.</summary>
 /// <param name="Result">The answer to a write or a get; for a page that failed, its code.</param>
 /// <param name="Page">The page.</param>
-/// <param name="Leader">Who leads, as far as known to whoever answered.</param>
-/// <param name="Detail">For an error: what happened, in words a user understands.</param>
+/// <param name="Leader">The leader, as far as the node that answered knows.</param>
+/// <param name="Detail">For an error: a message for the user.</param>
 public readonly record struct Outcome(CommandResult Result, ScanPage? Page, NodeId Leader, string? Detail)
 {
-    /// <summary>How it ended.</summary>
+    /// <summary>The result code of the page or command.</summary>
     public ResultCode Code => Page?.Code ?? Result.Code;
 
-    /// <summary>How the shard replicates where this was answered; async if the answer may come from that. Null if not known.</summary>
+    /// <summary>The shard's mode at the replica that answered; async if the answer may come from that mode. Null if unknown.</summary>
     public ShardMode? Mode { get; init; }
 
     /// <summary>Another node answered.</summary>
     public bool IsRemote { get; init; }
 
-    /// <summary>Its value is from a cache that evicts, so soon only this outcome may keep it in memory.</summary>
+    /// <summary>The value comes from a cache that evicts, so this outcome may soon be all that keeps it in memory.</summary>
     public bool IsEvictable { get; init; }
 
-    /// <summary>Its value takes memory of its own. A cache shares only long values, and only until it evicts them.</summary>
+    /// <summary>The value occupies memory of its own. A cache shares only long values, and only until it evicts them.</summary>
     public bool OwnsValue => IsEvictable || Result.Value.Length is > 0 and < Data.Record.LongBytes;
 
-    /// <summary>Only a code, with words.</summary>
+    /// <summary>An outcome that has only a result code and a message.</summary>
     public static Outcome Of(ResultCode code, string? detail, NodeId leader = default) => new(CommandResult.Of(code), null, leader, detail);
 
     /// <summary>The refusal of a request because too many wait already.</summary>

@@ -5,8 +5,7 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;
 
-/// <summary>What a call has learned from attempts that gave no answer: whom to ask next, and after what pause. Most calls need
-/// none.</summary>
+/// <summary>The retry state of a call: where its next attempt goes, and after what pause. Most calls never need one.</summary>
 internal sealed class RetryPolicy
 {
     private const string NothingKnown = "this process has not learned yet which shards there are: no node of the cluster has answered it";
@@ -14,7 +13,7 @@ internal sealed class RetryPolicy
     private const double MinPauseMs = 4;
     private const double MaxPauseMs = 100;
 
-    // A slot is frozen for some milliseconds, and to ask costs its shard next to nothing.
+    // A moving slot is frozen for only a few milliseconds, and a retry costs its shard almost nothing.
     private const double MinMovePauseMs = 2;
     private const double MaxMovePauseMs = 20;
     private const double MovePauseGrowth = 1.3;
@@ -26,40 +25,42 @@ internal sealed class RetryPolicy
     private string? _why;
     private bool _isMoving;
     private IRoute? _route;
-    private int _votersTried; // In a row, without a pause.
-    private int _withoutSpace; // So many in a row said that they have no room for the write.
+    private int _votersTried; // The number of voters tried in a row, without a pause.
+    private int _withoutSpace; // The number of consecutive replies that reported no free space for the write.
     private bool? _asOpen;
-    private bool _wasOpen; // What the table said when it was found to be wrong.
+    private bool _wasOpen; // Whether the routing table showed an open epoch when a replica last reported the other mode.
     private int _turns;
 
-    /// <summary>How many attempts there were, those included for which nobody could be asked.</summary>
+    /// <summary>The number of attempts so far, including those for which there was no target.</summary>
     public int Attempts { get; private set; }
 
-    /// <summary>Whom to ask although another was believed to lead; or none.</summary>
+    /// <summary>The leader that the last reply named, to be tried instead of the presumed leader; or none.</summary>
     public NodeId Hint { get; private set; }
 
-    /// <summary>Tells that something newer is known than the last attempt went by.</summary>
+    /// <summary>The change notification that signals newer routing information than the last attempt used.</summary>
     public object? News { get; private set; }
 
     /// <summary>
-    /// The shard to ask although the table names another: the one that got the key's slot, by the newest word of a shard that had it.
-    /// Default for whom the table names. Only words of higher epochs are followed, so it never goes in a circle.
+    /// The shard to ask instead of the one in the routing table: the new owner of the key's slot, according to the latest redirect from a
+    /// former owner. Default to follow the table. Only redirects with a higher slot epoch are followed, so they never form a cycle.
     /// </summary>
     public ShardId Moved { get; private set; }
 
-    /// <summary>Each voter of the register epoch has said that it has no room for the write.</summary>
+    /// <summary>Every voter of the register epoch has reported that it has no free space for the write.</summary>
     public bool NobodyHasSpace => _withoutSpace > 0 && _withoutSpace >= VotersOf(_route!);
 
-    /// <summary>The next attempt at a call, which goes where the key's slot went, and the way that the shard answers.</summary>
+    /// <summary>
+    /// The next attempt of a call. It follows the key's slot to its new shard, and uses the mode that the shard reported.
+    /// </summary>
     public ReplicaRequest Next(in ReplicaRequest request)
     {
-        // What a replica said of the way stands until the table says something else than it did then.
+        // The mode that a replica reported overrides the routing table, until the table shows another mode than it did then.
         var asOpen = _asOpen is not null && IsOpen(_route) == _wasOpen ? _asOpen : null;
         var next = asOpen == request.AsOpen ? request : request with { AsOpen = asOpen };
         return next.Shard == default && Moved != default ? next with { Shard = Moved } : next;
     }
 
-    /// <summary>Takes note of an attempt.</summary>
+    /// <summary>Records the outcome of an attempt, and derives the target and pause of the next one.</summary>
     public void Note(in Target target, in Outcome outcome)
     {
         _withoutSpace = outcome.Code == ResultCode.NoSpace ? _withoutSpace + 1 : 0;
@@ -80,7 +81,7 @@ internal sealed class RetryPolicy
 
         if (target.IsOpen)
         {
-            // Another voter may do better at once, and there are no more than so many.
+            // Another voter may succeed, so try it at once, and pause only after each voter was tried.
             Hint = default;
             _votersTried = (_votersTried + 1) % Math.Max(VotersOf(target.Route!), 1);
             Note(target, outcome.Detail, _votersTried == 0 ? null : 0);
@@ -105,15 +106,15 @@ internal sealed class RetryPolicy
         Note(target, why ?? $"shard {target.Route!.Shard} was between two modes", _turns++ == 0 ? 0 : null);
     }
 
-    /// <summary>Takes note that there is nobody to ask.</summary>
+    /// <summary>Records an attempt for which there was no target.</summary>
     public void NoteNowhere(in Target target)
     {
         Hint = default;
         Note(target, target.Why, Moved == default ? target.WaitMs : NextMovePause());
-        Moved = default; // It may have gone on from there.
+        Moved = default; // The slot may have moved on from that shard.
     }
 
-    /// <summary>How long to wait for something newer than the last attempt knew, in milliseconds; 0 for not at all.</summary>
+    /// <summary>How long to wait for newer routing information than the last attempt had, in milliseconds; 0 to retry at once.</summary>
     public double NextPause()
     {
         var ms = _waitMs ?? _pauseMs;
@@ -121,7 +122,7 @@ internal sealed class RetryPolicy
         return ms;
     }
 
-    /// <summary>The answer when time is up and certainly nothing was written.</summary>
+    /// <summary>The outcome of a call whose deadline has passed, if certainly nothing was written.</summary>
     public Outcome OutOfTime()
     {
         if (_isMoving)
@@ -142,27 +143,29 @@ internal sealed class RetryPolicy
         return OutOfTime(_route, _why);
     }
 
-    /// <summary>The same of a shard that goes by its log.</summary>
+    /// <summary>The outcome of a call whose deadline has passed with nothing written, for a shard that is not in a register mode.</summary>
     /// <param name="route">The shard; null while none is known.</param>
-    /// <param name="why">What was said last, or null.</param>
+    /// <param name="why">The message of the last refusal, or null.</param>
     public static Outcome OutOfTime(IRoute? route, string? why)
     {
         var unled = route is null ? NothingKnown : Unled(route);
         return OutOfTime(NotBegun(route) ?? why ?? unled, route?.Leader.Node ?? default);
     }
 
-    /// <summary>The answer at once, for a client that wants to ask the leader itself, when there is none.</summary>
+    /// <summary>The immediate outcome for a client that wants to contact the leader itself, if the shard has no leader.</summary>
     public static Outcome Leaderless(IRoute route) =>
         Outcome.Of(ResultCode.NoQuorum, $"nothing was written: {NotBegun(route) ?? Unled(route)}", default);
 
     private static string Unled(IRoute route) =>
         $"shard {route.Shard} had no leader that a majority of its voters ({string.Join(", ", route.Voters)}) follows";
 
-    // What was said may be such an answer itself.
+    // The last refusal may itself be a timeout message, which already has the prefix.
     private static Outcome OutOfTime(string why, NodeId leader) =>
         Outcome.Of(ResultCode.NoQuorum, why.StartsWith(TimeRanOut, StringComparison.Ordinal) ? why : TimeRanOut + why, leader);
 
-    /// <summary>What keeps a shard from ever having had a leader, as far as its replica here knows; null if it is not that.</summary>
+    /// <summary>
+    /// A message if the local replica knows that the shard still waits for its initial replicas to start; otherwise null.
+    /// </summary>
     private static string? NotBegun(IRoute? route) => route is { Leader.Node.IsNone: true, Awaited: { Count: > 0 } awaited }
         ? $"shard {route.Shard} has not begun: its replica here is waiting for first contact with node {string.Join(", ", awaited)}. "
             + "All initial replicas of a new shard must be up at the same time once; start the missing nodes"
@@ -172,7 +175,7 @@ internal sealed class RetryPolicy
 
     private static int VotersOf(IRoute route) => Math.Max(route.EpochVoters.Count, route.Voters.Count);
 
-    // True if it names a shard that got the slot later than any named before.
+    // Follows a redirect. Returns true if the outcome names a shard that got the slot later than any shard named before.
     private bool Follow(in Outcome outcome)
     {
         if (outcome.Result.Reason is Reason.Moved hint && hint.Epoch > _movedAt)

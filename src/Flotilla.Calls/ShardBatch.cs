@@ -29,7 +29,7 @@ public sealed class ShardBatch
         _commands = new(expected);
     }
 
-    /// <summary>Whom to ask.</summary>
+    /// <summary>Where to send the writes.</summary>
     public ref readonly Target Target => ref _target;
 
     /// <summary>The writes, in their order.</summary>

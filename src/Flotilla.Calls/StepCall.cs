@@ -4,7 +4,7 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Calls;
 
-/// <summary>A step of a transaction that may be repeated, at one shard. It does not follow a slot that has left.</summary>
+/// <summary>A call that executes a repeatable step of a transaction at one shard. It does not follow a slot that has moved away.</summary>
 /// <param name="targets">Chooses the replica.</param>
 /// <param name="request">The step, and its shard.</param>
 public sealed class StepCall(ITargets targets, in ReplicaRequest request) : ClientCall(targets, in request)
@@ -17,7 +17,7 @@ public sealed class StepCall(ITargets targets, in ReplicaRequest request) : Clie
     {
         if (outcome.Code == ResultCode.Locked)
         {
-            return End(in outcome, now); // It has waited in line for nearly all its time.
+            return End(in outcome, now); // The step has already waited in the lock queue for nearly all of its timeout.
         }
 
         return Answers.SaidIn(in outcome) is Said.Nothing or Said.NotNow or Said.OtherMode ? null : End(in outcome, now);

@@ -14,14 +14,14 @@ public enum Location : byte
     /// <summary>Another node.</summary>
     There,
 
-    /// <summary>To another node, which the client has told us not to ask: <see cref="Target.Leader"/>, or none if nobody leads.</summary>
+    /// <summary>Another node, but the client has disabled forwarding: <see cref="Target.Leader"/>, or none if there is no leader.</summary>
     Elsewhere,
 }
 
-/// <summary>Where an attempt goes, as chosen from what is known at this moment.</summary>
-/// <param name="Location">Which of the following counts.</param>
+/// <summary>Where an attempt goes, as chosen from the current routing information.</summary>
+/// <param name="Location">The kind of destination, which determines which other members apply.</param>
 /// <param name="Route">The shard; null while none is known.</param>
-/// <param name="Leader">Who is believed to lead it, or carries the call out as a voter; none if unknown.</param>
+/// <param name="Leader">The shard's presumed leader or, in a register mode, the voter that executes the call; none if unknown.</param>
 public readonly record struct Target(Location Location, IRoute? Route, NodeId Leader)
 {
     /// <summary>The node to ask (<see cref="Location.There"/>): the leader, or another one that passes the call on.</summary>
@@ -30,34 +30,34 @@ public readonly record struct Target(Location Location, IRoute? Route, NodeId Le
     /// <summary>The node is not asked as the leader.</summary>
     public bool AnyReplica { get; init; }
 
-    /// <summary>It is asked as a voter of the register epoch that runs: any of them carries out calls.</summary>
+    /// <summary>The node is asked as a voter of the open register epoch, in which any voter executes calls.</summary>
     public bool IsOpen { get; init; }
 
-    /// <summary>What tells that something newer is known than this choice was made by. The shell's own: it is only carried here.</summary>
+    /// <summary>A change notification that signals newer routing information than this choice used. Only the host interprets it.</summary>
     public object? News { get; init; }
 
-    /// <summary>The same for the routing table alone.</summary>
+    /// <summary>A change notification for the routing table alone, which ignores changes of the shard's leader.</summary>
     public object? TableNews { get; init; }
 
-    /// <summary>How long to wait for news after the attempt, in milliseconds; null for a pause that grows.</summary>
+    /// <summary>How long to wait for a routing change after the attempt, in milliseconds; null for exponential backoff.</summary>
     public double? WaitMs { get; init; }
 
-    /// <summary>How long to wait for its answer before another is asked, in milliseconds; null for as long as the call may take.</summary>
+    /// <summary>How long to wait for the node's answer before another is tried, in milliseconds; null for the call's deadline.</summary>
     public double? TimeoutMs { get; init; }
 
-    /// <summary>For <see cref="Location.Nowhere"/>: in words, or null.</summary>
+    /// <summary>For <see cref="Location.Nowhere"/>: a message that says why there is no target, or null.</summary>
     public string? Why { get; init; }
 
-    /// <summary>There is somebody to ask.</summary>
+    /// <summary>The attempt can be sent, either to the local replica or to another node.</summary>
     public bool IsReachable => Location is Location.Here or Location.There;
 }
 
-/// <summary>Knows whom to ask.</summary>
+/// <summary>Chooses where the attempts of calls are sent.</summary>
 public interface ITargets
 {
-    /// <summary>Chooses whom to ask.</summary>
+    /// <summary>Chooses the target of an attempt.</summary>
     /// <param name="request">The call.</param>
-    /// <param name="hint">Another node than the last one asked, which that one believes to lead; or none.</param>
-    /// <param name="attempt">How many attempts there were before.</param>
+    /// <param name="hint">The leader that the last node named in its reply, if that is another node; or none.</param>
+    /// <param name="attempt">The number of earlier attempts.</param>
     Target Choose(in ReplicaRequest request, NodeId hint, int attempt);
 }

@@ -4,10 +4,10 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls;
 
-/// <summary>Chooses by what a gateway knows: the shard by the key's slot, and of its replicas the one here or the leader.</summary>
+/// <summary>Chooses targets from a gateway's routing information: the shard by the key's slot, then its local replica or leader.</summary>
 public sealed class Targets(ICluster cluster) : ITargets
 {
-    // How long the leader's own stream may be missing before another node is asked to pass the call on.
+    // How long the stream to the leader may be down before another node is asked to relay the call.
     private const double RelayAfterMs = 50;
 
     // A tail that hangs must not hold up reads for longer than an election would.
@@ -18,11 +18,11 @@ public sealed class Targets(ICluster cluster) : ITargets
     /// <inheritdoc/>
     public Target Choose(in ReplicaRequest request, NodeId hint, int attempt)
     {
-        // Read the news before what they are about, so that no change is missed in between.
+        // Read the change notification before the routes, so that no change in between is missed.
         var tableNews = cluster.News;
 
-        // A call that is bound to a shard, since an attempt may have been executed there, goes there also when the shard is gone: it says
-        // where the slot went.
+        // A call is bound to a shard if an attempt may have been executed there. It goes there even if the shard is retired, because the
+        // shard says where the slot went.
         var route = request.Shard == default ? cluster.Of(request.Command.Key.Span) : cluster.Of(request.Shard);
         if (route is null)
         {
@@ -33,13 +33,14 @@ public sealed class Targets(ICluster cluster) : ITargets
         var isOpen = request.AsOpen ?? route.EpochVoters.Count > 0;
         var target = isOpen ? _voters.Choose(request, route, attempt) : OfLog(request, route, hint.IsNone ? known : hint, attempt);
 
-        // If the table has changed meanwhile, it may have replaced the route, which then gets no more news.
+        // If the table has changed meanwhile, it may have replaced the route, whose change notification would then never fire.
         return target with { News = ReferenceEquals(tableNews, cluster.News) ? news : tableNews, TableNews = tableNews };
     }
 
     /// <summary>
-    /// Whom a process without a replica of its own asks first for a read: in mode chain the tail, which spares the leader. It gets its read
-    /// index from the leader as any follower; if it can't, the next attempt goes to the leader. None in other modes.
+    /// The node to which a process without its own replica first sends a read: in chain mode the tail, which takes load off the leader;
+    /// none in other modes. The tail gets its read index from the leader like any follower. If that fails, the next attempt goes to the
+    /// leader.
     /// </summary>
     internal static NodeId TailFor(IRoute route, NodeId leader)
     {
@@ -56,8 +57,10 @@ public sealed class Targets(ICluster cluster) : ITargets
     {
         if (RunsHere(request, route, leader, attempt))
         {
-            return new Target(
-                Location.Here, route, leader) { WaitMs = request.IsWrite || leader.IsNone || leader == cluster.Self ? null : 0 };
+            return new Target(Location.Here, route, leader)
+            {
+                WaitMs = request.IsWrite || leader.IsNone || leader == cluster.Self ? null : 0,
+            };
         }
 
         if (!request.Forward)
@@ -77,7 +80,8 @@ public sealed class Targets(ICluster cluster) : ITargets
 
         if ((request.Stale || attempt > 0) && AnotherOf(route, leader) is { IsNone: false } other)
         {
-            // Without a leader, that node may be the last one, which has fallen silent. So the attempt ends when another one leads.
+            // If no leader is known, that node may be the previous leader, which stopped responding. So the attempt ends when another node
+            // leads.
             return new Target(Location.There, route, leader) { Node = other, AnyReplica = !leader.IsNone };
         }
 
@@ -113,14 +117,17 @@ public sealed class Targets(ICluster cluster) : ITargets
     }
 
     /// <summary>
-    /// Whether a client is sent to this leader. It may serve clients although this process can't reach it, but not without a majority.
+    /// Whether to redirect a client to this leader. A leader that this process can't reach may still serve clients, but only if a majority
+    /// of the voters is up.
     /// </summary>
     private bool MayLead(IRoute route, NodeId leader) =>
         !leader.IsNone && (cluster.Reaches(leader) || route.Voters.Count(IsUp) > route.Voters.Count / 2);
 
     private bool IsUp(NodeId node) => node == cluster.Self || cluster.Reaches(node);
 
-    /// <summary>Any replica will do for a stale read, and for passing a call on.</summary>
+    /// <summary>
+    /// A reachable voter other than the leader and this node, or none. Any replica can serve a stale read or relay a call.
+    /// </summary>
     private NodeId AnotherOf(IRoute route, NodeId leader)
     {
         foreach (var voter in route.Voters)

@@ -37,16 +37,16 @@ public sealed class WriteCall : ClientCall
         "an attempt ended without an answer, and the shard no longer has its result: it was written once or not at all";
 
     private readonly SessionBook _book;
-    private readonly Command _command; // As the client wants it.
+    private readonly Command _command; // The client's original command.
     private readonly bool _isBound;
     private string? _doubt; // Why an earlier attempt may have been executed; null if none may.
     private bool _needsSession;
     private Ticket _ticket;
-    private GroupId _group; // Of the ticket's shard.
+    private GroupId _group; // The Raft group of the ticket's shard.
     private (ShardSessions Sessions, int Openings)? _awaited;
     private Closing? _closing;
     private bool _isBehindClosing; // The attempt was sent after the session was closed.
-    private RegisterName? _name; // From the shard in the next field.
+    private RegisterName? _name; // The register name that the shard in _namedAt issued.
     private ShardId _namedAt;
     private int _forgotten; // How many voters no longer know the write's register epoch.
 
@@ -237,7 +237,7 @@ public sealed class WriteCall : ClientCall
         Wanted = Wanted with { Command = _command with { WriteIdentity = null } };
     }
 
-    /// <summary>Gives the write a number in a session. Null if it has one, or needs none.</summary>
+    /// <summary>Gives the write a sequence number in a session. Returns null if the write can be sent now, or else the next step.</summary>
     private Step? TakeSession(Instant now)
     {
         var sessions = _book.Of(Target.Route!.Shard);
@@ -297,7 +297,7 @@ public sealed class WriteCall : ClientCall
         Wanted = Wanted with { Shard = _isBound ? Wanted.Shard : default };
     }
 
-    /// <summary>The shard never had the slot.</summary>
+    /// <summary>Handles a write in doubt at a shard that never had its slot: closes the session there, and then starts anew.</summary>
     private void CloseSession(Said said)
     {
         // A refusal from before the closing does not say what the log has executed until then.

@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace Flotilla.Primitives;
 
-/// <summary>Numbers of bytes for people.</summary>
+/// <summary>Formats sizes in bytes as human-readable text.</summary>
 public static class ByteSize
 {
     /// <summary>The number in the largest unit that fits, such as <c>1.5 GiB</c>.</summary>

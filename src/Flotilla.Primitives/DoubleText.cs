@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace Flotilla.Primitives;
 
-/// <summary>Redis chooses between a point and an exponent by other rules than .NET, for scores and for the numbers of scripts.</summary>
+/// <summary>Formats scores and the numbers of scripts as Redis does, whose rules for using an exponent differ from those of .NET.</summary>
 public static class DoubleText
 {
     private const double LargestInteger = 1L << 62;
@@ -20,7 +20,7 @@ public static class DoubleText
         };
     }
 
-    /// <summary>Redis's form of .NET's shortest text of a positive number.</summary>
+    /// <summary>Converts .NET's shortest round-trip text of a positive number to the notation of Redis.</summary>
     public static string Arranged(string shortest)
     {
         var parts = shortest.Split('E');

@@ -4,7 +4,7 @@ namespace Flotilla.Primitives;
 
 /// <summary>
 /// The encoding of the elements that the formats of logs, images, messages and gossip share. <c>varint</c> is unsigned LEB128 of at
-/// most 64 bits in its shortest form, <c>bytes</c> a varint length and that many bytes. Writers take a span with enough room and the
+/// most 64 bits in its shortest form, <c>bytes</c> a varint length and that many bytes. Writers take a span with enough space and the
 /// position to write at, and return the position after what they wrote.
 /// </summary>
 public static class Encoded
@@ -15,7 +15,7 @@ public static class Encoded
     /// <summary>The length of a number as a varint.</summary>
     public static int VarintSize(ulong value) => (70 - BitOperations.LeadingZeroCount(value | 1)) / 7;
 
-    /// <summary>The room for so many bytes and their length.</summary>
+    /// <summary>The encoded size of this many bytes, including their length prefix.</summary>
     public static int BytesSize(int length) => checked(VarintSize((uint)length) + length);
 
     /// <summary>Writes a varint, and returns the position after it.</summary>

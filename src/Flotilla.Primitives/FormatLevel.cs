@@ -25,7 +25,7 @@ public static class FormatLevel
     /// </summary>
     public const int Batches = 4;
 
-    /// <summary>From this level on, a log may hold the document of users and rights.</summary>
+    /// <summary>From this level on, a log may hold the document of users and permissions.</summary>
     public const int Access = 5;
 
     /// <summary>From this level on, idempotency keys and sessions outlive an outage at every replica, snapshots included.</summary>
@@ -34,9 +34,7 @@ public static class FormatLevel
     /// <summary>From this level on, a log may hold the step that begins new versions after a restore or a recovery.</summary>
     public const int Renewal = 6;
 
-    /// <summary>
-    /// From this level on, users may be thousands, their tokens may end by themselves, and certificates may be revoked.
-    /// </summary>
+    /// <summary>From this level on, there may be thousands of users, their tokens may expire, and certificates may be revoked.</summary>
     public const int ManyUsers = 6;
 
     /// <summary>
@@ -68,7 +66,9 @@ public static class FormatLevel
     /// <summary>From this level on, checkpoints replace a replica's snapshot file, and its records may exceed the memory.</summary>
     public const int RecordsOnDisk = 8;
 
-    /// <summary>From this level on, replicas run pieces of Redis pipelines, keep their replies whole, and have Redis databases.</summary>
+    /// <summary>
+    /// From this level on, replicas run sub-batches of Redis pipelines, keep their replies whole, and have Redis databases.
+    /// </summary>
     public const int RedisDatabases = 8;
 
     /// <summary>From this level on, records may be lists, sets, sorted sets, streams, and hashes with pages.</summary>
@@ -98,7 +98,7 @@ public static class FormatLevel
     /// <summary>From this level on, a source's log says how far a move has come, so that the next leader continues there.</summary>
     public const int Bookmarks = 9;
 
-    /// <summary>From this level on, the target of a move can ask its source to wait for the pace of the target's node.</summary>
+    /// <summary>From this level on, the target of a move can ask its source to wait for the throttle of the target's node.</summary>
     public const int TargetThrottle = 9;
 
     /// <summary>From this level on, a follower that lacks old entries gets a stream instead of a snapshot file.</summary>

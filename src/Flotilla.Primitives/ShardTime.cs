@@ -26,7 +26,7 @@ public readonly record struct ShardTime(long OffsetMs, long SetBackFromMs, long 
     /// </remarks>
     public static long KeyExtensionMs(long setBackByMs) => setBackByMs <= LongestKeyLifeMs ? setBackByMs : LateRetryMs;
 
-    /// <summary>Adds to a time, within the positive numbers. Other times, such as 0 for never, and the largest one stay.</summary>
+    /// <summary>Adds to a time, and keeps the result positive. Times that are not positive (0 means never) and the maximum stay.</summary>
     public static long Shift(long timeMs, long byMs)
     {
         if (byMs == 0 || timeMs is <= 0 or long.MaxValue)

@@ -7,7 +7,7 @@ namespace Flotilla.Registers;
 public abstract record RegisterEffect
 {
     /// <summary>
-    /// Writes records to the disk in one atomic piece, after all earlier persists of this replica. The host then reports
+    /// Writes records to the disk atomically, after all earlier persists of this replica. The host then reports
     /// <see cref="RegisterInput.Persisted"/>.
     /// </summary>
     public sealed record Persist(PersistNumber Number, IReadOnlyList<RegisterRecord> Records) : RegisterEffect;
@@ -57,7 +57,7 @@ public abstract record RegisterAnswer
     /// <summary>No majority answered in time. Nothing was written.</summary>
     public sealed record NoQuorum : RegisterAnswer;
 
-    /// <summary>Too few voters have room for a write, because the disks of these are full. Nothing was written.</summary>
+    /// <summary>Too few voters have free space for a write, because the disks of the listed voters are full. Nothing was written.</summary>
     public sealed record NoSpace(IReadOnlyList<Voter> Full) : RegisterAnswer;
 
     /// <summary>There are too many calls, or the overlay is full. The call certainly had no effect.</summary>

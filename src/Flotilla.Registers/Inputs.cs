@@ -85,7 +85,7 @@ public abstract record RegisterInput
         public RegisterName? Given => Retry ?? Name;
     }
 
-    /// <summary>This replica's group leads and ends a sealed epoch. The replica reads the overlays of the voters.</summary>
+    /// <summary>This replica leads its group and is ending a sealed epoch, so it must read the overlays of the voters.</summary>
     /// <param name="Epoch">The epoch.</param>
     /// <param name="Needed">
     /// How many voters must be read for each key: a majority or, at the end of async, all that are not excused.

@@ -9,13 +9,13 @@ public enum EpochStanding
     /// <summary>There is no epoch, it has ended, or this replica is not one of its voters.</summary>
     Closed = 0,
 
-    /// <summary>Its <c>opened</c> milestone is being written to the disk.</summary>
+    /// <summary>The epoch's <c>opened</c> milestone is being written to the disk.</summary>
     Opening = 1,
 
-    /// <summary>The replica serves reads and writes in it.</summary>
+    /// <summary>The replica serves reads and writes in the epoch.</summary>
     Open = 2,
 
-    /// <summary>It accepts no more writes. The leader that ends it can read it.</summary>
+    /// <summary>The replica accepts no more writes in the epoch. The leader that ends the epoch can read its overlay.</summary>
     Sealed = 3,
 }
 
@@ -177,7 +177,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
             : Overlay.UnsyncedIn(item.Key);
 
     /// <summary>
-    /// Whether the disk has room for an item (hazard 16). A replica with a full disk accepts no new writes. It keeps a little
+    /// Whether the disk has space for an item (hazard 16). A replica with a full disk accepts no new writes. It keeps a little
     /// space for reads. When disks become full, a write may be on too few of them, and reads cannot return it until a majority
     /// has it.
     /// </summary>
@@ -198,7 +198,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
     }
 
     /// <summary>
-    /// Whether the overlay has room for a client's write at this replica. Repairs and writes of other coordinators are always
+    /// Whether the overlay has capacity for a client's write at this replica. Repairs and writes of other coordinators are always
     /// accepted.
     /// </summary>
     public bool HasSpaceFor(ReadOnlyMemory<byte> key, int valueBytes)
@@ -252,7 +252,7 @@ internal sealed class RegisterAcceptor(RegisterContext context, Overlay recovere
         }
     }
 
-    // The same as a query that arrives later.
+    // A postponed query is handled as if it had arrived later.
     private void Postpone(Query query, Action<RegisterMessage, ulong> reply) => context.WhenFetched(() =>
     {
         if (Serves(query.Epoch))

@@ -27,11 +27,13 @@ public sealed record RegisterOptions
     /// </summary>
     public long RenewAboveKeys { get; init; } = 65_536;
 
-    /// <summary>The same limit in bytes of keys and values.</summary>
+    /// <summary>
+    /// Above this many bytes of keys and values in an overlay, or half of <c>MaxOverlayBytes</c>, the epoch should restart.
+    /// </summary>
     public long RenewAboveBytes { get; init; } = 16 << 20;
 
     /// <summary>
-    /// The bytes that a replica with a full disk still stores for reads until there is room again: writes that were in progress
+    /// The bytes that a replica with a full disk still stores for reads until it has free space again: writes that were in progress
     /// when disks became full, and expired values. Default 64 KiB.
     /// </summary>
     public long FullDiskBytes { get; init; } = 64 << 10;

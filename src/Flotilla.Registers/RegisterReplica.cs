@@ -179,7 +179,7 @@ public sealed class RegisterReplica
         ArgumentNullException.ThrowIfNull(terms);
         if (Milestones.Opened > Milestones.Ended && Milestones.Opened < terms.Origin)
         {
-            // The state is beyond the end of the previous epoch. This replica was not told of that end, or lost its milestone in a
+            // The state is beyond the end of the previous epoch. This replica was not notified of that end, or lost its milestone in a
             // crash.
             End(new RegisterInput.End(Milestones.Opened, terms.Origin.Value, Merged: null));
         }
@@ -240,7 +240,7 @@ public sealed class RegisterReplica
                 _acceptor.Receive(query, ReplyTo(from));
                 break;
             case Spread or PageReply when HasNoSpace:
-                break; // Async: comparing overlays finds the items once there is room.
+                break; // Async: comparing overlays finds the items once there is free space.
             case Store store:
                 _coordinator!.Saw(store.Item.Stamp);
                 _acceptor.Receive(store, ReplyTo(from));

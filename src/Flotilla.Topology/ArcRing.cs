@@ -6,8 +6,8 @@ namespace Flotilla.Topology;
 /// </summary>
 /// <remarks>
 /// <para>Each virtual node takes the nearest slots on both sides, one after the other, until its
-/// shard has 1.1 times its fair share. Remaining slots go to the next virtual node whose shard has room. This is consistent
-/// hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2017), except for the second side.</para>
+/// shard has 1.1 times its fair share. Remaining slots go to the next virtual node whose shard is below that limit. This is
+/// consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2017), except for the second side.</para>
 /// <para>With two sides, two neighbouring virtual nodes share the slots between them. So shares differ less, fewer shards reach
 /// their limit, and fewer slots move between shards that stay. When a cluster grows to 100 shards, a new shard moves at most 1.20
 /// times its share; with one side and as many ranges it would be 1.34 times.</para>
@@ -31,7 +31,7 @@ internal static class ArcRing
         // assigned in the order of their distances.
         var arms = ArmsOf(shards);
         var space = new int[shards.Length];
-        Array.Fill(space, FreeSpaceOf(shards.Length));
+        Array.Fill(space, CapacityOf(shards.Length));
         var going = arms.Length;
         for (int step = 0, left = Slot.Count; left > 0; step++)
         {
@@ -70,7 +70,7 @@ internal static class ArcRing
     /// The maximum number of slots of a shard: 1.1 times its fair share. It is never below the fair share, so that all slots
     /// find an owner.
     /// </summary>
-    private static int FreeSpaceOf(int shards) => Math.Max((Slot.Count + shards - 1) / shards, Slot.Count * 11 / (shards * 10));
+    private static int CapacityOf(int shards) => Math.Max((Slot.Count + shards - 1) / shards, Slot.Count * 11 / (shards * 10));
 
     private static Arm[] ArmsOf(ShardId[] shards)
     {

@@ -4,7 +4,7 @@ using System.Numerics;
 namespace Flotilla.Topology;
 
 /// <summary>
-/// CRC32C (Castagnoli, as in RFC 3720 appendix B.4), with the processor's instruction if there is one. Checksums can be
+/// CRC32C (Castagnoli, as in RFC 3720 appendix B.4), with the CPU's instruction if there is one. Checksums can be
 /// continued: <c>Compute(Compute(seed, a), b)</c> is the checksum of a followed by b.
 /// </summary>
 public static class Crc32C

@@ -133,7 +133,7 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
     /// <summary>Without these slots.</summary>
     public SlotEpochs Without(SlotSet slots) => PartOf(Slots.Except(slots));
 
-    /// <summary>Only those that are among these slots.</summary>
+    /// <summary>The owned slots that are also in the given set, with their epochs.</summary>
     public SlotEpochs Only(SlotSet slots) => PartOf(Slots.Intersect(slots));
 
     /// <summary>The same slots, each with its next epoch. Throws <see cref="OverflowException"/> as <see cref="SlotEpoch.Next"/>.</summary>
@@ -164,7 +164,7 @@ public sealed class SlotEpochs : IEquatable<SlotEpochs>
         }
     }
 
-    /// <summary>The same without the slots that have no epoch, so a run continues across them.</summary>
+    /// <summary>The owned slots as runs of equal epochs. Slots that are not owned are skipped, so a run continues across them.</summary>
     public IReadOnlyList<(SlotEpoch Epoch, int Count)> OwnedRuns()
     {
         var runs = new List<(SlotEpoch, int)>();

@@ -12,7 +12,7 @@ internal sealed class Closing
     private readonly WriteSession _session;
     private bool _isTrying;
 
-    /// <summary>The session hands out nothing from now on.</summary>
+    /// <summary>Begins to close a session, which issues no more sequence numbers from now on.</summary>
     public Closing(SessionBook book, WriteSession session)
     {
         _book = book;
@@ -21,10 +21,10 @@ internal sealed class Closing
         session.Leaving++;
     }
 
-    /// <summary>The shard's log executes nothing more under it.</summary>
+    /// <summary>The session is closed: the shard's log executes no more of its writes.</summary>
     public bool IsDone { get; private set; }
 
-    /// <summary>Has it closed, if nobody else needs it and that is not under way.</summary>
+    /// <summary>Asks the shard to close the session, unless another write still needs it or such a request is in flight.</summary>
     public void Try(Instant deadline)
     {
         if (!_isTrying && !IsDone && _session.MayClose)
@@ -38,6 +38,6 @@ internal sealed class Closing
         }
     }
 
-    /// <summary>The write waits for it no longer.</summary>
+    /// <summary>The write no longer waits for the session to be closed.</summary>
     public void End() => _session.Leaving--;
 }

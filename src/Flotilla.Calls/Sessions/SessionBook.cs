@@ -6,13 +6,13 @@ using Flotilla.Topology;
 namespace Flotilla.Calls.Sessions;
 
 /// <summary>
-/// The sessions of this process at all shards. To open and to close them are calls as well (<see cref="TakeDue"/>): whoever steps calls
-/// carries them out beside its clients', and steps one call at a time.
+/// The sessions of this process at all shards. Opening and closing a session are calls too (<see cref="TakeDue"/>). The host executes them
+/// alongside the calls of its clients, and steps one call at a time.
 /// </summary>
-/// <param name="targets">Whom to ask.</param>
-/// <param name="openingMs">How long the opening of a session may take.</param>
-/// <param name="seed">Seeds where sequences begin.</param>
-/// <param name="window">How many writes between the first without an answer and the last one session takes.</param>
+/// <param name="targets">Chooses where attempts are sent.</param>
+/// <param name="openingMs">The timeout for opening a session.</param>
+/// <param name="seed">Seeds the first sequence number of each session.</param>
+/// <param name="window">The maximum number of writes in one session, from the oldest unanswered one to the newest.</param>
 public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, int window = SessionBook.Window)
 {
     /// <summary>The default of <see cref="SessionTerms.Window"/>.</summary>
@@ -23,17 +23,18 @@ public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, 
     private SplitMix64 _chance = new(seed);
     private bool _closed;
 
-    /// <summary>Whom to ask.</summary>
+    /// <summary>Chooses where attempts are sent.</summary>
     public ITargets Targets => targets;
 
     /// <summary>
-    /// A call that opens or closes a session, to be carried out now; null if there is none. To be asked after each step of any call.
+    /// Returns a call that opens or closes a session and must be executed now; null if there is none. Check this after each step of any
+    /// call.
     /// </summary>
     public ClientCall? TakeDue() => _due.TryDequeue(out var call) ? call : null;
 
     /// <summary>
-    /// Opens no more sessions, and closes those that are open, so that the shards need not keep them until they expire. Writes that come
-    /// later go plain.
+    /// Opens no more sessions, and closes those that are open, so that the shards need not keep them until they expire. Later writes are
+    /// sent without a session.
     /// </summary>
     public void Close(Instant deadline)
     {
@@ -63,7 +64,7 @@ public sealed class SessionBook(ITargets targets, double openingMs, ulong seed, 
         return sessions;
     }
 
-    /// <summary>Has a shard forget a session.</summary>
+    /// <summary>Queues a call that closes a session at its shard.</summary>
     internal void Close(WriteSession session, Instant deadline, Action<Outcome> ended) =>
         Add(Command.CloseSession(session.Id), session.Shard, deadline, (outcome, _) => ended(outcome));
 

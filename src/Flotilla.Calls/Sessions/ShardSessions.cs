@@ -8,22 +8,24 @@ namespace Flotilla.Calls.Sessions;
 /// <summary>Whether a write may begin.</summary>
 internal enum TicketAnswer : byte
 {
-    /// <summary>With the ticket.</summary>
+    /// <summary>The write may begin, with the ticket that it got.</summary>
     Taken,
 
-    /// <summary>Without a session: the shard has no room for one at this moment. An attempt that ends unclear is its last.</summary>
+    /// <summary>
+    /// The write may begin without a session, as the shard has no capacity for one. It is not retried once it is in doubt.
+    /// </summary>
     Plain,
 
-    /// <summary>Not now: too many writes of this process have no answer.</summary>
+    /// <summary>The write may not begin, because too many writes of this process are unanswered.</summary>
     Full,
 
-    /// <summary>Once the session is open that is being opened.</summary>
+    /// <summary>The write must wait for the session that is being opened.</summary>
     Opening,
 }
 
-/// <summary>A write's place in a session; default for none.</summary>
+/// <summary>A write's session and its sequence number there; default if it has none.</summary>
 /// <param name="Session">The session.</param>
-/// <param name="WriteIdentity">What the command carries.</param>
+/// <param name="WriteIdentity">The identity that the command carries.</param>
 internal readonly record struct Ticket(WriteSession? Session, WriteIdentity.InSession? WriteIdentity)
 {
     /// <summary>The write has its answer. To be called once for each ticket.</summary>
@@ -31,20 +33,21 @@ internal readonly record struct Ticket(WriteSession? Session, WriteIdentity.InSe
 }
 
 /// <summary>
-/// The sessions of this process at one shard. One is enough as long as none of its writes waits for an answer while more than its window of
-/// later ones get theirs; then others are opened beside it, the next one before it is needed.
+/// The sessions of this process at one shard. One session is enough unless a write stays unanswered while more than a window of later
+/// writes complete. Then additional sessions are opened, each before it is needed.
 /// </summary>
 /// <param name="shard">The shard.</param>
-/// <param name="window">The window of each.</param>
-/// <param name="open">Has the shard asked for a session; <see cref="Opened"/> tells what came of it.</param>
+/// <param name="window">The window of each session.</param>
+/// <param name="open">Requests a session from the shard. The result arrives through <see cref="Opened"/>.</param>
 internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessions, Instant> open)
 {
     /// <summary>
-    /// How many are open at most: with more than 32,768 writes between the first without an answer and the last, new ones are refused.
+    /// The maximum number of open sessions. So new writes are refused if more than 32,768 lie between the oldest unanswered write and the
+    /// newest.
     /// </summary>
     public const int MaxSessions = 8;
 
-    /// <summary>How long writes go plain after a shard had no room for a session.</summary>
+    /// <summary>How long writes are sent without a session after a shard had no capacity for one.</summary>
     public const double PlainMs = 1000;
 
     private readonly List<WriteSession> _sessions = [];
@@ -56,16 +59,16 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
     /// <summary>The shard.</summary>
     public ShardId Shard => shard;
 
-    /// <summary>How many openings have ended.</summary>
+    /// <summary>The number of requests to open a session that have finished, successfully or not.</summary>
     public int Openings { get; private set; }
 
-    /// <summary>Why the last session was not opened, in words for the client; null if it was.</summary>
+    /// <summary>A message for the client that says why the last session could not be opened; null if it was opened.</summary>
     public string? LastRefusal { get; private set; }
 
-    /// <summary>The last opening found the shard's registers answering: nothing is opened in its log at this moment.</summary>
+    /// <summary>The last request to open a session found the shard in a register mode, in which its log opens no sessions.</summary>
     public bool IsInOtherMode { get; private set; }
 
-    /// <summary>Gives a write its place.</summary>
+    /// <summary>Assigns a write a session and a sequence number, if possible.</summary>
     public TicketAnswer Take(Instant now, out Ticket ticket)
     {
         if (WithSpaceFor(1, now) is { } session)
@@ -91,7 +94,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         {
             if (!_current.Fits(writes + (window / 2) + 1) && !_sessions.Exists(IsSpare))
             {
-                Open(now); // Before it is needed.
+                Open(now); // Open the next session before it is needed.
             }
 
             return _current;
@@ -118,14 +121,14 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         }
     }
 
-    /// <summary>The shard does not know a session any more, or is to forget it.</summary>
+    /// <summary>Stops using a session that the shard no longer knows, or that is about to be closed.</summary>
     public void Forget(WriteSession session)
     {
         session.IsForgotten = true;
         _sessions.Remove(session);
     }
 
-    /// <summary>Opens no more, and hands out those that are open, to be closed.</summary>
+    /// <summary>Stops opening sessions, and returns the open ones so that the caller can close them.</summary>
     public IReadOnlyList<WriteSession> Close()
     {
         _closed = true;
@@ -134,7 +137,7 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         return left;
     }
 
-    /// <summary>An opening has ended.</summary>
+    /// <summary>Processes the outcome of a request to open a session.</summary>
     public void Opened(in Outcome outcome, ref SplitMix64 chance, Instant now)
     {
         _isOpening = false;
@@ -144,14 +147,14 @@ internal sealed class ShardSessions(ShardId shard, int window, Action<ShardSessi
         switch (outcome.Code)
         {
             case ResultCode.Ok when _closed:
-                // It is left to expire.
+                // The new session is not needed any more, and is left to expire.
                 break;
             case ResultCode.Ok:
                 _current = new WriteSession(shard, SessionId.Of(outcome.Result), WriteSession.DrawFirst(ref chance), window);
                 _sessions.Add(_current);
                 break;
             case ResultCode.NoQuorum or ResultCode.NotLeader or ResultCode.Indeterminate or ResultCode.InOtherMode:
-                // Writes can't be carried out either; each goes on asking until its own time is up.
+                // The shard can't execute writes now either. Each write keeps requesting a session until its own deadline.
                 break;
             default:
                 _plainUntil = now.PlusMs(PlainMs);

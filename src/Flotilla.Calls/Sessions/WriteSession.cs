@@ -5,15 +5,17 @@ using Flotilla.Topology;
 
 namespace Flotilla.Calls.Sessions;
 
-/// <summary>A session of this process at one shard: hands out sequences, and knows below which all are answered (the mark).</summary>
+/// <summary>
+/// A session of this process at one shard. It issues sequence numbers, and tracks the mark: the number below which all writes are answered.
+/// </summary>
 /// <remarks>
-/// Why no write meets the shard's window: the shard has taken in the mark of a write before it looks at the sequence, and a sequence is
-/// handed out only within the window of the mark that goes with it.
+/// No write falls outside the shard's window: the shard applies the mark that a write carries before it checks the sequence number, and a
+/// number is issued only within the window of the mark that is sent with it.
 /// </remarks>
-/// <param name="shard">The shard that opened it.</param>
-/// <param name="id">Its id.</param>
-/// <param name="first">The first sequence.</param>
-/// <param name="window">How many sequences may lie between the first one without an answer and the last one handed out.</param>
+/// <param name="shard">The shard that opened the session.</param>
+/// <param name="id">The id of the session.</param>
+/// <param name="first">The first sequence number.</param>
+/// <param name="window">How many sequence numbers may lie between the oldest unanswered one and the last one issued.</param>
 internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int window)
 {
     private const int WordBits = 64;
@@ -27,25 +29,25 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
     /// <summary>The shard.</summary>
     public ShardId Shard => shard;
 
-    /// <summary>The shard's name for it.</summary>
+    /// <summary>The id that the shard assigned to the session.</summary>
     public SessionId Id => id;
 
-    /// <summary>The shard does not know it any more, or is to forget it: it hands out nothing from now on.</summary>
+    /// <summary>The shard no longer knows the session, or it is about to be closed. It issues no more sequence numbers.</summary>
     public bool IsForgotten { get; set; }
 
-    /// <summary>How many writes need it only to be closed.</summary>
+    /// <summary>The number of writes that are only waiting for this session to be closed.</summary>
     public int Leaving { get; set; }
 
-    /// <summary>Nothing is handed out any more, and all writes without an answer wait for nothing but that it is closed.</summary>
+    /// <summary>The session issues no more sequence numbers, and all its unanswered writes are only waiting for it to be closed.</summary>
     public bool MayClose => IsForgotten && _open <= Leaving;
 
-    /// <summary>Half of its window or more is free.</summary>
+    /// <summary>The session is usable, and more than half of its window is free.</summary>
     public bool HasCapacity => !IsForgotten && _next - _mark < (ulong)(window / 2);
 
     /// <summary>
-    /// Where a session's sequences begin: anywhere within a wide range, so that they take 5 bytes. Should a cluster be wiped and set up
-    /// anew under a router that goes on, two processes may hold the same id; their sequences lie far apart then, and each finds the session
-    /// expired rather than the other's results.
+    /// Chooses a session's first sequence number at random from a wide range, in which numbers take 5 bytes. If a cluster is wiped and
+    /// bootstrapped again while a router keeps running, two processes may hold the same session id. Their sequence numbers are then far
+    /// apart, so each finds the session expired instead of getting the other's results.
     /// </summary>
     public static ulong DrawFirst(ref SplitMix64 chance) => (1UL << 34) + (ulong)chance.Below(1L << 34);
 
@@ -59,14 +61,14 @@ internal sealed class WriteSession(ShardId shard, SessionId id, ulong first, int
         return new WriteIdentity.InSession(id, _next++, _mark);
     }
 
-    /// <summary>The write of this sequence has its answer, and nobody will ask for it again. Once for each sequence.</summary>
+    /// <summary>Marks the write with this sequence number as answered, so it is never retried. Call it once for each number.</summary>
     public void End(ulong sequence)
     {
         _open--;
         _answered[WordOf(sequence)] |= 1UL << (int)(sequence % WordBits);
         while (_mark < _next)
         {
-            // As many as the word holds without a gap from the mark on.
+            // Advance the mark over the consecutive answered writes in this word.
             ref var word = ref _answered[WordOf(_mark)];
             var bit = (int)(_mark % WordBits);
             var run = Math.Min(BitOperations.TrailingZeroCount(~(word >> bit)), WordBits - bit);

@@ -186,8 +186,8 @@ internal sealed class AsyncCoordinator : Coordinator
         return Acceptor.Hold(in item);
     }
 
-    // If the disk has no room for the expiry, the clock gives the same result at the next read. The item that was read must still
-    // be durable.
+    // If the disk has no space to store the expiry, the clock gives the same result at the next read. The item that was read must still be
+    // durable.
     private ulong HoldExpired(Item item) =>
         Acceptor.Takes(in item, forRead: true) ? HoldAndTell(item) : Acceptor.Overlay.UnsyncedIn(item.Key);
 

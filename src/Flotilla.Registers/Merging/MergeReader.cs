@@ -231,7 +231,7 @@ internal sealed class MergeReader
         /// <summary>The number of items that were not returned yet.</summary>
         public int Count => _items.Count - _next;
 
-        /// <summary>The size of these items.</summary>
+        /// <summary>The size of the items that were not returned yet.</summary>
         public long Cost { get; private set; }
 
         /// <summary>The item with the lowest key.</summary>

@@ -38,8 +38,8 @@ namespace Flotilla.Registers.Quorum;
 /// Then it sends the write with that name to this or another replica. This is still one write in two steps. Its version is above
 /// everything that was complete when the name was issued, after the write had begun. Writes that complete in between with a
 /// higher version are concurrent with it.</para>
-/// <para><b>Full disks</b> (hazard 16). Replicas without room do not count in the first phase of a write, so the second phase
-/// finds a majority that stores it. If too many have no room, nothing is stored. Reads continue. If the replicas with room are no
+/// <para><b>Full disks</b> (hazard 16). Replicas without free space do not count in the first phase of a write, so the second phase
+/// finds a majority that stores it. If too many are full, nothing is stored. Reads continue. If the replicas with free space are not a
 /// majority or do not answer, full disks also store what reads need, up to a limit.</para>
 /// <para><b>Deadlines.</b> If the deadline passes, a write that may have been stored ends as indeterminate. A retry names the
 /// same attempt, and so stores the same item, which is harmless.</para>
@@ -209,7 +209,7 @@ internal sealed class QuorumCoordinator : Coordinator
         var requested = operation.IsStoring ? operation.Holders : operation.Heard;
         if (operation is { IsStoring: true, Write: null, Tries: 0 } && Terms.Voters - BitOperations.PopCount(_full) >= Majority)
         {
-            requested |= _full; // The last space of full disks is used only if the other voters do not answer.
+            requested |= _full; // The reserve of full disks is used only if the other voters do not answer.
         }
 
         for (ushort i = 0; i < Terms.Voters; i++)
@@ -301,7 +301,7 @@ internal sealed class QuorumCoordinator : Coordinator
                     ]));
             }
 
-            return; // The voter is asked again with the others, and may have room by then.
+            return; // The voter is asked again with the others, and may have free space by then.
         }
 
         operation.Full &= ~Bit(from);

@@ -19,7 +19,7 @@ internal readonly record struct Newest(Item Item, ulong Holders);
 /// </remarks>
 internal sealed class RangePage
 {
-    private const int RecordOverheadBytes = 96; // The same as for pages in the modes with a log.
+    private const int RecordOverheadBytes = 96; // The overhead per record that pages also count in the modes with a log.
 
     private readonly RegisterOptions _options;
     private readonly ReadOnlyMemory<byte> _prefix;

@@ -12,7 +12,7 @@ internal sealed class Scan(RegisterInput.Scan call, RangePage page)
     /// <summary>The scan has its answer.</summary>
     public bool IsOver { get; set; }
 
-    /// <summary>It waits for records of the state.</summary>
+    /// <summary>The scan is waiting for records of the state to be read from the disk.</summary>
     public bool IsFetching { get; set; }
 
     /// <summary>When the scan must continue.</summary>

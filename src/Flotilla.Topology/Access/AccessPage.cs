@@ -5,8 +5,8 @@ using Flotilla.Topology.Sealing;
 namespace Flotilla.Topology.Access;
 
 /// <summary>
-/// A part of the document of users and rights, which changes as a whole. It travels in gossip as an item of its own, so that a change of
-/// one user sends some KiB and not the whole document. Immutable.
+/// One page of the document of users and permissions. A page is always replaced as a whole. It travels in gossip as an item of its own, so
+/// that a change of one user sends a few KiB and not the whole document. Immutable.
 /// </summary>
 public sealed class AccessPage : GossipItem
 {
@@ -24,7 +24,7 @@ public sealed class AccessPage : GossipItem
     /// <summary>1 or more, and one more with each change.</summary>
     public ulong Version { get; }
 
-    /// <summary>The content. Nothing below the node reads it.</summary>
+    /// <summary>The content of the page. It is opaque to all layers below the node.</summary>
     public ReadOnlyMemory<byte> Content { get; }
 
     /// <summary>Seals a page: number, version and content.</summary>

@@ -4,7 +4,7 @@ using Flotilla.Topology.Sealing;
 
 namespace Flotilla.Topology.Access;
 
-/// <summary>The document of users and rights: up to <see cref="Count"/> pages, each with a version of its own. Immutable.</summary>
+/// <summary>The document of users and permissions: up to <see cref="Count"/> pages, each with a version of its own. Immutable.</summary>
 /// <remarks>
 /// <para>The document's version is the sum of its pages' versions. So a change says by its version on which document it builds.</para>
 /// <para>In a log entry and in an image the document, or the pages that a change replaces, are written as</para>
@@ -47,7 +47,7 @@ public sealed class AccessPages
     /// <summary>A page; null if it does not exist.</summary>
     public AccessPage? this[int number] => _pages[number];
 
-    /// <summary>The page for what concerns a name: 1 to <see cref="Count"/> - 1. It must never change.</summary>
+    /// <summary>The page that holds the data for a name: 1 to <see cref="Count"/> - 1. This mapping must never change.</summary>
     public static int NumberFor(string name)
     {
         ArgumentNullException.ThrowIfNull(name);
@@ -60,7 +60,7 @@ public sealed class AccessPages
         return 1 + (int)(hash.Value % (Count - 1));
     }
 
-    /// <summary>These pages with others, the newer one of each number. Returns this same object if nothing changed.</summary>
+    /// <summary>Combines these pages with others, keeping the newer page of each number. Returns this object if nothing changed.</summary>
     public AccessPages With(IEnumerable<AccessPage> others)
     {
         ArgumentNullException.ThrowIfNull(others);

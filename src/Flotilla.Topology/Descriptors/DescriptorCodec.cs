@@ -21,7 +21,7 @@ namespace Flotilla.Topology.Descriptors;
 ///    5 voters of the open register epoch  count × node:text
 ///    6 format level:u8                    absent for level 1
 ///    7 ring version:u8  isPaused:u8       absent for version 1 without a pause
-///    8 version  document:bytes            users and rights before format level 6; absent without a version
+///    8 version  document:bytes            users and permissions before format level 6; absent without a version
 ///    9 count × version                    from then on the versions of their pages, which are items of their own (AccessPage)
 ///   10 transfers                          count × (node:text  shard  bytes  bytesTotal  bytesPerSecond)
 ///   11 moving, 12 drained members         count × node:text
@@ -34,7 +34,7 @@ public static class DescriptorCodec
     /// <summary>The first byte of a sealed descriptor.</summary>
     internal const byte Kind = (byte)'S';
 
-    /// <summary>Where releases up to 1.6.0 had a weight of the shard on the ring. No command set it.</summary>
+    /// <summary>The value of the field in which releases up to 1.6.0 had the shard's weight on the ring. No command ever set it.</summary>
     private const int Weight = 100;
 
     /// <summary>The highest shard number.</summary>
@@ -55,10 +55,10 @@ public static class DescriptorCodec
     /// <summary>The longest address, in characters.</summary>
     public const int MaxAddress = 300;
 
-    /// <summary>The longest document of users and rights in a descriptor, in bytes.</summary>
+    /// <summary>The longest document of users and permissions in a descriptor, in bytes.</summary>
     public const int MaxAccess = 64 * 1024;
 
-    /// <summary>The format level from which on users and rights are in pages, and not in descriptors.</summary>
+    /// <summary>The format level from which on users and permissions are in pages, and not in descriptors.</summary>
     public const int AccessPagesLevel = 6;
 
     /// <summary>The maximum size of a sealed descriptor in bytes. Real ones have a few hundred bytes to a few KiB.</summary>

@@ -45,7 +45,7 @@ public readonly record struct ShardMember(string Node, NodeAddresses Addresses)
     public override string ToString() => Node;
 }
 
-/// <summary>A removed member. It tells the node of its removal.</summary>
+/// <summary>A removed member. Listing it in the descriptor notifies the node of its removal.</summary>
 /// <param name="Node">The node's id.</param>
 /// <param name="Incarnation">The incarnation that was the member; never 0.</param>
 public readonly record struct FormerMember(string Node, ulong Incarnation);
@@ -156,7 +156,7 @@ public sealed record ShardDescriptor
     /// <summary>Moves of slots to this shard, at most <see cref="DescriptorCodec.MaxMoves"/>.</summary>
     public ImmutableArray<MoveProgress> Incoming { get; init; } = [];
 
-    /// <summary>What its leader is sending, at most <see cref="TransferProgress.MaxCount"/> transfers.</summary>
+    /// <summary>The transfers that the shard's leader is sending, at most <see cref="TransferProgress.MaxCount"/>.</summary>
     public ImmutableArray<TransferProgress> Transfers { get; init; } = [];
 
     /// <summary>
@@ -174,15 +174,15 @@ public sealed record ShardDescriptor
     /// <summary>An operator has paused moves, so the shard starts none.</summary>
     public bool IsPaused { get; init; }
 
-    /// <summary>The version of the document of users and rights in the shard's log; 0 if the log has none.</summary>
+    /// <summary>The version of the document of users and permissions in the shard's log; 0 if the log has none.</summary>
     public ulong AccessVersion => AccessVersions.Aggregate(0UL, static (sum, version) => unchecked(sum + version));
 
-    /// <summary>The version of each of its pages; 0 for a missing one.</summary>
+    /// <summary>The version of each page of the document of users and permissions; 0 for a missing page.</summary>
     public ImmutableArray<ulong> AccessVersions { get; init; } = [];
 
     /// <summary>
-    /// The document, if it came with the descriptor: from this process, or before <see cref="DescriptorCodec.AccessPagesLevel"/>. Otherwise
-    /// its pages come as items of their own.
+    /// The document of users and permissions, if it came with the descriptor: from this process, or before
+    /// <see cref="DescriptorCodec.AccessPagesLevel"/>. Otherwise its pages come as items of their own.
     /// </summary>
     public AccessPages Access { get; init; } = AccessPages.Empty;
 

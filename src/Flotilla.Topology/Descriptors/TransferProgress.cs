@@ -13,9 +13,9 @@ public readonly record struct TransferTarget(string? Node, ShardId Shard)
 
 /// <summary>Records that a shard's leader is sending: a replica to a node, or slots to another shard. For display only.</summary>
 /// <param name="To">The receiver.</param>
-/// <param name="Bytes">The part that is done.</param>
-/// <param name="BytesTotal">About the whole, and at least <paramref name="Bytes"/>.</param>
-/// <param name="BytesPerSecond">The rate of the last seconds.</param>
+/// <param name="Bytes">The bytes transferred so far.</param>
+/// <param name="BytesTotal">The approximate total, which is at least <paramref name="Bytes"/>.</param>
+/// <param name="BytesPerSecond">The rate over the last few seconds.</param>
 public readonly record struct TransferProgress(TransferTarget To, long Bytes, long BytesTotal, long BytesPerSecond)
 {
     /// <summary>The most transfers in a descriptor.</summary>

@@ -16,7 +16,7 @@ namespace Flotilla.Topology.Gossip;
 /// W news         cluster:u64  items
 /// T table        cluster:u64  items                          the file (TableCodec)
 /// S shard        as in DescriptorCodec
-/// U users        number:varint  version:varint  content        a page of users and rights, from format level 6 on
+/// U users        number:varint  version:varint  content        a page of users and permissions, from format level 6 on
 /// N node         node:text  incarnation:u64  boot:varint  revision:varint  four addresses:text  flags:u8 (1: should not lead)
 ///                [zone:text  isCrowded:u8  spareBytes:varint  syncMs:varint]
 /// items        = count × (length  sealed item of kind S, N or U)
@@ -75,7 +75,7 @@ public static class GossipCodec
         return Seal.Close(kind, to.Written.Span);
     }
 
-    /// <summary>Encodes a message; news that would be too long become several, in the order of their items.</summary>
+    /// <summary>Encodes a message. A <c>News</c> message that would be too long is split into several, in the order of its items.</summary>
     public static List<byte[]> EncodeAll(GossipMessage message)
     {
         if (message is not GossipMessage.News { Items.Length: > 1 } news || LengthOf(news) <= MaxBytes / 2)

@@ -59,7 +59,7 @@ public sealed class GossipTable
     public IReadOnlyList<NodeItem> Nodes =>
         _nodes ??= [.. _buckets.SelectMany(b => b.Items).OfType<NodeItem>().OrderBy(n => n.Record.Node, StringComparer.Ordinal)];
 
-    /// <summary>The pages of users and rights that are items of their own.</summary>
+    /// <summary>The pages of users and permissions that are items of their own.</summary>
     public AccessPages Access => _access ??= AccessPages.Empty.With(_buckets.SelectMany(static b => b.Items).OfType<AccessPage>());
 
     /// <summary>

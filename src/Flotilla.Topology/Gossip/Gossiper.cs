@@ -62,8 +62,8 @@ public sealed class Gossiper
 
     /// <summary>
     /// Publishes the descriptor of a shard that this node leads: stores it, and sends it to all known nodes at once, with new pages of
-    /// users and rights. Call it when
-    /// this node has become the shard's leader and applied its no-op, and after each change of the descriptor.
+    /// users and permissions. Call it when this node has become the shard's leader and applied its no-op, and after each change of the
+    /// descriptor.
     /// </summary>
     /// <param name="descriptor">The descriptor.</param>
     /// <param name="isUrgent">False if the normal exchanges may spread it, for example for the progress of moves.</param>

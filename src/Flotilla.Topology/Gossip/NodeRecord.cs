@@ -7,10 +7,10 @@ namespace Flotilla.Topology.Gossip;
 /// <summary>A node's load, as far as it decides where leaders go. Two bits of its record, which earlier releases ignore.</summary>
 public enum NodeLoad : byte
 {
-    /// <summary>The node keeps leaders spread whatever the load: by a flag, or because its release is 1.5.0 or earlier.</summary>
+    /// <summary>The node reports no load and always keeps leaders spread, because of a flag or because it runs 1.5.0 or earlier.</summary>
     Untold = 0,
 
-    /// <summary>The load has been low for long enough, so leaders may come together.</summary>
+    /// <summary>The load has been low for long enough, so leaders may be gathered on one node.</summary>
     Light = 1,
 
     /// <summary>Leaders should stay where they are.</summary>
@@ -20,11 +20,11 @@ public enum NodeLoad : byte
     Busy = 3,
 }
 
-/// <summary>What a node says about its place and its disk, for the placement of replicas. Earlier releases say nothing.</summary>
-/// <param name="Zone">Its zone; null if its replicas move only on request.</param>
-/// <param name="IsCrowded">Its records take so much of their room that replicas should leave. Only with a zone.</param>
-/// <param name="SpareBytes">About how many bytes of records it takes for the sake of balance. Only with a zone.</param>
-/// <param name="SyncMs">About how long a write of its log takes; 0 if that is quick.</param>
+/// <summary>What a node reports about its zone and its disk, for the placement of replicas. Earlier releases report nothing.</summary>
+/// <param name="Zone">The node's zone; null if its replicas move only on request.</param>
+/// <param name="IsCrowded">The node's records use so much of its capacity that replicas should move away. Only with a zone.</param>
+/// <param name="SpareBytes">About how many more bytes of records the node accepts for rebalancing. Only with a zone.</param>
+/// <param name="SyncMs">About how long a write to the node's log takes; 0 if it is fast.</param>
 public readonly record struct NodeTraits(string? Zone, bool IsCrowded = false, long SpareBytes = 0, int SyncMs = 0)
 {
     /// <summary>The longest name of a zone, in characters.</summary>
@@ -39,7 +39,7 @@ public readonly record struct NodeTraits(string? Zone, bool IsCrowded = false, l
     /// <summary>The node's <c>--replace-after</c>, for routers; null for never. Only with a zone.</summary>
     public TimeSpan? ReplaceAfter { get; init; }
 
-    /// <summary>The most bytes in each replica of a cache for which the disk has room; 0 if all quotas fit.</summary>
+    /// <summary>The maximum bytes in each replica of a cache for which the disk has capacity; 0 if all quotas fit.</summary>
     public long CacheBytes { get; init; }
 
     /// <summary>Files of other programs take most of the disk. Only with <see cref="CacheBytes"/>.</summary>
@@ -66,7 +66,7 @@ public sealed record NodeRecord(
     bool AvoidsLeadership = false,
     NodeLoad Load = NodeLoad.Untold)
 {
-    /// <summary>Its place and its disk.</summary>
+    /// <summary>The node's zone and the state of its disk.</summary>
     public NodeTraits Traits { get; init; }
 
     /// <summary>The node has begun a graceful shutdown, so clients should use another one. Earlier releases ignore this bit.</summary>

@@ -4,8 +4,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Topology.Ownership;
 
 /// <summary>
-/// Decides which shard keeps the cluster's document of users and rights. The document is outside the key space: it is in the log of one
-/// shard, the <em>keeper</em>, and in its descriptor. Pure functions of what a process has heard.
+/// Decides which shard keeps the cluster's document of users and permissions. The document is outside the key space: it is in the log of
+/// one shard, the <em>keeper</em>, and in its descriptor. Pure functions of what a process has heard.
 /// </summary>
 /// <remarks>
 /// <para>No committed version is lost, and no version has two documents:</para>

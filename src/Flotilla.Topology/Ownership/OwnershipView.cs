@@ -89,8 +89,8 @@ public sealed class OwnershipView
     }
 
     /// <summary>
-    /// Those of a shard's slots that another shard has under a higher epoch. The shard does not know that they have moved, because it
-    /// was recovered from a survivor that was behind, or it learns that just now.
+    /// The slots that a shard claims, but that another shard owns under a higher epoch. The shard does not know that they have moved,
+    /// either because it was recovered from a survivor that was behind, or because it is only now learning of the move.
     /// </summary>
     /// <param name="claimed">The slots that the shard owns according to its log.</param>
     public SlotSet Overruled(SlotEpochs claimed)

@@ -59,7 +59,7 @@ internal static class Seal
         }
     }
 
-    // What is to be expected of a damaged message, or one of another release, is found without an exception.
+    // Detects the usual faults of a damaged message, or of one from another release, without throwing an exception.
     private static string? RefusalOf(ReadOnlySpan<byte> bytes) =>
         bytes.Length < MinLength ? "it is too short"
         // The checksum comes first, because without it not even the format can be trusted.

@@ -3,7 +3,9 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Topology.Sealing;
 
-/// <summary>What only bodies have: a <c>text</c> is a varint length and that many visible ASCII characters; null has length 0.</summary>
+/// <summary>
+/// Encodings that only sealed bodies use. A <c>text</c> is a varint length and that many visible ASCII characters; null has length 0.
+/// </summary>
 internal static class TextEncoding
 {
     public static void Text(this EncodedWriter to, string? text, int maxLength)
@@ -32,7 +34,7 @@ internal static class TextEncoding
         return text!;
     }
 
-    /// <summary>The number of items that have at least <paramref name="minBytes"/> each. There must be enough bytes for them.</summary>
+    /// <summary>Reads a count of items of at least <paramref name="minBytes"/> each. Throws unless enough bytes remain for them.</summary>
     public static int Count(this ref EncodedReader<MalformedBodyException> from, int max, int minBytes)
     {
         var count = (int)from.Varint((uint)max);

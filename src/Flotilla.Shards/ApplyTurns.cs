@@ -14,7 +14,7 @@ public sealed class ApplyTurns(long workPerPass = 64 << 10)
     private long _workBehind;
     private long _workOfOthers;
 
-    /// <summary>The replicas share this too.</summary>
+    /// <summary>The turn for long reads, which the replicas of a loop also share.</summary>
     internal LongReadTurn LongReads { get; } = new();
 
     /// <summary>Begins a pass, and puts its replicas into the order in which to flush them.</summary>
@@ -36,7 +36,7 @@ public sealed class ApplyTurns(long workPerPass = 64 << 10)
     /// <summary>Whether a replica may apply entries in this pass.</summary>
     internal bool MayApply(Replica replica) => (replica.Turn == 0 ? _workOfOthers : _workBehind) < workPerPass;
 
-    /// <summary>A replica was flushed. If it has had its turn and is still behind, it goes to the end of the queue.</summary>
+    /// <summary>Accounts for a replica's flush. If it has had its turn and is still behind, it goes to the end of the queue.</summary>
     internal void Applied(Replica replica, long work)
     {
         (replica.Turn == 0 ? ref _workOfOthers : ref _workBehind) += work;

@@ -78,7 +78,7 @@ internal static class FirstVoters
         }
 
         var sizes = zones.Values.CountBy(static zone => zone, StringComparer.Ordinal).Select(static zone => zone.Value).ToList();
-        var hasNodeInEach = sizes.Count == nodes.Length; // Then any choice spreads the voters.
+        var hasNodeInEach = sizes.Count == nodes.Length; // If each node has its own zone, any choice spreads the voters.
         var isWorthSpreading = sizes.Count >= 3 || (sizes.Count == 2 && sizes[0] == sizes[1]);
         return isWorthSpreading && !hasNodeInEach ? zones : null;
     }

@@ -35,7 +35,7 @@ namespace Flotilla.Shards;
 /// which entries are committed. The <see cref="LogApplier"/> has an <see cref="EntryRun"/> apply them to the
 /// <see cref="StateMachine"/>.</para>
 /// <para>A leader stamps its entries with the time (<c>LogClock</c>). All state that depends on time follows from the
-/// stamps, on every replica alike (hazard 8). Reads look at the clock to find out whether the stamps are too old.</para>
+/// stamps, on every replica alike (hazard 8). Reads check the clock to find out whether the stamps are too old.</para>
 /// </remarks>
 public sealed class Replica
 {
@@ -135,7 +135,7 @@ public sealed class Replica
     /// <summary>Checkpoints and snapshots.</summary>
     public ReplicaSaves Saves { get; }
 
-    /// <summary>Views of the state for backups.</summary>
+    /// <summary>Snapshots of the state for backups.</summary>
     public ReplicaBackups Backups { get; }
 
     /// <summary>The clocks of the voters, which the shard's time follows.</summary>
@@ -144,7 +144,7 @@ public sealed class Replica
     /// <summary>The last entry that the state machine has applied.</summary>
     public LogIndex LastApplied => Machine.LastApplied;
 
-    /// <summary>The term of that entry; 0 before the first.</summary>
+    /// <summary>The term of the last applied entry; 0 before the first.</summary>
     public Term LastTerm => Machine.LastTerm;
 
     /// <summary>The newest events. Another object after a snapshot was installed.</summary>
@@ -162,7 +162,7 @@ public sealed class Replica
     /// <summary>How many of the <see cref="Records"/> have an expiry.</summary>
     public long ExpiringKeys => Machine.ExpiringKeys;
 
-    /// <summary>Those of the <see cref="Records"/> that belong to Redis databases.</summary>
+    /// <summary>The count of the <see cref="Records"/> that belong to Redis databases.</summary>
     public RecordCount InDatabases => Machine.Level < FormatLevel.RedisDatabases ? default : Machine.Store.Counts.Databases.Total;
 
     /// <summary>The cache in front of the records on disk; null if all are in memory. Another one after a snapshot was installed.</summary>
@@ -186,7 +186,7 @@ public sealed class Replica
     public TransactionTable Transactions => Machine.Transactions;
 
     /// <summary>
-    /// A part of the entry after <see cref="LastApplied"/> is applied, so the records are not those of any index. The flush that ends
+    /// Whether the entry after <see cref="LastApplied"/> is partly applied, so that the records match no log index. The flush that ends
     /// this entry begins no other. So whatever needs a whole entry gets its turn, however long the backlog is.
     /// </summary>
     public bool IsPaused => Machine.IsPaused;
@@ -225,7 +225,7 @@ public sealed class Replica
             Raft.NextDeadline, Admission.NextDeadline, Moves.NextDeadline, Registers.NextDeadline, Saves.NextDeadline,
             _timeEntries.NextDeadline, _cache.NextDeadline, _committed.RetryAt, Quotas.NextDeadline, Clocks.NextDeadline);
 
-    /// <summary>Its place among the replicas that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
+    /// <summary>This replica's place among those that are behind, lowest first; 0 for none. Only for <see cref="ApplyTurns"/>.</summary>
     internal long Turn { get; set; }
 
     private StateMachine Machine => _context.Machine;

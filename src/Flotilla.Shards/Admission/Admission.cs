@@ -15,15 +15,15 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission;
 
-/// <summary>The entrance of all requests to a replica. It owns each until it is answered, and knows why it waits.</summary>
+/// <summary>The entry point for all requests to a replica. Owns each request until it is answered, and tracks why it waits.</summary>
 /// <remarks>
 /// <para>A request is checked by the <see cref="RequestRules"/>. The <see cref="ModeRouter"/> then sends it to the registers, or a write
 /// along the <see cref="WritePath"/>, or a read to the <see cref="WaitingReads"/>. <see cref="WaitReason"/> lists all waits.</para>
 /// <list type="number">
 /// <item>Each request is in one place until it is answered. While anything holds it back, that is <see cref="HeldRequests"/>. Afterwards it
-/// is under way in <see cref="Proposals"/>, <see cref="WaitingReads"/> or <see cref="RegisterHost"/>.</item>
-/// <item>It changes its place only if it certainly had no effect. A proposed write stays until its outcome is known or its deadline
-/// passes.</item>
+/// is in flight in <see cref="Proposals"/>, <see cref="WaitingReads"/> or <see cref="RegisterHost"/>.</item>
+/// <item>A request moves to another place only if it certainly had no effect. A proposed write stays until its outcome is known or its
+/// deadline passes.</item>
 /// <item>Blocked Redis clients wait for elements, and not for the replica. They are <see cref="Waiters"/>, with their own limit.</item>
 /// </list>
 /// </remarks>
@@ -57,7 +57,9 @@ public sealed class Admission : ReplicaPart
     /// <summary>Requests without an answer, up to <see cref="ReplicaOptions.MaxWaiting"/>. Blocked clients have their own limit.</summary>
     public int Count => _held.Count + Path.Proposals.Count + _reads.Count + _registers.Calls;
 
-    /// <summary>What a smaller member can spare for idempotency keys, in bytes; null if none is smaller. The node sets this.</summary>
+    /// <summary>
+    /// The bytes that a member with less memory can spare for idempotency keys; null if no member has less. Set by the node.
+    /// </summary>
     public long? MaxIdempotencyBytes
     {
         get;
@@ -71,10 +73,10 @@ public sealed class Admission : ReplicaPart
         }
     }
 
-    /// <summary>The reads so far that found all in memory, and those that waited for the disk.</summary>
+    /// <summary>How many reads were served entirely from memory, and how many had to wait for the disk.</summary>
     public (long Hits, long Misses) Lookups => _reads.Lookups;
 
-    /// <summary>The steps that this replica has refused for a locked key, as the leader.</summary>
+    /// <summary>How many transaction steps this replica has refused as the leader because a key was locked.</summary>
     public long Conflicts => Path.Locks.Conflicts;
 
     internal ModeRouter Router { get; }
@@ -83,7 +85,7 @@ public sealed class Admission : ReplicaPart
 
     internal WaitingReads Reads => _reads;
 
-    /// <summary>Requests wait for something that a quiet Raft group would not do.</summary>
+    /// <summary>Whether requests wait for progress that a quiescent Raft group would not make.</summary>
     internal bool NeedsRaft => Path.Proposals.Count + _reads.Count > 0
         || _held.CountOf(WaitReason.Mode) + _held.CountOf(WaitReason.Confirmation) + _held.CountOf(WaitReason.Heavy) > 0;
 
@@ -167,8 +169,8 @@ public sealed class Admission : ReplicaPart
     }
 
     /// <summary>
-    /// Reads a page of a scan, in the same way. The request's memory must not change until the answer. Registers cannot
-    /// read several keys together: <see cref="ResultCode.UnsupportedInMode"/>.
+    /// Reads a page of a scan, with the same consistency as <c>Get</c>. The request's memory must not change until the answer. Registers
+    /// cannot read several keys together: <see cref="ResultCode.UnsupportedInMode"/>.
     /// </summary>
     public void Scan(RequestId id, in ScanRequest request, bool stale, Instant deadline, ClockReading clock)
     {
@@ -204,7 +206,7 @@ public sealed class Admission : ReplicaPart
         }
     }
 
-    /// <summary>Runs Redis reads of this process. They belong to the replica until the answer, whose value is their memory.</summary>
+    /// <summary>Runs Redis reads from this process. The replica owns them until the answer, whose value points into their memory.</summary>
     public void Read(RequestId id, RedisRead commands, Instant deadline, ClockReading clock)
     {
         if (Count >= Options.MaxWaiting)
@@ -261,7 +263,7 @@ public sealed class Admission : ReplicaPart
         _ => _held.CountOf(reason) + _reads.CountOf(reason),
     };
 
-    /// <summary>Records have come from the disk, so the requests that lacked one try again.</summary>
+    /// <summary>Retries the requests that lacked a record. Called when records have been loaded from disk.</summary>
     internal void Fetched(ClockReading clock)
     {
         _reads.Fetched();
@@ -284,7 +286,7 @@ public sealed class Admission : ReplicaPart
         Router.RequestConfirmation();
     }
 
-    /// <summary>Raft has answered a request for a read index; with null if it gives none.</summary>
+    /// <summary>Takes Raft's response to a request for a read index. The index is null if the request failed.</summary>
     internal void TakeReadIndex(ulong id, LogIndex? index)
     {
         _barrier.Answer(id, index);
@@ -294,7 +296,9 @@ public sealed class Admission : ReplicaPart
         }
     }
 
-    /// <summary>Wakes the requests that wait for a part, a hold or a half written batch. Reads wait for these as for the disk.</summary>
+    /// <summary>
+    /// Wakes requests blocked by a prepared transaction, a hold or a half-written batch. Reads treat these like disk waits.
+    /// </summary>
     internal void NoteEndedObstacles()
     {
         var obstacles = (Machine.Transactions, Machine.Transactions.Ended, Machine.Guards.Holds.Ended, Machine.HalfWritten);
@@ -315,7 +319,7 @@ public sealed class Admission : ReplicaPart
             _reads.Serve(Context.LogClock.Estimate(clock));
         }
 
-        // These deadlines come last, so that every request is answered if it can be.
+        // Deadlines are checked last, so that a request times out only if this flush could not answer it.
         Path.Proposals.Expire(Now, Output);
         _reads.Expire();
         Router.RefuseLate();
@@ -342,12 +346,12 @@ public sealed class Admission : ReplicaPart
         }
     }
 
-    // A Decide follows its slot to other shards, where its result may be. But only its anchor may decide it.
+    // A Decide follows its slot to other shards, which may have its result. But only the anchor shard may decide the transaction.
     private ParsedCommand ForThisShard(in ParsedCommand command) => command.Step is { } step && step.Group != Context.Group
         ? ParsedCommand.Of((step with { Kind = StepKind.Recall }).ToCommand())
         : command;
 
-    // A settlement passes the limit of waiting requests, since these may all wait for it.
+    // A settlement is exempt from the limit on waiting requests, since all of them may be waiting for it.
     private void Settle(RequestId id, in Command command, Settlement settlement, Instant deadline)
     {
         if (settlement.Group != Context.Group)
@@ -416,7 +420,7 @@ public sealed class Admission : ReplicaPart
         return Raft.Level < FormatLevel.Collections ? CommandResult.Of(ResultCode.NeedsUpgrade) : null;
     }
 
-    // Whether the log's state here can't answer a read soon.
+    // Whether this follower lags too far to answer a linearizable read soon.
     private bool LeavesToOthers(bool stale, Instant now) =>
         !stale && Context.BehindSince < now && !Leads && now.MsSince(Context.BehindSince) > LongBehindMs;
 

@@ -10,7 +10,8 @@ internal enum CallPath
     Registers = 1,
 
     /// <summary>
-    /// It waits. An epoch starts or ends. Or this process has just started, and still applies its log or checks for a rollback.
+    /// The request waits, because an epoch is starting or ending, or because this process has just started and is still applying its log
+    /// or checking for a rollback.
     /// </summary>
     Held = 2,
 

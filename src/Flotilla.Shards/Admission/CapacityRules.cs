@@ -11,21 +11,22 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Shards.Admission;
 
 /// <summary>
-/// <para>Which writes a shard refuses for lack of room. For a low disk the node asks <see cref="MayGrow(in Command)"/> before it hands a
-/// write to the replica (<c>ShardLoop.Inputs.cs</c>). For memory the <see cref="WritePath"/> asks right before it proposes.</para>
-/// <para>Full memory (docs/operate/plan.md): of overlays, or of records before an upgrade is finished. All voters hold the same, so the
-/// shard refuses more as soon as one voter is full.</para> <list type="number">
+/// <para>Decides which writes a shard refuses for lack of capacity. For a low disk the node calls <see cref="MayGrow(in Command)"/> before
+/// it hands a write to the replica (<c>ShardLoop.Inputs.cs</c>). For memory the <see cref="WritePath"/> checks just before it
+/// proposes.</para>
+/// <para>Memory (docs/operate/plan.md) can be filled by overlays, or by records before an upgrade is finished. All voters hold the same
+/// data, so the shard refuses to grow as soon as one voter is full.</para> <list type="number">
 /// <item>Only the replica that decides on a write refuses it: the leader before it proposes, or the coordinator before it stores. Every
 /// replica takes what is in the log or comes from a coordinator, whatever its memory. So replicas never differ in what they apply.</item>
 /// <item>Only commands that may add records are refused. Deletes, increments of existing counters, renewals of leases, expiry,
 /// elections, membership changes and snapshots continue. So a full cluster can be emptied.</item>
 /// <item>Retries are accepted, because their clients must learn the outcome. There are only as many as writes were
-/// under way when the memory ran full. But clients may call any write a retry. So while a voter is far above its
+/// in flight when the memory filled up. But clients may call any write a retry. So while a voter is far above its
 /// budget, retries wait too, and their outcome stays unknown unless it is stored.</item>
-/// <item>Moves bring records. No move to this shard begins while a voter is full. One under way waits or is cancelled,
+/// <item>Slot moves bring records. No move to this shard begins while a voter is full. A running move waits or is cancelled,
 /// unless its slots are frozen: then only little is left to copy.</item>
-/// <item>Async replicas that were partitioned may each be within their budget, and together exceed it. So a replica far above its
-/// budget gets no more values from the others, and the leader merges no epoch of it unasked, until there is memory again.</item>
+/// <item>Async replicas that were partitioned may each be within their budget, and together exceed it. So until memory is free again, a
+/// replica far above its budget gets no more values from the others, and the leader merges its epoch only on request.</item>
 /// </list>
 /// </summary>
 public sealed class CapacityRules : ReplicaPart
@@ -58,7 +59,7 @@ public sealed class CapacityRules : ReplicaPart
     /// <summary>This node's disk is so low that what is left must stay for deletes. The node sets this.</summary>
     public bool IsDiskVeryLow { get; set; }
 
-    /// <summary>The other voters whose disks are down to their reserve, if the rest is no majority; else none.</summary>
+    /// <summary>The other voters whose disks are down to their reserve, if the remaining voters are no majority; otherwise empty.</summary>
     public IReadOnlyList<NodeId> LowMajority =>
         Memory.LowOnDisk.Count > 0 && VotersAmong(Memory.LowOnDisk).Where(voter => voter != Context.Self).ToList() is var low
         && 2 * low.Count >= Raft.Configuration.Voters.Count
@@ -70,19 +71,19 @@ public sealed class CapacityRules : ReplicaPart
         2 * Raft.Configuration.Voters.Count(voter => voter != Context.Self && !Memory.LowOnDisk.Contains(voter))
             > Raft.Configuration.Voters.Count;
 
-    /// <summary>The room that quotas leave.</summary>
+    /// <summary>Tells how much free space each quota has.</summary>
     internal QuotaRules Quotas { get; }
 
     /// <summary>All voters have memory and disk for the records that a move would bring.</summary>
     internal bool HasSpaceForMoves => !VotersAmong(Memory.Full).Any() && !VotersAmong(Memory.LowOnDisk).Any();
 
-    /// <summary>Whether a write may need more room for records. A counter that is not in memory counts as new.</summary>
+    /// <summary>Whether a write may need more space for records. A counter that is not in memory counts as new.</summary>
     public bool MayGrow(in Command command) => MayGrow(in command, coldCountersExist: false);
 
-    /// <summary>Whether a write may need more room even if its counters are found on disk. Requests them from there.</summary>
+    /// <summary>Whether a write may need more space even if its counters exist on disk. Also starts to load those counters.</summary>
     public bool MayGrowWhateverIsOnDisk(in Command command) => MayGrow(in command, coldCountersExist: true);
 
-    /// <summary>What scripts must know of a lack of room; null if there is room for all scripts.</summary>
+    /// <summary>The shortage of space that scripts must respect; null if there is enough space for all scripts.</summary>
     internal IShortage? ShortageForScripts()
     {
         var refusal = DiskRefusal is null ? RefusalBy(Memory.Full) : CommandResult.Of(new Reason.NoSpaceHere());
@@ -90,7 +91,7 @@ public sealed class CapacityRules : ReplicaPart
         return refusal is null ? QuotaShortage.Of(Quotas) : new CapacityShortage(refusal.Value, isSevere);
     }
 
-    /// <summary>Overloaded, with the names of the full voters; null if the command may be executed.</summary>
+    /// <summary>An Overloaded result that names the voters whose memory is full; null if the command may be executed.</summary>
     internal CommandResult? RefusalForMemory(in Command command)
     {
         if (Memory.Full.Count == 0 || !MayGrow(in command))
@@ -112,7 +113,7 @@ public sealed class CapacityRules : ReplicaPart
 
     private bool MayGrow(in Command command, bool coldCountersExist)
     {
-        // The node asks before the replica has checked the command, which then refuses a malformed one.
+        // The node calls this before the command is validated. The replica refuses a malformed command later.
         return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists) && !RenewsLease(in command, coldCountersExist)
             && !Machine.TryRecall(in command, outlived: false, out _);
 

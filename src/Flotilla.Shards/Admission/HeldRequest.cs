@@ -14,13 +14,13 @@ internal abstract class HeldRequest(Instant deadline)
 
     public WaitReason WaitsFor { get; set; }
 
-    /// <summary>Its place among the <see cref="HeldRequests"/>; null once it has left them.</summary>
+    /// <summary>The request's list node in <see cref="HeldRequests"/>; null once the request is no longer held.</summary>
     public LinkedListNode<HeldRequest>? Place { get; set; }
 
-    /// <summary>False once it was passed on or refused. A queue that still has it must then forget it.</summary>
+    /// <summary>False once the request was passed on or refused. A queue that still contains it must then drop it.</summary>
     public bool IsHeld => Place is not null;
 
-    /// <summary>Its answer when its deadline has passed.</summary>
+    /// <summary>The result that the request gets when its deadline has passed.</summary>
     public virtual CommandResult LateRefusal => WaitsFor switch
     {
         WaitReason.Quota => CommandResult.Of(BusyCause.Queue),
@@ -46,7 +46,7 @@ internal class HeldWrite(PendingWrite write, Instant deadline) : HeldRequest(dea
 
     public RequestId Id { get; } = write.Id;
 
-    /// <summary>When its sender stops waiting. A stage may end the wait earlier.</summary>
+    /// <summary>When the sender of the write stops waiting. A stage may end the wait earlier.</summary>
     public Instant ClientDeadline { get; } = write.Deadline;
 
     public Command Command { get; private set; } = write.Parsed.Command;
@@ -73,7 +73,7 @@ internal sealed class HeldCall(RegisterCall call) : HeldRequest(call.Deadline)
 {
     public RegisterCall Call => call;
 
-    /// <summary>The retry of a write with an unclear answer stays unclear.</summary>
+    /// <summary>If a write's outcome was unknown, it is still reported as unknown when its retry times out.</summary>
     public override CommandResult LateRefusal => call.Retry is { } name ? CommandResult.Of(new Reason.Unclear(name)) : base.LateRefusal;
 
     public override void Answer(CommandResult result, ReplicaOutput output) => output.Answer(call, result);

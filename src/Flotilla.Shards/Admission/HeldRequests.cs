@@ -4,7 +4,9 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Shards.Admission;
 
-/// <summary>All requests that a replica holds back, each with its reason and its deadline. Those of one reason keep their order.</summary>
+/// <summary>
+/// All requests that a replica holds back, each with a reason and a deadline. Requests with the same reason stay in order.
+/// </summary>
 /// <remarks>
 /// Adding and removing are O(1). The requests of a reason are examined only when the earliest of their deadlines is reached.
 /// </remarks>
@@ -19,12 +21,12 @@ internal sealed class HeldRequests(ReplicaContext context)
 
     public int Count { get; private set; }
 
-    /// <summary>A time not after the earliest deadline.</summary>
+    /// <summary>A lower bound for the earliest deadline.</summary>
     public Instant EarliestDeadline => Count == 0 ? Instant.Never : Instant.Earliest(_earliestByReason);
 
     public int CountOf(WaitReason reason) => _byReason[(int)reason].Count;
 
-    /// <summary>A time not after the earliest deadline of the requests with one reason.</summary>
+    /// <summary>A lower bound for the earliest deadline of the requests with one reason.</summary>
     public Instant EarliestDeadlineOf(WaitReason reason) => _earliestByReason[(int)reason];
 
     public void Add(HeldRequest request, WaitReason reason)
@@ -35,7 +37,7 @@ internal sealed class HeldRequests(ReplicaContext context)
         _earliestByReason[(int)reason] = Instant.Min(_earliestByReason[(int)reason], request.Deadline);
     }
 
-    /// <summary>Removes a request that goes on. It throws for one that has left, which would otherwise get two answers.</summary>
+    /// <summary>Removes a request that proceeds. Throws if the request is no longer held, since it would be answered twice.</summary>
     public void Remove(HeldRequest request)
     {
         _byReason[(int)request.WaitsFor].Remove(request.Place ?? throw new InvalidOperationException("The request is not held."));

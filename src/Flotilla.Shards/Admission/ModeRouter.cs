@@ -42,7 +42,7 @@ internal sealed class ModeRouter(
         : registers.HasPartIn(Machine.Epochs.State) ? CallPath.Held
         : CallPath.Elsewhere;
 
-    /// <summary>When a held request may go on, if nothing else happens before.</summary>
+    /// <summary>When a held request can next be released, if nothing else happens before.</summary>
     public Instant NextRelease
     {
         get
@@ -65,7 +65,7 @@ internal sealed class ModeRouter(
     private CallPath PathOfHeld =>
         PathOfWrites is var path && path == CallPath.Held && Raft.HasNoSpace && !Leads ? CallPath.Elsewhere : path;
 
-    /// <summary>Sends a valid write on its way.</summary>
+    /// <summary>Routes a valid write to the log or the registers, or holds it.</summary>
     public void RouteWrite(RequestId id, in ParsedCommand parsed, Instant deadline, ClockReading clock)
     {
         if (parsed.Command.NamesKey && WaitsForMembers(clock.Now))
@@ -78,7 +78,7 @@ internal sealed class ModeRouter(
         }
     }
 
-    /// <summary>Sends a request that owns its memory on its way.</summary>
+    /// <summary>Routes a request that owns its memory along the given path.</summary>
     public void Route(RegisterCall call, CallPath path, ClockReading clock)
     {
         switch (path)
@@ -120,7 +120,7 @@ internal sealed class ModeRouter(
     public bool MayRouteHeld(Instant now) =>
         HasHeld && PathOfHeld is var path && path != CallPath.Held && !(path == CallPath.Log && modes.IsInDoubt(now));
 
-    /// <summary>Sends held requests on their way, once it is known.</summary>
+    /// <summary>Routes the held requests, once their path is known.</summary>
     public void RouteHeldCalls(ClockReading clock)
     {
         if (!MayRouteHeld(clock.Now))
@@ -195,7 +195,7 @@ internal sealed class ModeRouter(
     /// <summary>Asks for the read index that <see cref="DecideUnsupported"/> needs. The applied state may be of an ended epoch.</summary>
     public void RequestConfirmation() => _unsupported.Request();
 
-    /// <summary>Refuses the requests that it has held until their deadline.</summary>
+    /// <summary>Refuses the held requests whose deadline has passed.</summary>
     public void RefuseLate()
     {
         held.RefuseLate(WaitReason.Mode);
@@ -206,7 +206,7 @@ internal sealed class ModeRouter(
         }
     }
 
-    /// <summary>An epoch runs, so reads that wait for the log's state go to the registers instead.</summary>
+    /// <summary>Redirects the reads that wait for the log's state to the registers. Called while an epoch runs.</summary>
     public void DivertReads(ClockReading clock)
     {
         if (!Machine.Epochs.State.IsRunning || !reads.HasLinearizable)
@@ -232,7 +232,7 @@ internal sealed class ModeRouter(
         _diverted.Clear();
     }
 
-    /// <summary>Records have come from the disk, so the requests that lacked one are routed again.</summary>
+    /// <summary>Routes the requests that lacked a record again. Called when records have been loaded from disk.</summary>
     public void RouteFetched(ClockReading clock)
     {
         foreach (var call in TakeAll(WaitReason.Disk))
@@ -252,7 +252,8 @@ internal sealed class ModeRouter(
                 Output.Answer(call, CommandResult.Of(ResultCode.InOtherMode));
                 break;
             case RegisterAnswer.NotOpen:
-                Hold(call, WaitReason.Mode); // The request certainly had no effect. It waits for the next open way.
+                // The request certainly had no effect. It waits until the log or the registers accept requests again.
+                Hold(call, WaitReason.Mode);
                 break;
             case RegisterAnswer.Written written:
                 Output.Answer(call,
@@ -354,7 +355,7 @@ internal sealed class ModeRouter(
         }
     }
 
-    // The epoch of this retry is over, and its merge is applied here.
+    // Answers a retry whose epoch is over, after the merge of that epoch has been applied here.
     private void SettleLate(RegisterCall call, Data.Version attempt)
     {
         if (!Machine.Store.Fetch(call.Command.Key.Span))
@@ -371,7 +372,7 @@ internal sealed class ModeRouter(
         }
     }
 
-    // The registers check the same, and would return such a request again and again. They answer for slots that the shard does not own.
+    // The registers make the same check, and would return such a request forever. They do answer for slots that the shard does not own.
     private bool IsOfThisEpoch(Data.Version name, ReadOnlySpan<byte> key) =>
         registers.Registers.Terms is { } terms && name.ModeEpoch == terms.ModeEpoch
             && terms.Slots[Slot.Of(key)] is var slot
@@ -407,7 +408,7 @@ internal sealed class ModeRouter(
     /// <para>Between two epochs only the leader refuses. The state applied here may be old, so
     /// <see cref="DecideUnsupported"/> first checks that it is current.</para>
     /// <para>A retry in a session gets no definite refusal, since an earlier attempt may have been executed. The log
-    /// finds its result, if there is one. While an epoch runs, the log's state is frozen, and a look into it is enough
+    /// finds its result, if there is one. While an epoch runs, the log's state is frozen, so a lookup in that state is enough
     /// (<see cref="StateMachine.WhileEpochRuns"/>).</para>
     /// </remarks>
     private CommandResult? RefusalInMode(in Command command)

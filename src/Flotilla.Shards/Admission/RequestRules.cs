@@ -37,7 +37,7 @@ internal static class RequestRules
     }
 
     /// <summary>
-    /// The command with the terms of the replica that proposes it. A client can only shorten the life of its idempotency key.
+    /// Applies the settings of the proposing replica to a command. A client can only shorten the lifetime of its idempotency key.
     /// </summary>
     public static Command UnderTerms(in Command command, ReplicaOptions options)
     {
@@ -83,7 +83,7 @@ internal static class RequestRules
         return command.Kind != CommandKind.LearnKeys && IsOversizedRecord(in command, options) ? ResultCode.TooLarge : null;
     }
 
-    // Only the share of a step may have keys of several slots.
+    // Only a shard's share of a transaction step may have keys of several slots.
     private static ResultCode? RefusalOfStep(in ParsedCommand command, TransactionStep step, ReplicaOptions options)
     {
         var refusal = IsOversizedBatch(step.Share) || command.Redis is { IsLarge: true }

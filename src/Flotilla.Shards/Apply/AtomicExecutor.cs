@@ -5,7 +5,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// Runs an <see cref="AtomicBatch"/>. Its commands are plain ones that read and write undecided changes. If one fails, these are dropped.
+/// Runs an <see cref="AtomicBatch"/>. Its commands are plain commands that read and write a set of uncommitted changes. If one command
+/// fails, all the changes are dropped.
 /// </summary>
 internal sealed class AtomicExecutor(EntryContext entry, PlainExecutor plain)
 {

@@ -152,7 +152,7 @@ internal sealed class CommandExecutor
             return null;
         }
 
-        // After a conflict the next attempt has the same key.
+        // A conflict is not stored, because the next attempt has the same idempotency key.
         if (result.Reason is not Reason.Conflict)
         {
             _machine.IdempotencyKeys.Record(once, identity, slot, result with { Value = Kept(parsed.Kind, in result) }, terms.NowMs, time);

@@ -4,12 +4,12 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>What an executor is told beside the command.</summary>
+/// <summary>The parameters that an executor gets in addition to the command.</summary>
 /// <param name="Version">The version for the records that the command writes.</param>
 /// <param name="NowMs">The log time.</param>
 internal readonly record struct CommandTerms(Version Version, long NowMs)
 {
-    /// <summary>Somebody reads or stores the result. Otherwise an increment need not copy its number.</summary>
+    /// <summary>Whether the result is read or stored. If not, an increment need not copy its number.</summary>
     public bool WantsResult { get; init; } = true;
 
     /// <summary>The bytes of Redis replies that the command's session can store.</summary>

@@ -39,7 +39,7 @@ internal abstract class Destination
             End(changes);
         }
 
-        /// <summary>All changes are written. Passes their notifications on, and leaves the set empty.</summary>
+        /// <summary>Passes on the notifications of the changes, and leaves the set empty. Call it when all changes are written.</summary>
         public void End(ChangeSet changes)
         {
             entry.Machine.KeyEvents?.Committed.AddRange(changes.Events);

@@ -23,12 +23,13 @@ internal enum BudgetVerdict
 /// <remarks>
 /// <list type="number">
 /// <item>A verdict depends only on the log, never on a replica's memory or cache.</item>
-/// <item>Once the budget is spent, no further Redis batch or step of a transaction begins. One that has begun is never cut, so an entry
-/// exceeds its budget by one batch at most.</item>
+/// <item>Once the budget is spent, no further Redis batch or step of a transaction begins. One that has begun is never truncated, so an
+/// entry exceeds its budget by one batch at most.</item>
 /// <item>A batch does not begin if its records are too large to be in memory together.</item>
 /// <item>A postponed command has changed nothing, not even its session. So the leader admits it again under the same name, and then sees
 /// the true sizes. A duplicate finds its stored result in that later entry.</item>
-/// <item>The first batch of an entry always has budget, and the end of a transaction is never postponed. So the shard goes on.</item>
+/// <item>The first batch of an entry always has budget, and the end of a transaction is never postponed. So the shard makes
+/// progress.</item>
 /// </list>
 /// </remarks>
 internal sealed class EntryBudget(ChecksummedStore store)

@@ -7,12 +7,12 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>What all commands of the entry under way share: its budget, its versions, its count of work, and room for changes.</summary>
+/// <summary>What all commands of the entry being applied share: its budget, its versions, its work counter, and a change set.</summary>
 internal sealed class EntryContext(StateMachine machine)
 {
     private long _pauseAtWork;
 
-    // Each command of a piece has a version of its own. This counts those beyond the first of each piece.
+    // Each command of a sub-batch has its own version. This counts the versions beyond the first of each sub-batch.
     private uint _furtherVersions;
 
     public StateMachine Machine => machine;
@@ -34,7 +34,7 @@ internal sealed class EntryContext(StateMachine machine)
     /// <summary>The <see cref="Work"/> for the entry so far.</summary>
     public long WorkDone { get; set; }
 
-    /// <summary>The entry has had its share of the loop's time.</summary>
+    /// <summary>Whether the entry has used up its share of the loop's time.</summary>
     public bool MustPause => WorkDone >= _pauseAtWork;
 
     private ulong Sub => machine.Renewal.SubOf((uint)Position + _furtherVersions);
@@ -58,7 +58,7 @@ internal sealed class EntryContext(StateMachine machine)
     /// <summary>The version for what the present command writes in a slot.</summary>
     public Version VersionIn(Slot slot) => new(machine.Ownership.EpochOf(slot), machine.Epochs.State.ModeEpoch, Index.Value, Sub);
 
-    /// <summary>Takes the version for the next command of a piece.</summary>
+    /// <summary>Takes the version for the next command of a sub-batch.</summary>
     public Version TakeVersionAfter(Version previous)
     {
         _furtherVersions++;

@@ -9,8 +9,8 @@ using Flotilla.Shards.State.Moves;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// Applies entries to a <see cref="StateMachine"/>, and owns the entry under way. It may pause between commands, and wherever it needs a
-/// record from the disk. Not thread-safe.
+/// Applies entries to a <see cref="StateMachine"/>, and owns the entry being applied. It may pause between commands, and wherever it needs
+/// a record from the disk. Not thread-safe.
 /// </summary>
 /// <remarks>
 /// <list type="number">
@@ -47,7 +47,7 @@ public sealed class EntryRun
         _steps = new ShardSteps(machine, _expiration);
     }
 
-    /// <summary>The state that it changes.</summary>
+    /// <summary>The state machine to which the entries are applied.</summary>
     public StateMachine Machine => _context.Machine;
 
     /// <summary>What <see cref="Begin"/> or <see cref="Resume"/> returned last.</summary>
@@ -56,7 +56,9 @@ public sealed class EntryRun
     /// <summary>The paused entry.</summary>
     internal Entry Entry { get; private set; }
 
-    /// <summary>It waits for the records of a command. Unlike a paused step, that leaves slots and moves as they are.</summary>
+    /// <summary>
+    /// Whether the entry is paused for the records of a command. Unlike a paused step, this leaves slots and moves intact.
+    /// </summary>
     internal bool IsFetchingForCommand => Pause == Pause.ForRecords && _beginning is null;
 
     /// <summary>The <see cref="Work"/> so far for the paused entry, or else for the last one.</summary>
@@ -94,7 +96,7 @@ public sealed class EntryRun
     internal static bool HasCommands(Entry entry) =>
         entry.Kind == EntryKind.Command && !EpochStepCodec.IsStep(entry.Payload.Span) && !ShardLogCodec.IsStep(entry.Payload.Span);
 
-    // Reads the entry's commands, and returns what it does before them.
+    // Decodes the entry's commands, and returns the work that must be done before they run.
     private IEnumerable<Pause> Decode(in Entry entry)
     {
         if (!HasCommands(entry))
@@ -130,7 +132,7 @@ public sealed class EntryRun
         Machine.EndEntry(Entry);
         _context.PageMemory.Release();
 
-        // These would keep the payload in memory.
+        // These references would keep the payload in memory.
         Entry = default;
         _results = null;
         _commands.Clear();

@@ -8,16 +8,16 @@ namespace Flotilla.Shards.Apply;
 /// <summary>Removes the records that a leader has named. The safety of eviction depends on these rules alone.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item><b>Only a cache loses records.</b> The table of this log, at this entry, must say that the key's quota evicts.</item>
+/// <item><b>Only a cache loses records.</b> The quota table of this log, at this entry, must say that the key's quota evicts.</item>
 /// <item><b>A record that was written since the leader saw it stays.</b></item>
-/// <item><b>So does one that a transaction has locked,</b> and one whose slot is not served here.</item>
+/// <item><b>A record that a transaction has locked stays,</b> as does one whose slot is not served here.</item>
 /// <item><b>No count, cache or clock decides.</b> So all replicas remove the same records.</item>
-/// <item><b>An eviction is a delete</b> for watches, <c>WATCH</c> and the guards of scripts. A collection goes whole.</item>
+/// <item><b>An eviction is a delete</b> for watches, <c>WATCH</c> and the guards of scripts. A collection is evicted as a whole.</item>
 /// </list>
 /// </remarks>
 internal sealed class Eviction(StateMachine machine)
 {
-    /// <summary>The records go as the result is enumerated.</summary>
+    /// <summary>Evicts the victims of a step. The records are removed as the result is enumerated.</summary>
     public IEnumerable<Pause> Apply(ShardLogEntry.Evict step) =>
         machine.Store.ForEach(step.Victims.Where(victim => MayGo(victim.Key)), static victim => victim.Key, Remove);
 

@@ -8,7 +8,7 @@ internal sealed class Expiration(StateMachine machine)
 {
     private bool IsDue => machine.Expiry.MayBeDue(machine.LogTimeMs);
 
-    /// <summary>Takes the stamp of an entry with so many commands.</summary>
+    /// <summary>Advances the log time to the stamp of an entry with the given number of commands, and removes expired records.</summary>
     public IEnumerable<Pause> AdvanceTo(long stampMs, int commands)
     {
         // A leader stamps entries with max(last stamp, its clock). The maximum here also covers a new leader that did

@@ -5,18 +5,18 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Apply;
 
-/// <summary>Removes some pages of one <see cref="Garbage"/> record that has expired.</summary>
+/// <summary>Deletes a limited number of a dropped collection's pages, as listed in an expired <see cref="Garbage"/> record.</summary>
 internal sealed class GarbageRemoval
 {
-    /// <summary>A page counts as one more expired record for so many bytes. Part of the format.</summary>
+    /// <summary>Removing a page counts as one more expired record per this many bytes. Part of the format.</summary>
     private const int BytesPerRemoval = 4096;
 
     private readonly Garbage _garbage = new();
 
-    /// <summary>How many expired records the pages count as that <see cref="Collect"/> has removed.</summary>
+    /// <summary>The cost of the pages that <see cref="Collect"/> has removed, as an equivalent number of expired records.</summary>
     public int Removed { get; private set; }
 
-    /// <summary>Removes pages of a record that was taken from the expiry index. If some are left, it expires again soon.</summary>
+    /// <summary>Removes the pages listed in a record from the expiry index. If pages remain, the record expires again soon.</summary>
     public IEnumerable<Pause> Collect(byte[] key, int most, ChecksummedStore store, ExpiryIndex expiry, long logTimeMs)
     {
         foreach (var pause in store.ForEach([key], static key => key, _ => Read(key, store)))
@@ -56,7 +56,7 @@ internal sealed class GarbageRemoval
         }
     }
 
-    // The last leaves, up to an inner page. Going down first keeps the record short.
+    // Takes pages from the end of the list, up to the first inner page. Depth-first order keeps the garbage record small.
     private List<(byte[] Key, int Height)> Take(byte[] key, int most)
     {
         var taken = new List<(byte[] Key, int Height)>();

@@ -22,7 +22,7 @@ internal sealed class NamedRecords
     /// <summary>The bytes of their values so far.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>Continues to the end, or beyond a limit. False if it has requested records from the disk.</summary>
+    /// <summary>Measures until all keys are done or the sum exceeds the limit. False if it has requested records from the disk.</summary>
     public bool TryMeasure(ChecksummedStore store, long maxBytes)
     {
         for (; _next < _keys.Count && Bytes <= maxBytes; _next++)

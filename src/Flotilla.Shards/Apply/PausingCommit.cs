@@ -5,8 +5,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// Writes the changes of a batch some at a time, so that it holds up neither the loop nor much memory. Until the last one is written, all
-/// reads of its slot wait. So nobody sees a part of the batch.
+/// Writes the changes of a batch a few at a time, so that it neither blocks the loop nor needs much memory. Until the last change is
+/// written, all reads of the slot wait. So nobody sees a partial batch.
 /// </summary>
 internal sealed class PausingCommit(EntryContext entry, Destination.Records destination, Slot slot, Version version)
 {
@@ -18,7 +18,7 @@ internal sealed class PausingCommit(EntryContext entry, Destination.Records dest
     /// <summary>Whether the record of the next change was requested from the disk.</summary>
     public bool IsFetching { get; private set; }
 
-    /// <summary>What must be in memory when it continues.</summary>
+    /// <summary>The keys whose records must be in memory when the commit continues.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> Needed => StoredKeys(1);
 
     /// <summary>Writes the next changes. True if all are written.</summary>

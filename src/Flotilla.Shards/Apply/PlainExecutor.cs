@@ -15,7 +15,7 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
 
     public CommandResult Execute(in Command command, in CommandTerms terms, IWriteTarget target)
     {
-        // An unconditional put needs no look at the record.
+        // An unconditional put need not read the record.
         if (command is { Kind: CommandKind.Put, KeepsExpiry: false })
         {
             var record = new Record(command.Key, command.Value, terms.Version, ExpiryOf(command.TtlMs, terms.NowMs));
@@ -103,7 +103,7 @@ internal sealed class PlainExecutor(StateMachine machine, EntryContext entry)
         return ((number ^ sum) & (delta ^ sum)) < 0 ? null : sum;
     }
 
-    // A text that need not last is valid until the next increment.
+    // Unless the text must last, it is only valid until the next increment.
     private ReadOnlyMemory<byte> TextOf(long number, bool lasts)
     {
         Utf8Formatter.TryFormat(number, _number, out var length);

@@ -8,12 +8,12 @@ using Flotilla.Shards.Requests.Scripting;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// A Redis batch from its first command to its last. Its changes are committed at the end of a transaction, and after each command of a
-/// piece. So watchers see every write of a pipeline, with a version of its own.
+/// Runs a Redis batch from its first command to its last. Its changes are committed at the end of a transaction, and after each command of
+/// a sub-batch. So watchers see every write of a pipeline, with a version of its own.
 /// </summary>
-/// <param name="entry">The entry under way.</param>
+/// <param name="entry">The entry being applied.</param>
 /// <param name="batch">The commands.</param>
-/// <param name="records">What they work on.</param>
+/// <param name="records">The records that the commands work on.</param>
 /// <param name="destination">Where their changes go.</param>
 /// <param name="sessionSpace">The bytes of replies that the batch's session can store.</param>
 internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Workspace records, Destination destination, int sessionSpace)
@@ -23,7 +23,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     // Set while the next command is the trace of a script.
     private ScriptReplay? _replay;
 
-    // Set while changes are written, in a batch that may pause in that.
+    // Set while changes are written, in a batch whose commit may pause.
     private PausingCommit? _commit;
 
     // No further command runs.
@@ -38,7 +38,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     /// <summary>The next command lacks records.</summary>
     public bool IsFetching { get; private set; }
 
-    /// <summary>What must be in memory when it continues. To keep all at each pause would take quadratic time.</summary>
+    /// <summary>The records that must be in memory when the batch continues. Pinning all at each pause would take quadratic time.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> Needed => _commit?.Needed ?? (NeedsAll ? records.Needed : records.Lacking);
 
     public int ReplyBytes => records.Reply.KeptBytes;
@@ -75,7 +75,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
         if (FailsWhole && LimitOfBatch() is { } limit)
         {
-            // A refusal would say that the earlier commands of a piece have not run either.
+            // A refusal would imply that the earlier commands of a sub-batch have not run either.
             return IsSubBatch && _next > 0 ? Replies() : ExceededLimit.Refusal(limit);
         }
 
@@ -121,7 +121,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
         return _next >= RedisBatch.MaxCommands && records.WrittenBytes > RedisBatch.MaxCopiedBytes ? ExceededLimit.CopiesTooMuch : null;
     }
 
-    // A script counts only as a trace whose calls have done what they did at the leader.
+    // A script is accepted only as a trace whose calls had the same effect here as at the leader.
     private CommandResult? RefusalOfScript()
     {
         if (_replay is { IsConfirmed: false } || batch.Commands[_next].Command.IsScript)
@@ -153,7 +153,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
     {
         if (!FailsWhole && records.WrittenBytes > records.Limits.BatchBytes)
         {
-            // As earlier releases do. Leaders of this one propose no such batch (RedisBatchCost.MayBeCut).
+            // Matches earlier releases. Leaders of this release propose no such batch (RedisBatchCost.MayBeCut).
             records.Reply.Begin(ReplySpace);
             records.Reply.Error("ERR the transaction has written too much, so this command was not executed");
         }
@@ -245,7 +245,7 @@ internal sealed class RedisBatchRun(EntryContext entry, DecodedBatch batch, Work
 
     private CommandResult Replies() => new(ResultCode.Ok, records.Version, records.Reply.Kept);
 
-    // A piece keeps the commands that have run. A transaction has not run at all.
+    // A sub-batch keeps the commands that have run. A transaction counts as not run at all.
     private CommandResult EndBefore(NotRunCause cause)
     {
         var replies = IsSubBatch ? records.Reply.Kept : default;

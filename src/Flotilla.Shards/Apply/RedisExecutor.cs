@@ -47,8 +47,8 @@ internal sealed class RedisExecutor(StateMachine machine, EntryContext entry)
     }
 
     /// <summary>
-    /// What a session must store of the result that <see cref="Execute"/> has just returned. A retry takes the commands after the last
-    /// change as not run, which is as good.
+    /// The part of the last result of <see cref="Execute"/> that a session must store. A retry treats the commands after the last change as
+    /// not run, which is harmless because they changed nothing.
     /// </summary>
     public ReadOnlyMemory<byte> UpToLastChange(in CommandResult result) =>
         result.Code == ResultCode.Ok ? result.Value[..Math.Min(_bytesUpToLastChange, result.Value.Length)] : result.Value;

@@ -114,7 +114,7 @@ internal sealed class ShardSteps(StateMachine machine, Expiration expiration)
         }
     }
 
-    // Slots that come from a shard with a later wall time are set back by the move.
+    // For slots that come from a shard with a later wall time, the move sets the clock back.
     private void AdoptReached(long wallMs)
     {
         if (wallMs > machine.Ownership.Time.ReachedMs(machine.LogTimeMs))

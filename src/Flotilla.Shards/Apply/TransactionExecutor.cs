@@ -25,7 +25,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     {
         if (command.Step is not null)
         {
-            return false; // Its name may have a result, and otherwise gets a conflict.
+            return false; // The step's name may have a stored result. Otherwise the step gets a conflict.
         }
 
         return command.Redis is { ReadsByPattern: true }
@@ -61,7 +61,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
         _ofPausedStep = null;
         if (result.ReasonOfBatch is Reason.NotRun notRun && !NeedsMoreSpace(parsed.Redis!, notRun))
         {
-            return CommandResult.Of(new Reason.Conflict(Table.Floor)); // Its session has no room for the replies now.
+            return CommandResult.Of(new Reason.Conflict(Table.Floor)); // The session has no space for the replies now.
         }
 
         if (destination is Destination.Prepared prepared)
@@ -74,8 +74,8 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
     }
 
     /// <summary>
-    /// Returns the result of a settlement; null if it has requested records from the disk. It then begins again, and finds some of its
-    /// parts gone.
+    /// Returns the result of a settlement; null if it has requested records from the disk. The settlement then starts over, and finds that
+    /// some of its parts are already gone.
     /// </summary>
     public CommandResult? Settle(Settlement settlement)
     {
@@ -93,7 +93,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
         return CommandResult.Of(ResultCode.Ok);
     }
 
-    // The gateway has offered less than the most room for replies, so another attempt would not help.
+    // The gateway has allowed less than the maximum size for replies, so another attempt with the same limit would not help.
     private static bool NeedsMoreSpace(DecodedBatch share, Reason.NotRun notRun) =>
         notRun.Cause == NotRunCause.NoSpaceForReply && share.Head.ReplyBytes < RedisBatch.MaxReplyBytes;
 
@@ -113,7 +113,7 @@ internal sealed class TransactionExecutor(StateMachine machine, EntryContext ent
             };
         }
 
-        // Only now, before any pause, are all its records in memory.
+        // Only now, before any pause, are all records of the step in memory.
         var keys = parsed.Keys();
         var part = new Part(step.Attempt, entry.Index, terms.NowMs)
         {

@@ -3,12 +3,12 @@ using Flotilla.Redis;
 namespace Flotilla.Shards.Apply;
 
 /// <summary>
-/// Measures the time of applying without a clock. The unit is the time for one byte of a log of small writes. Work decides only when a
-/// replica does something, so these numbers are no part of any format.
+/// Estimates the time for applying entries, without a clock. The unit is the time to apply one byte of a log of small writes. Work decides
+/// only when a replica does something, so these numbers are not part of any format.
 /// </summary>
 internal static class Work
 {
-    /// <summary>A command, beside its bytes in the log.</summary>
+    /// <summary>The work of a command, in addition to its bytes in the log.</summary>
     public const int OfCommand = 16;
 
     /// <summary>A record that expires or is purged.</summary>

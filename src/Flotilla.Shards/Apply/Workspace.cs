@@ -19,7 +19,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 {
     private const int BytesPerStep = 128;
 
-    /// <summary>Who has missed so many records probably goes through their neighbours too. So these come with each further one.</summary>
+    /// <summary>After this many cache misses a batch is probably scanning, so each further miss also reads neighbouring records.</summary>
     private const int MissesUntilReadAhead = 16;
 
     private const int ReadAheadBytes = 32 << 10;
@@ -28,28 +28,28 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         call.FailAtLimit("ERR in a script this command needs a database of at most 10000 keys and 8 MiB"));
 
     private List<ReadOnlyMemory<byte>>? _needed;
-    private (int Changes, long WrittenBytes, uint Ids, ulong Picks) _before; // the present command
-    private long _grownBefore; // the present command
+    private (int Changes, long WrittenBytes, uint Ids, ulong Picks) _before; // the state before the current command, for undo
+    private long _grownBefore; // GrownBytes before the current command, for undo
     private uint _ids;
     private ulong _picks;
     private long _touchedBytes;
     private int _misses;
 
-    /// <summary>That of the database; empty for the sharded key space.</summary>
+    /// <summary>The key prefix of the database; empty for the sharded key space.</summary>
     public required ReadOnlyMemory<byte> Prefix { get; init; }
 
     public required Slot Slot { get; init; }
 
     public required long NowMs { get; init; }
 
-    /// <summary>Records that have expired by then are missing. It is after <see cref="NowMs"/> only for scripts.</summary>
+    /// <summary>Records that have expired by this time count as missing. It is later than <see cref="NowMs"/> only for scripts.</summary>
     public long LogTimeMs { get => Math.Max(field, NowMs); init; }
 
     public ShardTime Time { get; init; }
 
     public required int MaxValueBytes { get; init; }
 
-    /// <summary>What the records get. No other workspace whose changes are decided has the same.</summary>
+    /// <summary>The version that written records get. It is unique among the workspaces whose changes are committed.</summary>
     public required Version Version { get; set; }
 
     public int Level { get; init; } = FormatLevel.Newest;
@@ -71,19 +71,21 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     public ReplyWriter Reply => Call.Reply;
 
-    /// <summary>What must be in memory together, for the last command to get further, and for the changes to be decided.</summary>
+    /// <summary>The records that must be in memory together for the last command to proceed and for the changes to be committed.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> Needed => changes.StoredKeys.Concat(Lacking).Concat(StoredKeys ?? []);
 
-    /// <summary>The part of it for the last command.</summary>
+    /// <summary>The records of <c>Needed</c> that the last command needs.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> Lacking => Named.Concat(_needed ?? []);
 
-    /// <summary>The stored records that it names, if it lacked one. Without them it would run again for each.</summary>
+    /// <summary>The stored records that the last command names, if it lacked one. Fetching all avoids one rerun for each.</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> Named { get; private set; } = [];
 
     /// <summary>The bytes that all commands have written, also if a later one has replaced them.</summary>
     public long WrittenBytes { get; private set; }
 
-    /// <summary>Says whose growth to count in <see cref="GrownBytes"/>, which costs a lookup for each write. Null for nobody's.</summary>
+    /// <summary>
+    /// Selects the keys whose growth is counted in <see cref="GrownBytes"/>, which costs a lookup per write. Null for none.
+    /// </summary>
     public Func<ReadOnlyMemory<byte>, bool>? CountsGrowth { get; init; }
 
     /// <summary>The bytes of keys, values and elements that all commands have added, less those that they have removed.</summary>
@@ -105,7 +107,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         set => _picks = _picks - Picks + value;
     }
 
-    /// <summary>Its <see cref="Work"/>.</summary>
+    /// <summary>The <see cref="Work"/> of the last command.</summary>
     public long LastWork { get; private set; }
 
     /// <summary>The steps of all commands, with their bytes of pages. Unlike work, they are the same at all replicas.</summary>
@@ -121,7 +123,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
     private DataRun Call => field ??= new DataRun(this) { PageMemory = PageMemory };
 
-    /// <summary>The next command of the batch begins. Its picks must not depend on earlier reads, which a leader does not run.</summary>
+    /// <summary>Begins the next command of the batch. Its random numbers must not depend on earlier reads, which a leader skips.</summary>
     public void BeginCommand(int index) => _picks = (ulong)index << 32;
 
     /// <summary>Runs a command. After <see cref="RunOutcome.NotFetched"/>, fetch what is <see cref="Needed"/>.</summary>
@@ -192,7 +194,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         _ = Call.FailAtLimit(error);
     }
 
-    /// <summary>A result depends on a record with this expiry.</summary>
+    /// <summary>Notes in <c>DueMs</c> that a result depends on a record with this expiry.</summary>
     public void NoteExpiry(long expiresAtMs)
     {
         if (expiresAtMs != 0 && (DueMs == 0 || expiresAtMs < DueMs))
@@ -210,7 +212,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
         {
             if (store.Reads is { IsKept: true } reads)
             {
-                reads.Note(key.Span); // Followers need not tell the leader of these.
+                reads.Note(key.Span); // Followers need not report these reads to the leader.
             }
 
             Found++;
@@ -258,7 +260,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
     public void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes) =>
         Set(key, value.IsEmpty ? null : new Record(key, value, Version, expiresAtMs), isNew: oldBytes == 0, oldBytes);
 
-    // A slot never repeats a version. Two hashes of them would have to be equal within one millisecond.
+    // A slot never repeats a version. So ids collide only if two versions have the same hash within one millisecond.
     public byte[] NewId(ReadOnlyMemory<byte> key)
     {
         var hash = new StableHash(0);
@@ -280,7 +282,7 @@ internal sealed class Workspace(ChecksummedStore store, ChangeSet changes) : IWr
 
         KeyChange ChangeOf(ReadOnlyMemory<byte> name)
         {
-            // A key that the command has not looked at may be on disk.
+            // A key that the command has not read may be on disk.
             var key = KeyOf(name);
             var record = default(Record);
             var exists = (changes.Has(key) || store.Knows(key.Span)) && changes.TryFind(key, LogTimeMs, out record);

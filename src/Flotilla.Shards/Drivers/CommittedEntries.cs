@@ -68,7 +68,7 @@ internal sealed class CommittedEntries(NodeId self)
         return after;
     }
 
-    /// <summary>A fetch has ended. It returns no entries if the disk could not be read.</summary>
+    /// <summary>Takes the entries of a completed fetch. There are none if the disk could not be read.</summary>
     public void Fetched(IReadOnlyList<Entry> entries, Instant now)
     {
         _fetching = false;

@@ -37,7 +37,7 @@ internal sealed class InSyncDriver(ReplicaContext context, InSyncTracker inSync,
         }
     }
 
-    /// <summary>Answers the writes that all members in sync hold, and proposes to take members out or back in.</summary>
+    /// <summary>Answers the writes that all in-sync members hold, and proposes to remove members from the set or add them back.</summary>
     public void KeepInSync()
     {
         if (!Leads)

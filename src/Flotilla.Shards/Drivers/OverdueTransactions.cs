@@ -12,9 +12,10 @@ internal sealed class OverdueTransactions(ReplicaContext context, SyncModes mode
     private readonly List<(Instant At, LogIndex Applied)> _samples = [];
 
     /// <summary>
-    /// The parts and decisions that have outlived their patience. Call it regularly: their age counts from the first call that has seen
-    /// them. A part from before a restart shows its age by the log time; a jump of that only costs an attempt. In sync and chain nobody
-    /// hears of a decision before all members in sync hold it.
+    /// The parts and decisions that have exceeded their timeout. Call it regularly: their age counts from the first call that has seen
+    /// them. The age of a part from before a restart is measured in log time; a jump of the log time only costs an attempt. In sync and
+    /// chain
+    /// a decision is not reported before all in-sync members hold it.
     /// </summary>
     public (Part[] Parts, Decision[] Decisions) Find(Instant now)
     {

@@ -19,10 +19,10 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
     /// <summary>A flush looks up so many keys at most, so that it stays short.</summary>
     private const int KeysPerFlush = 64;
 
-    /// <summary>The requested records take about this part of the cache at most, so that they stay until their turn.</summary>
+    /// <summary>The requested records take at most about 1/n of the cache, so that they are not evicted before their turn.</summary>
     private const int PartOfCache = 8;
 
-    /// <summary>After so many keys that were all in memory it rests, since it parses each entry a second time.</summary>
+    /// <summary>Read-ahead stops after this many consecutive cache hits, since it costs a second parse of each entry.</summary>
     private const int HitsUntilRest = 1024;
 
     private readonly Queue<(LogIndex Index, int Keys)> _unapplied = new();
@@ -57,7 +57,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
 
         var lookups = LookUp(cache, KeysPerFlush);
 
-        // It waits until half are used, so that many reads go together.
+        // Waits until half of the requested records are used, so that many reads are batched.
         var recordBytes = 1 + (cache.WholeBytes / Math.Max(1, cache.Count));
         var maxKeys = (int)Math.Clamp(Math.Min(cache.MaxBytes, cache.MaxLongBytes) / PartOfCache / recordBytes, 1, MaxKeys);
         _through = LogIndex.Max(_through, Machine.IsPaused ? LastApplied.Next : LastApplied);
@@ -100,7 +100,7 @@ internal sealed class ReadAhead(ReplicaContext context, CommittedEntries entries
         }
         catch (MalformedPayloadException)
         {
-            // That is reported in the entry's turn, if it is committed.
+            // A malformed entry is reported when it is applied, if it is committed.
         }
 
         foreach (var key in _commands.SelectMany(static command => command.KeysToBegin()).Take(maxKeys))

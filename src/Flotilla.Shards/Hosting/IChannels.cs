@@ -2,7 +2,7 @@ using Flotilla.Redis.Notifications;
 
 namespace Flotilla.Shards.Hosting;
 
-/// <summary>The Redis channels of the cluster, as replicas need them. The replicas of a node share it, so it must not block.</summary>
+/// <summary>The cluster's Redis pub/sub, as replicas need it. The replicas of a node share an instance, so it must not block.</summary>
 public interface IChannels
 {
     /// <summary>The present setting for keyspace notifications.</summary>

@@ -23,10 +23,10 @@ internal readonly record struct LogPosition(long OffsetMs, bool Leads, bool Know
 /// monotonic clock. So a single wrong clock changes nothing.</item>
 /// <item><b>A clock that is set changes the offset, not the log time.</b> The estimate follows the agreed time plus the offset, but takes
 /// no step above <see cref="ShardTime.StepMs"/> in either direction. After a larger step the leader logs the offset that makes the shard's
-/// wall time right again (<see cref="Correction"/>). It does the same if it finds the log time ahead, as an earlier level may have left
+/// wall time correct again (<see cref="Correction"/>). It does the same if it finds the log time ahead, as an earlier level may have left
 /// it.</item>
 /// <item><b>Downtime counts.</b> After a start the monotonic clock knows nothing of the past, so the estimate is <em>set</em> to the agreed
-/// time plus the offset. If no majority agrees, the earliest clock of a majority counts, so one right clock prevents an early expiry.
+/// time plus the offset. If no majority agrees, the earliest clock of a majority counts, so one correct clock prevents early expiry.
 /// A follower is also set again if it has a leader and all of its entries, and that leader does not correct a step that the follower sees.
 /// The follower's monotonic clock must then have stopped.</item>
 /// <item><b>A shard that kept running has had no downtime.</b> A follower may start while all clocks are ahead, and not yet corrected. So
@@ -36,7 +36,7 @@ internal readonly record struct LogPosition(long OffsetMs, bool Leads, bool Know
 /// </list>
 /// <para>Below that level the estimate follows this node's wall clock, whatever it says.</para>
 /// <para>At all levels, a log time that is ahead of the clock that it follows advances by the monotonic clock, at nine tenths of its speed.
-/// So time never stands still, a time to live grows by a ninth at most, and the clock catches up in the end.</para>
+/// So time never stops, a time to live grows by a ninth at most, and the clock catches up in the end.</para>
 /// </remarks>
 internal sealed class LogClock(Instant now)
 {
@@ -110,7 +110,7 @@ internal sealed class LogClock(Instant now)
         var originMs = _originMs ?? wantedMs;
         if (position.OffsetMs != _offsetMs)
         {
-            // Either the estimate was set with the old offset, or the vote is older than the correction. Too late is the safe error.
+            // Either the estimate was set with the old offset, or the vote is older than the correction. Expiring late is the safe error.
             _offsetMs = position.OffsetMs;
             originMs = Math.Min(originMs, wantedMs);
             _differsSince = Instant.Never;
@@ -138,7 +138,7 @@ internal sealed class LogClock(Instant now)
 
         _hasHeardMajority |= vote.Agreement != ClockAgreement.Unknown;
 
-        // A missing voter may still prove more downtime. But once lifetimes have begun at new stamps, a jump would cut them short.
+        // A missing voter may still prove more downtime. But once lifetimes have begun at new stamps, a jump would shorten them.
         var isFinal = vote.Agreement == ClockAgreement.Undecided ? _isConfirmed : vote.Agreement != ClockAgreement.Unknown;
         _isSet |= position is { KnowsOffset: true, RunsEpoch: false } && isFinal;
 

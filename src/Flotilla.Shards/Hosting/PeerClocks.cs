@@ -14,7 +14,7 @@ public enum ClockAgreement
     /// <summary>All clocks are known, and no majority agrees. The result is the earliest clock.</summary>
     Disputed,
 
-    /// <summary>A majority agrees. The result is the median, which a single wrong clock can't move past a right one.</summary>
+    /// <summary>A majority agrees. The result is the median, which a single wrong clock can't move past a correct one.</summary>
     Agreed,
 }
 

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Hosting;
 /// <summary>What all parts of one replica share: its Raft group, its applied state, its clocks, and the output of its next flush.</summary>
 internal sealed class ReplicaContext(ReplicaOptions options, NodeId self, GroupId group, Raft.Raft raft, StateMachine machine, Instant now)
 {
-    // The node reads the last output until the next flush. Answers made meanwhile go into the other one.
+    // The node reads the last output until the next flush. Answers made meanwhile go into a second output buffer.
     private ReplicaOutput _lastOutput = new();
 
     public ReplicaOptions Options => options;

@@ -29,7 +29,7 @@ public sealed record ReplicaOptions
     /// <summary>Runs scripts when this replica leads. The replicas of a node share it.</summary>
     public ScriptEngine Scripts { get; init; } = new();
 
-    /// <summary>The way to the subscribers of Redis channels; null if there are none.</summary>
+    /// <summary>Access to the subscribers of Redis pub/sub; null if there are none.</summary>
     public IChannels? Channels { get; init; }
 
     /// <summary>
@@ -37,7 +37,7 @@ public sealed record ReplicaOptions
     /// </summary>
     public bool AuditsScripts { get; init; }
 
-    /// <summary>Bounds what long commands hold. The replicas of a node share it; null for no bound.</summary>
+    /// <summary>Bounds the memory that long commands hold. The replicas of a node share it; null for no bound.</summary>
     public IWorkingMemory? WorkingMemory { get; init; }
 
     /// <summary>The replica stops within an entry whose changes and records take more memory than this. By default it never does.</summary>

@@ -22,7 +22,7 @@ public sealed class ReplicaOutput
     /// <summary>Records to read from the disk, in any order. Report each with <c>Replica.RecordsFetched</c>.</summary>
     public List<RecordRead> Reads { get; } = [];
 
-    /// <summary>Questions for <see cref="IChannels.Count"/>. Report each with <c>Replica.SubscribersCounted</c>.</summary>
+    /// <summary>Requests for <see cref="IChannels.Count"/>. Report each result with <c>Replica.SubscribersCounted</c>.</summary>
     public List<SubscriberCount> Counts { get; } = [];
 
     /// <summary>Answers to scans.</summary>
@@ -40,7 +40,9 @@ public sealed class ReplicaOutput
     /// </summary>
     public StateImage? Image { get; internal set; }
 
-    /// <summary>A stream that begins, or null. Open its view, and report its first chunk to <c>Raft.StreamSender</c>.</summary>
+    /// <summary>
+    /// A snapshot stream that begins, or null. Open its disk view, and report its first chunk to <c>Raft.StreamSender</c>.
+    /// </summary>
     public ImageStream? Stream { get; internal set; }
 
     /// <summary>The store that a received stream has replaced, or null. Abandon it.</summary>
@@ -50,7 +52,7 @@ public sealed class ReplicaOutput
     public StateCheckpoint? Checkpoint { get; internal set; }
 
     /// <summary>
-    /// Register records for the disk; null for none. Append them in one piece, after the <see cref="Effects"/> of this
+    /// Register records for the disk; null for none. Append them as one unit, after the <see cref="Effects"/> of this
     /// and all earlier outputs, and sync. Then report <c>Replica.Registers.RegistersPersisted</c>.
     /// </summary>
     public RegisterEffect.Persist? RegisterPersist { get; internal set; }

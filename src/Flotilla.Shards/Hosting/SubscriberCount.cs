@@ -1,6 +1,6 @@
 namespace Flotilla.Shards.Hosting;
 
-/// <summary>A script's question how many subscribers at all nodes a message on a channel would reach.</summary>
+/// <summary>A script's request for the number of subscribers, on all nodes, that a message on a channel would reach.</summary>
 public sealed class SubscriberCount(ReadOnlyMemory<byte> channel)
 {
     /// <summary>The channel.</summary>

@@ -25,28 +25,28 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
 
     public BlockingCommand Command => command;
 
-    /// <summary>The process that its client is connected to.</summary>
+    /// <summary>The server process that the client is connected to.</summary>
     public int Process => (int)(ticket >> 32);
 
-    /// <summary>Its approximate memory.</summary>
+    /// <summary>The approximate memory that the waiter uses.</summary>
     public required int Bytes { get; init; }
 
-    /// <summary>It has asked to enter, and has no answer yet.</summary>
+    /// <summary>Whether the waiter has sent its <c>Enter</c> request and has no response yet.</summary>
     public bool IsNew { get; set; }
 
-    /// <summary>The line of each of its keys.</summary>
+    /// <summary>The queue for each of the waiter's keys.</summary>
     public List<WaiterQueue> Queues { get; } = [];
 
-    /// <summary>Its request without an answer.</summary>
+    /// <summary>The waiter's pending request; null if it has none.</summary>
     public RequestId? Request { get; set; }
 
-    /// <summary>When that request is answered. Without one: when the waiter counts as silent.</summary>
+    /// <summary>When the pending request must be answered. Without a request: when the waiter counts as silent and is dropped.</summary>
     public Instant Deadline { get; set; }
 
-    /// <summary>The lines whose elements are kept for it during its turn; null at other times.</summary>
+    /// <summary>The queues whose elements are reserved for the waiter during its turn; null at other times.</summary>
     public List<WaiterQueue>? Turn { get; set; }
 
-    /// <summary>Its pop, from its arrival to its answer.</summary>
+    /// <summary>The waiter's pop command, from its arrival until it is answered.</summary>
     public (RequestId Id, Command Command, Instant Deadline)? Pop { get; set; }
 
     public ReadOnlyMemory<byte>? Group => command.GroupAt == 0 ? default(ReadOnlyMemory<byte>?) : Arguments[command.GroupAt];
@@ -55,7 +55,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
 
     public ReadOnlyMemory<byte> KeyOf(int number) => RedisDatabase.KeyOf(batch.Head.Prefix, Arguments[command.Keys[number]]);
 
-    /// <summary>The lines that it would take from now; null if it must wait.</summary>
+    /// <summary>The queues that the waiter would take elements from now; null if it must keep waiting.</summary>
     public List<WaiterQueue>? FindTurn()
     {
         if (command.GroupAt > 0)
@@ -75,7 +75,7 @@ internal sealed class Waiter(long ticket, long place, Slot slot, DecodedBatch ba
         return null;
     }
 
-    /// <summary>Replaces <c>$</c> and <c>+</c> of an <c>XREAD</c> by the last ids. Returns its new batch; nothing for a pop.</summary>
+    /// <summary>Replaces <c>$</c> and <c>+</c> of an <c>XREAD</c> by the last ids. Returns the rewritten batch; empty for a pop.</summary>
     public byte[] FixIds()
     {
         if (command.Demand > 0)

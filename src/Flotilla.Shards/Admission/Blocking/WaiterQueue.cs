@@ -11,20 +11,20 @@ namespace Flotilla.Shards.Admission.Blocking;
 /// <summary>The waiters for the elements of one key, or of one group of a stream, and what the applied state has for them.</summary>
 internal sealed class WaiterQueue(ReadOnlyMemory<byte> key, RecordType type, ReadOnlyMemory<byte>? group)
 {
-    private RedisRead? _read; // While it waits for the disk.
+    private RedisRead? _read; // Set while a refresh waits for the disk.
     private long _supply;
 
     public ReadOnlyMemory<byte> Key => key;
 
     public SortedSet<Waiter> Waiters { get; } = new(Waiter.ByPlace);
 
-    /// <summary>The key has not changed since the last look.</summary>
+    /// <summary>Whether the key is unchanged since the last refresh.</summary>
     public bool IsKnown { get; set; }
 
     /// <summary>The elements that waiters may take in their present turns.</summary>
     public long Promised { get; set; }
 
-    /// <summary>The elements beyond those.</summary>
+    /// <summary>The number of elements that are not promised to any waiter.</summary>
     public long Free => IsKnown ? _supply - Promised : 0;
 
     public bool HasOtherType { get; private set; }

@@ -6,7 +6,7 @@ using Flotilla.Shards.State.Records;
 
 namespace Flotilla.Shards.Admission.Blocking;
 
-/// <summary>The lines of a leader. It hears of every change of a record, and reads only the keys that have changed.</summary>
+/// <summary>A leader's queues of blocked clients. Is notified of every record change, and rereads only the keys that changed.</summary>
 internal sealed class WaiterQueues : IKeyListener
 {
     private const int WorkOfRefresh = 1024;
@@ -14,7 +14,7 @@ internal sealed class WaiterQueues : IKeyListener
     private readonly Dictionary<ReadOnlyMemory<byte>, List<WaiterQueue>> _byKey = new(SameBytes.Instance);
     private readonly Queue<WaiterQueue> _unknown = [];
     private readonly List<WaiterQueue> _postponed = [];
-    private byte[] _key = []; // Has room for the longest key of a line.
+    private byte[] _key = []; // A lookup buffer that fits the longest key of any queue.
 
     /// <summary><see cref="Refresh"/> has work.</summary>
     public bool IsDue => _unknown.Count > 0;
@@ -48,7 +48,7 @@ internal sealed class WaiterQueues : IKeyListener
         }
     }
 
-    /// <summary>A record is written or removed.</summary>
+    /// <summary>Marks the queues of a key for a refresh. Called when its record is written or removed.</summary>
     public void Note(ReadOnlySpan<byte> key)
     {
         if (_byKey.Count > 0 && key.TryCopyTo(_key) && _byKey.TryGetValue(_key.AsMemory(0, key.Length), out var queues))
@@ -57,7 +57,7 @@ internal sealed class WaiterQueues : IKeyListener
         }
     }
 
-    /// <summary>Has the next <see cref="Refresh"/> return a line.</summary>
+    /// <summary>Marks a queue as outdated, so that the next <see cref="Refresh"/> reads its key and returns it.</summary>
     public void Forget(WaiterQueue queue)
     {
         if (queue.IsKnown)
@@ -67,14 +67,14 @@ internal sealed class WaiterQueues : IKeyListener
         }
     }
 
-    /// <summary>Looks that have failed may succeed now.</summary>
+    /// <summary>Schedules the queues whose refresh failed for another attempt.</summary>
     public void Retry()
     {
         _postponed.ForEach(_unknown.Enqueue);
         _postponed.Clear();
     }
 
-    /// <summary>Reads keys that have changed, within a budget of <see cref="Work"/>, and returns their lines.</summary>
+    /// <summary>Reads keys that have changed, within a budget of <see cref="Work"/>, and returns their queues.</summary>
     public List<WaiterQueue> Refresh(StateMachine machine, int budget)
     {
         var known = new List<WaiterQueue>();

@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Admission.Blocking;
 internal sealed partial class Waiters
 {
     private readonly Dictionary<RequestId, Waiter> _popping = [];
-    private List<Waiter> _turns = []; // in their order, until their pops are released
+    private List<Waiter> _turns = []; // the waiters that have a turn, in order, until their pops are released
     private bool _mayRelease;
 
     /// <summary>Takes the pop of a waiter, until <see cref="ReleasePops"/>. False if it has no turn here.</summary>
@@ -25,7 +25,7 @@ internal sealed partial class Waiters
         return true;
     }
 
-    /// <summary>The pops to execute now, in order: those before which no pop of their lines is missing.</summary>
+    /// <summary>The pops to execute now, in order. A pop is held while an earlier turn in one of its queues has not sent its pop.</summary>
     public IReadOnlyList<(RequestId Id, Command Command, Instant Deadline)> ReleasePops()
     {
         if (!_mayRelease)
@@ -52,7 +52,7 @@ internal sealed partial class Waiters
         return pops;
     }
 
-    // A waiter that is next in two lines takes from one. That leaves the element of the other for a further pass.
+    // A waiter that is next in two queues takes from only one. That leaves the other queue's element for a further pass.
     private void GiveTurns(List<WaiterQueue> changed)
     {
         for (var hasGiven = true; hasGiven;)

@@ -9,20 +9,21 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Blocking;
 
-/// <summary>The blocked clients of a shard, in its leader's memory. It tells each one when to pop (docs/internals/redis.md).</summary>
+/// <summary>The blocked clients of a shard, in its leader's memory. Tells each client when to pop (docs/internals/redis.md).</summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>Only pops take elements.</b> A pop is an ordinary named write of the client's own node. So an element goes to one client,
 /// whatever is lost, repeated or stale here. A needless turn costs a pop that finds nothing, and the waiter keeps its place.</item>
 /// <item><b>No wake-up is lost.</b> A turn follows from the applied state, not from an event. A waiter is examined when it arrives, and a
-/// line whenever its key changes or one of its turns ends. A leader that can't serve a waiter says so, and the waiter arrives anew.</item>
+/// queue whenever its key changes or one of its turns ends. A leader that can't serve a waiter says so, and the waiter arrives anew.</item>
 /// <item><b>Turns go by place.</b> Places rise with the leader's clock, and waiters bring them to the next leader. The elements for a turn
 /// are promised until its pop is answered, so no later waiter is woken for them.</item>
-/// <item><b>Pops enter the log in the order of their turns</b>, if they share a line. An early pop is held for that. So many waiters
+/// <item><b>Pops enter the log in the order of their turns</b>, if they share a queue. An early pop is held for that. So many waiters
 /// share one commit, and the first still gets the first element.</item>
-/// <item><b>Silence is brief.</b> A waiter without a request or a pop here is dropped after <see cref="SilenceMs"/>. If it had a turn, so
-/// are the others of its process in its lines. Those that live ask again with their places.</item>
-/// <item><b>"No element" is linearizable.</b> A new waiter is told so only after a read index. That also fixes its <c>$</c>.</item>
+/// <item><b>Silent waiters are dropped.</b> A waiter without a request or a pop here is dropped after <see cref="SilenceMs"/>. If it had a
+/// turn, the other waiters of its process in its queues are dropped too. Any that are still alive ask again and keep their places.</item>
+/// <item><b>"No element" is linearizable.</b> A new waiter gets that response only after a read index, which also fixes its
+/// <c>$</c>.</item>
 /// </list>
 /// </remarks>
 internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrier, Action<RequestId, CommandResult> reply)
@@ -119,7 +120,7 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
 
     private void AnswerNewcomers()
     {
-        // Those that are no longer new have an answer by now.
+        // Waiters that are no longer new have already been answered.
         _ = Newcomers.Take(static waiter => !waiter.IsNew);
         foreach (var waiter in Newcomers.Take(one => Newcomers.HasFailed || one.Queues.TrueForAll(static queue => queue.IsKnown)))
         {
@@ -212,8 +213,8 @@ internal sealed partial class Waiters(ReplicaOptions options, ReadBarrier barrie
     }
 
     private static Waiter[] SilentWith(Waiter waiter) =>
-        [.. waiter.Queues.Distinct().SelectMany(
-            static queue => queue.Waiters).Where(one => one.Process == waiter.Process && one.Pop is null)];
+        [.. waiter.Queues.Distinct().SelectMany(static queue => queue.Waiters)
+            .Where(one => one.Process == waiter.Process && one.Pop is null)];
 
     private void Tell(Waiter waiter, WaitStep step, byte[]? batch = null)
     {

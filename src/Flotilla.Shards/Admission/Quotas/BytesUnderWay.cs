@@ -21,7 +21,7 @@ internal sealed class BytesUnderWay
         CollectionsMarshal.GetValueRefOrAddDefault(_unproposed, quota, out _) += bytes;
     }
 
-    /// <summary>The writes so far lie in the log up to this entry.</summary>
+    /// <summary>Records that all writes added so far are in the log, at or before the given entry.</summary>
     public void NoteProposed(LogIndex lastEntry)
     {
         foreach (var (quota, bytes) in _unproposed)

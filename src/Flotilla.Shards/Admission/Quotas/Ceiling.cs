@@ -1,8 +1,8 @@
 namespace Flotilla.Shards.Admission.Quotas;
 
 /// <summary>
-/// The size at which the writers of a cache wait. Usually that is its limit. But a lowered limit may lie minutes of evictions below the
-/// cache. The ceiling then begins at the size of the cache, and sinks by half of what goes. Writers get the other half.
+/// The size at which writes to a cache must wait. Usually that is the cache's limit. But after the limit is lowered, evicting down to it
+/// may take minutes. The ceiling then starts at the cache's size, and falls by half of the bytes freed. Writers get the other half.
 /// </summary>
 internal sealed class Ceiling
 {

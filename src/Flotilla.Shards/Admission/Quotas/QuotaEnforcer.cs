@@ -7,12 +7,12 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Shards.Admission.Quotas;
 
-/// <summary>Holds back or refuses the writes that may add to a quota without room. Only the leader does so, before the log.</summary>
+/// <summary>Holds back or refuses the writes that may add to a full quota. Only the leader does so, before it proposes them.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A write to a full quota is refused, unless the quota evicts. Then it waits for room.</item>
-/// <item>A write also waits while those under way may fill its quota. So only the last write of a burst exceeds a quota.</item>
-/// <item>Whatever adds nothing passes, and so does a retry whose first attempt may have been executed.</item>
+/// <item>A write to a full quota is refused, unless the quota evicts. Then the write waits for free space.</item>
+/// <item>A write also waits while the writes in flight may fill its quota. So only the last write of a burst exceeds a quota.</item>
+/// <item>A write that adds nothing passes, and so does a retry whose first attempt may have been executed.</item>
 /// <item>The writes to a key keep their order. Redis clients keep it themselves, with one batch for a slot at a time.</item>
 /// </list>
 /// </remarks>
@@ -61,7 +61,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         }
     }
 
-    /// <summary>A count has ended, or records have come from the disk.</summary>
+    /// <summary>Has the waiting writes checked again, because a quota's usage has been counted or records were loaded from disk.</summary>
     public void Wake() => _isWoken = true;
 
     public void Release(ClockReading clock)
@@ -105,7 +105,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         }
     }
 
-    /// <summary>Call it after writes were proposed.</summary>
+    /// <summary>Notes up to which log entry the admitted writes reach. Call it after writes were proposed.</summary>
     public void Proposed()
     {
         if (_underWay.HasUnproposed && (!path.Proposals.HasGathered || !Leads))
@@ -154,7 +154,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         }
     }
 
-    // Any client may call its write a retry. Only a node's own word counts, or a stored result.
+    // Any client may claim that its write is a retry. So only a retry flag in a node's session is trusted, or a stored result.
     private bool IsRetry(in Command command) =>
         command.WriteIdentity is WriteIdentity.InSession { IsRetry: true } || Machine.TryRecall(in command, outlived: false, out _);
 }

@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Admission.Quotas;
 /// <summary>How full each quota is at this shard, and which quotas a write may add to. Quotas are named by their indexes.</summary>
 internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 {
-    /// <summary>Writes under way, and scripts that begin by removing, may fill a quota up to this.</summary>
+    /// <summary>Writes in flight, and scripts that begin by removing, may fill a quota up to this percentage.</summary>
     private const int OverfullPercent = 110;
 
     private (QuotaTable Table, Ceiling[] All) _ceilings = (QuotaTable.Empty, []);
@@ -18,16 +18,16 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 
     public QuotaTable Table => Counts.Table;
 
-    /// <summary>The most bytes of a cache for which the disks of all voters have room.</summary>
+    /// <summary>The largest cache size, in bytes, that fits on the disks of all voters.</summary>
     public long DiskLimit { get; set; } = long.MaxValue;
 
     /// <summary>This node's disk is nearly low. Evictions would not help at once, so the writers of caches wait.</summary>
     public bool IsDiskShort { get; set; }
 
-    /// <summary>The leader has not been allowed to evict for a while, so writes to a full cache would wait in vain.</summary>
+    /// <summary>Whether the leader has been unable to evict for a while, so that writes to a full cache would wait in vain.</summary>
     public bool IsEvictionStuck { get; set; }
 
-    /// <summary>The caches in which the leader has found no record for a while that may go.</summary>
+    /// <summary>The caches in which the leader has found no evictable record for a while.</summary>
     public HashSet<Quota> WithoutVictims { get; } = [];
 
     /// <summary>The most bytes of a quota at this shard.</summary>
@@ -40,7 +40,7 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
     /// <summary>Whether a quota is far beyond its limit.</summary>
     public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= CeilingOf(quota) * OverfullPercent;
 
-    /// <summary>Whether a quota that has no room will get some by itself.</summary>
+    /// <summary>Whether a full quota will regain free space by eviction.</summary>
     public bool FreesSpace(int quota) => FreesSpace(Table.All[quota]);
 
     /// <summary>The quotas to which a write may add. A script is judged while it runs, so only the caches that it names count.</summary>
@@ -62,7 +62,7 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
             && !(one.Kind == CommandKind.CompareAndSwap && Table.Find(one.Key.Span) is not null && one.Value.Length <= sizeOf(one.Key));
     }
 
-    /// <summary>About the most bytes that a write adds.</summary>
+    /// <summary>An approximate upper bound for the bytes that a write adds.</summary>
     public long BytesOf(ParsedCommand write) => write.Command.Key.Length + write.Command.Value.Length
         + ((long)Options.MaxValueBytes * (write.Redis?.Commands.Count(static one => Growth.MayExceedArguments(one.Command)) ?? 0));
 

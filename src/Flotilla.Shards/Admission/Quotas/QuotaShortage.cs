@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Admission.Quotas;
 /// <summary>The quotas to which the scripts of a round must not add: those that are full, and caches that evict too slowly.</summary>
 internal sealed class QuotaShortage(QuotaRules rules, QuotaTable table, HashSet<Quota> full, HashSet<Quota> overfull) : IShortage
 {
-    /// <summary>The present shortage; null if all quotas have room.</summary>
+    /// <summary>The current shortage; null if all quotas have free space.</summary>
     public static QuotaShortage? Of(QuotaRules rules)
     {
         if (!rules.Counts.Any)

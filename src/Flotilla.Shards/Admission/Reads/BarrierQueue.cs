@@ -32,7 +32,7 @@ internal sealed class BarrierQueue<T>(ReadBarrier barrier)
         }
     }
 
-    /// <summary>Removes and returns some of the requests for which it <see cref="HasAnswer"/>.</summary>
+    /// <summary>Removes and returns the matching requests among those that <see cref="HasAnswer"/> refers to.</summary>
     public List<T> Take(Predicate<T> isTaken)
     {
         var taken = _requested.FindAll(isTaken);

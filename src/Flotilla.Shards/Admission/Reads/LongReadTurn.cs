@@ -9,13 +9,13 @@ namespace Flotilla.Shards.Admission.Reads;
 /// </summary>
 internal sealed class LongReadTurn
 {
-    /// <summary>How often the others ask for it, in milliseconds.</summary>
+    /// <summary>How often other long reads try to get the turn, in milliseconds.</summary>
     public const int RetryMs = 10;
 
     private (RedisRead? Read, Instant Deadline) _holder;
 
     public bool IsTakenByOther(RedisRead read, Instant now) => _holder.Read is not null && _holder.Read != read && now < _holder.Deadline;
 
-    /// <summary>A read has run while no other had the turn.</summary>
+    /// <summary>Call it after a read has run while no other had the turn. A long read that still waits takes the turn.</summary>
     public void Ran(RedisRead read, Instant deadline, bool waits) => _holder = waits && read.IsLong ? (read, deadline) : default;
 }

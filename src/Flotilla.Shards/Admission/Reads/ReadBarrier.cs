@@ -12,7 +12,7 @@ internal sealed class ReadBarrier(ReplicaContext context)
     private readonly Dictionary<ulong, Ticket> _unanswered = [];
     private ulong _lastId;
 
-    /// <summary>Asks for a read index. The ticket forgets an earlier one.</summary>
+    /// <summary>Requests a read index. This replaces any earlier request of the ticket.</summary>
     public void Request(Ticket ticket)
     {
         Cancel(ticket);
@@ -21,7 +21,7 @@ internal sealed class ReadBarrier(ReplicaContext context)
         context.Raft.RequestRead(ticket.Id, context.Now);
     }
 
-    /// <summary>Makes a ticket blank. If Raft answers for it later, that is ignored.</summary>
+    /// <summary>Resets a ticket. A later response from Raft for it is ignored.</summary>
     public void Cancel(Ticket ticket)
     {
         _unanswered.Remove(ticket.Id);
@@ -29,7 +29,7 @@ internal sealed class ReadBarrier(ReplicaContext context)
         ticket.HasFailed = false;
     }
 
-    /// <summary>Raft has answered, with a read index or with null for none.</summary>
+    /// <summary>Stores Raft's response in its ticket: a read index, or null if the request failed.</summary>
     public void Answer(ulong id, LogIndex? index)
     {
         if (_unanswered.Remove(id, out var ticket))

@@ -3,27 +3,27 @@ using Flotilla.Shards.State.Transactions;
 
 namespace Flotilla.Shards.Admission.Reads;
 
-/// <summary>How far one try has got a read.</summary>
+/// <summary>The state of a read after one attempt.</summary>
 internal enum ReadState
 {
-    /// <summary>It has its answer.</summary>
+    /// <summary>The read is complete.</summary>
     Answered,
 
-    /// <summary>It has requested records from the disk.</summary>
+    /// <summary>The read has requested records from the disk.</summary>
     AwaitsDisk,
 
-    /// <summary>The flush has read enough, so it continues in the next one.</summary>
+    /// <summary>The read budget of this flush is spent, so the read continues in the next flush.</summary>
     AwaitsTurn,
 
-    /// <summary>It waits for the end of a transaction's <see cref="Part"/>.</summary>
+    /// <summary>The read waits for the end of a transaction's <see cref="Part"/>.</summary>
     Locked,
 
-    /// <summary>It has met a record that has expired by the clock, but not yet by the log time.</summary>
+    /// <summary>The read has met a record that has expired by the clock, but not yet by the log time.</summary>
     Late,
 }
 
-/// <summary>The outcome of one try of a read.</summary>
-/// <param name="State">How far it has got.</param>
+/// <summary>The outcome of one attempt at a read.</summary>
+/// <param name="State">Whether the read is complete, or what it waits for.</param>
 /// <param name="UntilMs">The log time that a late read waits for.</param>
 /// <param name="Obstacle">The transaction that a locked scan waits for.</param>
 internal readonly record struct ReadOutcome(ReadState State, long UntilMs = 0, TransactionAttempt? Obstacle = null);

@@ -13,10 +13,10 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Reads;
 
 /// <summary>
-/// Redis commands that only read, at a replica after a read index. Each reads one state, and none an earlier state than the one before. So
-/// they may wait in between, for the disk or for their turn. The result is that of a <see cref="BatchForm.SubBatch"/>. It ends before a
-/// slot
-/// that is not served here, or a reply without room. It can be used again after <see cref="Clear"/>, and then allocates nothing.
+/// Read-only Redis commands that run at a replica after a read index. Each command reads one state, never older than the state that the
+/// previous command read. So the read may wait between commands, for the disk or for its turn. The result has the form of a
+/// <see cref="BatchForm.SubBatch"/>. It ends before a command whose slot is not served here, or whose reply does not fit. An instance can
+/// be reused after <see cref="Clear"/>, and then allocates nothing.
 /// </summary>
 public sealed class RedisRead : IDataRecords
 {
@@ -37,7 +37,7 @@ public sealed class RedisRead : IDataRecords
     private int _prefetched; // commands
     private (int Found, long Bytes, long DueMs) _seen; // by the present command
 
-    /// <summary>Creates it without commands.</summary>
+    /// <summary>Creates a read without commands.</summary>
     public RedisRead() => _call = new DataRun(this);
 
     internal RedisRead(DecodedBatch batch, Slot slot)
@@ -50,25 +50,27 @@ public sealed class RedisRead : IDataRecords
         }
     }
 
-    /// <summary>The database, and the room for replies.</summary>
+    /// <summary>The database, and the size limit for replies.</summary>
     public BatchHead Head { get; set; }
 
     /// <summary>The number of commands.</summary>
     public int Count => _commands.Count;
 
-    /// <summary>The number of those with a reply.</summary>
+    /// <summary>The number of commands that have a reply.</summary>
     public int Answered { get; private set; }
 
-    /// <summary>The approximate memory that it keeps for its next use.</summary>
+    /// <summary>The approximate memory that this instance keeps for reuse.</summary>
     public int Bytes => _call.Reply.Capacity + _key.Length + (2 * _arguments.Length * ArgumentBytes);
 
-    /// <summary>Its next command needs the <see cref="LongReadTurn"/>.</summary>
+    /// <summary>Whether the next command needs the <see cref="LongReadTurn"/>.</summary>
     internal bool IsLong { get; private set; }
 
-    /// <summary>Another read has that turn.</summary>
+    /// <summary>Whether another read holds the <c>LongReadTurn</c>.</summary>
     internal bool LacksTurn { get; set; }
 
-    /// <summary>Parts of later entries are no conflict. Only for a single key: see <see cref="Part.HoldsUp"/>.</summary>
+    /// <summary>
+    /// Transactions prepared after this entry do not block the read. Only for a single key: see <see cref="Part.HoldsUp"/>.
+    /// </summary>
     internal LogIndex FirstBlockedAt { get; init; } = new(ulong.MaxValue);
 
     long IDataRecords.NowMs => _nowMs;
@@ -102,7 +104,7 @@ public sealed class RedisRead : IDataRecords
         (_argumentCount, Answered, _prefetched, _machine, _needed, IsLong) = (0, 0, 0, null, null, false);
     }
 
-    /// <summary>Continues. The result is set once the read is <see cref="ReadState.Answered"/>.</summary>
+    /// <summary>Runs the remaining commands. The result is set once the read is <see cref="ReadState.Answered"/>.</summary>
     internal ReadOutcome Run(StateMachine machine, long atMs, ref int budget, out CommandResult result)
     {
         (_machine, _nowMs, _hasMetLock, result) = (machine, Math.Max(machine.LogTimeMs, atMs), false, default);
@@ -138,7 +140,8 @@ public sealed class RedisRead : IDataRecords
             (_needed, IsLong) = (null, false);
             if (_hasMetLock)
             {
-                refusal = CommandResult.Of(new Reason.Conflict()); // The gateway sends it through the log, where it waits in line.
+                // The gateway resends the command through the log, where it queues for the lock.
+                refusal = CommandResult.Of(new Reason.Conflict());
                 break;
             }
 
@@ -268,7 +271,7 @@ public sealed class RedisRead : IDataRecords
         return command.KeysOf(_arguments[first..(first + count)]).Select(key => RedisDatabase.KeyOf(Head.Prefix, key));
     }
 
-    // Valid until the next call.
+    // The returned key is valid until the next call.
     private ReadOnlySpan<byte> KeyOf(ReadOnlySpan<byte> key)
     {
         if (Head.Prefix is not { IsEmpty: false } prefix)

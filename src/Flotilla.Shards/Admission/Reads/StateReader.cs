@@ -13,7 +13,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 
     private int _budget;
 
-    /// <summary>Which read may keep much in memory.</summary>
+    /// <summary>Decides which read may keep many pages in memory.</summary>
     public LongReadTurn LongReads { get; set; } = new();
 
     /// <summary>This flush may read more.</summary>
@@ -91,7 +91,7 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
 
     private ReadOutcome TryScan(in PendingRead read, in ScanRequest request, ref EmptyRange? empty, bool stale, long atMs)
     {
-        // A page is dear, so it is not read again whenever any part ends.
+        // Reading a page is expensive, so the scan is not repeated each time that an unrelated transaction ends.
         if (read.Obstacle is { } attempt && Machine.Transactions.PartOf(attempt.Id) is { } same)
         {
             return new(ReadState.Locked, Obstacle: same.Attempt);
@@ -115,7 +115,8 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
                 return new(ReadState.Locked, Obstacle: part.Attempt);
             }
 
-            // Keys that are read together can't each take place before another part. For a page, this code means a conflict.
+            // Keys that are read together need one point in time, so they can't each precede a different part. In a page this code is a
+            // conflict.
             var isTorn = request.Keys?.Count > 1 && Machine.ObstacleOf(request, page, LastApplied.Next) is not null;
             page = isTorn ? new ScanPage(ResultCode.VersionMismatch, [], More: false) : page;
         }

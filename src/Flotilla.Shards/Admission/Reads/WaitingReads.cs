@@ -18,8 +18,8 @@ namespace Flotilla.Shards.Admission.Reads;
 /// <list type="number">
 /// <item>A linearizable read calls a record missing only by the log time. So no later read shows it again, whatever the clocks say
 /// (hazard 8). If it meets a record that has expired only by the clock, the read is <em>late</em>. Other reads never wait for this.</item>
-/// <item>At the leader a late read waits until the log time has reached that expiry. The leader enters the time at once. If its log has
-/// no room, it refuses the read.</item>
+/// <item>At the leader a late read waits until the log time has reached that expiry. The leader proposes an entry with the time at once.
+/// If its log is full, it refuses the read.</item>
 /// <item>A follower sends a late read to the leader. So a follower's fast clock neither hides a record nor stops its reads.</item>
 /// <item>A read keeps the time of its first try. So it ends, even if records expire all the time.</item>
 /// <item>A stale read leaves such records out, as a Redis replica does.</item>
@@ -47,14 +47,14 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
     /// <summary>Reads without an answer.</summary>
     public int Count { get; private set; }
 
-    /// <summary>The answered reads that found all in memory, and those that waited for the disk.</summary>
+    /// <summary>How many answered reads were served entirely from memory, and how many had to wait for the disk.</summary>
     public (long Hits, long Misses) Lookups { get; private set; }
 
-    /// <summary>A time not after the earliest deadline of the waiting reads.</summary>
+    /// <summary>A lower bound for the earliest deadline of the waiting reads.</summary>
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
 
     /// <summary>
-    /// Whether the next flush has work even without new input: postponed reads, or a read index to request now that there is room.
+    /// Whether the next flush has work even without new input: postponed reads, or a read index that can be requested now.
     /// </summary>
     public bool More => _isDeferred || (_gathered.Reads.Count > 0 && _requested.Count < MaxRequested);
 
@@ -148,7 +148,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
         _ => 0,
     };
 
-    /// <summary>Records have come from the disk, so the reads that lacked one are tried again.</summary>
+    /// <summary>Retries the reads that lacked a record. Called when records have been loaded from disk.</summary>
     public void Fetched()
     {
         _stale.Reads.InsertRange(_stale.Next, _fetchingStale.Reads);
@@ -233,7 +233,7 @@ internal sealed class WaitingReads(ReplicaContext context, ReadBarrier barrier) 
 
     private void Repeat(ref Batch batch)
     {
-        batch.Ticket.Index = LogIndex.Zero; // Theirs is applied.
+        batch.Ticket.Index = LogIndex.Zero; // The read index of these reads is already applied.
         _requested.Insert(0, batch);
         batch = _pool.TryPop(out var pooled) ? pooled : new Batch();
     }

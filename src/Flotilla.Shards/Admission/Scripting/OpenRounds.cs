@@ -4,12 +4,12 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// The rounds whose batches are on their way through the log, with no other write to their slot behind them. Later scripts may continue
-/// such a round over its changes. So the leader runs scripts while its followers store the earlier ones.
+/// The rounds whose batches are proposed but not yet applied, with no other write to their slot after them. Later scripts may continue
+/// such a round on top of its changes. So the leader runs scripts while its followers store the earlier ones.
 /// </summary>
 internal sealed class OpenRounds
 {
-    /// <summary>Each takes memory.</summary>
+    /// <summary>The most open rounds. The limit exists because each round holds memory.</summary>
     private const int MaxRounds = 16;
 
     private readonly List<(Slot Slot, ScriptRound Round, LogIndex? LastEntry)> _rounds = [];
@@ -35,7 +35,9 @@ internal sealed class OpenRounds
         return round;
     }
 
-    /// <summary>No earlier write waits to be proposed, so the batches of all rounds lie in the log up to this entry.</summary>
+    /// <summary>
+    /// Records that the batches of all rounds are in the log up to this entry. Call it when no write waits to be proposed.
+    /// </summary>
     public void NoteProposed(LogIndex lastEntry)
     {
         for (var i = 0; i < _rounds.Count; i++)

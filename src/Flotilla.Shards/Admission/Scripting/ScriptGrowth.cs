@@ -5,13 +5,14 @@ using Flotilla.Shards.Requests.Scripting;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
-/// <summary>Judges one script by its effect on the keys that lack room.</summary>
+/// <summary>Decides whether a script may run, by its effect on the keys that lack free space.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A script that adds before it has removed is refused at once.</item>
 /// <item>As in Redis, a script that begins by removing may finish, and so may one with the flag <c>allow-oom</c>.</item>
 /// <item>Such scripts could fill the disk, on which even deletes fail. So in a severe shortage they must not grow in total.</item>
-/// <item>A change in place decides nothing: a queue numbers a new job so, and a lock counts its holders down. Then the total counts.</item>
+/// <item>A change in place counts as neither adding nor removing. Job queues use one to number a new job, and locks to count their holders
+/// down. In that case the script's total growth decides.</item>
 /// </list>
 /// </remarks>
 internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool allowsOom)
@@ -19,7 +20,7 @@ internal sealed class ScriptGrowth(Workspace records, IShortage shortage, bool a
     private readonly long _grownBefore = records.GrownBytes;
     private bool _hasRemoved = allowsOom;
     private bool _mayFinish = allowsOom;
-    private ReadOnlyMemory<byte>? _added; // A key to which it may have added; one with a severe shortage if there is any.
+    private ReadOnlyMemory<byte>? _added; // A key to which the script may have added; one with a severe shortage if there is any.
 
     /// <summary>The answer for its batch if the script must be stopped; otherwise null.</summary>
     public CommandResult? Refusal { get; private set; }

@@ -30,8 +30,8 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     private int _messages;
     private bool _hasWritten;
     private string? _missing; // The name of the last command, if only Redis has it.
-    private string? _limit; // The one that a command has met.
-    private IEnumerator<Pause>? _steps; // Those of the present command, if it pauses within itself.
+    private string? _limit; // The limit that a command has exceeded.
+    private IEnumerator<Pause>? _steps; // The steps of the current command, if it can pause midway.
     private long _work; // of the present command since its last pause
 
     /// <summary>See <see cref="ScriptPermissions"/>.</summary>
@@ -39,16 +39,16 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     public required bool MayWrite { get; init; }
 
-    /// <summary>Judges the script while its shard lacks room; otherwise null.</summary>
+    /// <summary>Checks the script's growth while its shard lacks free space; otherwise null.</summary>
     public required ScriptGrowth? Growth { get; init; }
 
     /// <summary>What <c>TIME</c> answers.</summary>
     public required long NowMicroseconds { get; init; }
 
-    /// <summary>The most bytes of its batch in the log.</summary>
+    /// <summary>The maximum size of the script's batch in the log, in bytes.</summary>
     public required int MaxLoggedBytes { get; init; }
 
-    /// <summary>The bytes of the batch beside this trace.</summary>
+    /// <summary>The size of the batch without this script's trace, in bytes.</summary>
     public required int OtherLoggedBytes { get; init; }
 
     /// <summary>Lists keys at the leader alone. Null if the batch has no guard, so that replicas must repeat all commands.</summary>
@@ -77,7 +77,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
 
     private bool LogsReads => Listing is null || options.AuditsScripts;
 
-    /// <summary>About the memory of undecided changes.</summary>
+    /// <summary>The approximate memory of uncommitted changes.</summary>
     public static long MemoryOf(ChangeSet changes) => changes.Bytes + ((long)changes.Count * BytesPerChange);
 
     public bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, bool usesReply, out ReadOnlyMemory<byte> reply)
@@ -119,7 +119,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
     /// <summary>The trace of a script that is done. It counts only if nothing is <see cref="Exceeded"/> afterwards.</summary>
     public ScriptTrace End(ReadOnlySpan<byte> reply)
     {
-        // A script may probe for a command. But one that has failed for it must not stay half done.
+        // A script may probe for a command. But a script that has failed because the command is missing must not stay half done.
         if (_hasWritten && _missing is not null && reply.StartsWith("-"u8))
         {
             _limit = $"scripts cannot call {_missing.ToUpperInvariant()}";
@@ -164,7 +164,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
         _ => null,
     };
 
-    // The client's node sends the message after the commit. Other nodes are asked only if the script looks at the count.
+    // The client's node sends the message after the commit. Other nodes are queried only if the script uses the subscriber count.
     private IEnumerable<Pause> Publish(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message, bool usesReply)
     {
         ScriptReply.AddMessage(_reply, channel.Span, message.Span);
@@ -209,7 +209,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
             yield break;
         }
 
-        // If the list is cut, its deletion exceeds a limit.
+        // If the list is truncated, deleting its keys exceeds a limit, which stops the script.
         var keys = new List<ReadOnlyMemory<byte>>();
         foreach (var pause in Listing!.List(keys, MaxChanges, MaxLoggedBytes).Concat(Delete(DataCommand.Find("del"u8)!, keys)))
         {
@@ -294,8 +294,7 @@ internal sealed class ScriptHost(Workspace records, ChangeSet changes, ReplicaOp
             return !HiddenRange.Contains(arguments[1].Span) && ScriptPermissions.AllowChannel(Permissions, arguments[1].Span);
         }
 
-        return Permissions.IsEmpty || command.NeededPermissions(arguments)
-            .All(permission =>
-                ScriptPermissions.Allow(Permissions, permission.IsWrite, RedisDatabase.KeyOf(records.Prefix, permission.Prefix).Span));
+        return Permissions.IsEmpty || command.NeededPermissions(arguments).All(permission =>
+            ScriptPermissions.Allow(Permissions, permission.IsWrite, RedisDatabase.KeyOf(records.Prefix, permission.Prefix).Span));
     }
 }

@@ -24,7 +24,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     private const long MaxComparisons = 16 << 20;
     private const string TooManyKeys = "a reply may have 8 MiB: list the keys with SCAN";
 
-    /// <summary>With up to so many keys, a scan without <c>COUNT</c> has one page, and a count leaves out what is due.</summary>
+    /// <summary>With up to this many keys, a scan without <c>COUNT</c> has one page, and a count leaves out expired keys.</summary>
     private const int FewKeys = 10_000;
 
     private RecordCursor? _cursor;
@@ -91,7 +91,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
         BeginReply().Number(count);
 
-        // It begins again if an earlier batch of the round is applied during a pause.
+        // The count restarts if an earlier batch of the round is applied during a pause.
         IEnumerable<Pause> CountChanges()
         {
             for (ulong? mark = null; mark != machine.Guards.MarkOf(records.Slot);)
@@ -132,7 +132,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
         return new Walk(first, Prefixes.Behind(first)!, pattern, type) { From = first };
     }
 
-    // Passes up to so many stored records, and gives the keys that match to an action, as their client knows them.
+    // Visits a limited number of stored records, and passes the matching keys to an action, in the form that their client uses.
     private IEnumerable<Pause> Continue(Walk walk, long most, Action<ReadOnlyMemory<byte>> take)
     {
         if (_cursor is null || !_cursorEnd.AsSpan().SequenceEqual(walk.End))
@@ -211,10 +211,10 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
 
     private readonly record struct Listed(ReadOnlyMemory<byte> Key, RecordType Type, long ExpiresAtMs);
 
-    /// <summary>A way through the keys from one up to another.</summary>
+    /// <summary>An iteration over a range of keys.</summary>
     private sealed record Walk(byte[] First, byte[] End, ReadOnlyMemory<byte> Pattern, string? Type)
     {
-        /// <summary>The first key that it has not passed.</summary>
+        /// <summary>The first key that has not been visited yet.</summary>
         public required byte[] From { get; set; }
 
         /// <summary>The keys that match go into a reply.</summary>
@@ -232,7 +232,7 @@ internal sealed class ScriptListing(StateMachine machine, ChangeSet changes, Wor
     {
         public List<Listed> Records { get; } = [];
 
-        /// <summary>The key before which it has stopped; null if it has not.</summary>
+        /// <summary>The key before which the iteration has stopped; null if it has not stopped.</summary>
         public byte[]? Next { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)

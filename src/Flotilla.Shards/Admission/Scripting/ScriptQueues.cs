@@ -12,19 +12,20 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// The writes that wait at the leader because of scripts: one line for each slot. Safety rests on <see cref="ScriptGuards"/> alone. The
-/// lines only see to it that scripts read what their traces will find, so that they need not run again.
+/// The writes that wait at the leader because of scripts, in one queue per slot. Safety rests on <see cref="ScriptGuards"/> alone. The
+/// queues only ensure that scripts read the state that their traces will be applied to, so that they need not run again.
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>While a slot has a line, all its writes join it. Those without scripts keep their order. The step of a transaction waits for
-/// the lines of all its slots (<see cref="SpanningWrites"/>), unless they wait for its reservation.</item>
+/// <item>While a slot has a queue, all its writes join it. Writes without scripts keep their order. The step of a transaction waits for
+/// the queues of all its slots (<see cref="SpanningWrites"/>), unless they wait for its reservation.</item>
 /// <item>A <see cref="ScriptRound"/> begins when all earlier writes to the slot are applied. At its end its batches go into the log
 /// together, and behind them all writes without scripts. So these wait for one round at most.</item>
 /// <item>If only scripts follow, they continue the round while its batches are in the log (<see cref="OpenRounds"/>).</item>
 /// <item>If a record that a script has read expires before its commit, the script runs again while its slot's time is held.</item>
-/// <item>A flush gives the lines a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
-/// <item>A library call may take longer. Then all scripts of the node rest for as long, or such turns could add up to an election.</item>
+/// <item>A flush gives the queues a few milliseconds, in turns. So no script holds up the loop, or another slot.</item>
+/// <item>A library call may take longer. Then all scripts of the node pause for the same time. Otherwise such long turns could add up and
+/// cause an election.</item>
 /// </list>
 /// </remarks>
 internal sealed class ScriptQueues(ReplicaContext context, WritePath path, CapacityRules capacity, MemoryClaim claim)
@@ -33,13 +34,13 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     private const double MsPerFlush = 2;
     private const double LongTurnMs = 25;
 
-    /// <summary>A round waits so long for the transactions in its slot, which would spoil its traces. They may be stuck.</summary>
+    /// <summary>How long a round waits for transactions in its slot, which would invalidate its traces. They may be stuck.</summary>
     private const double LockWaitMs = 250;
 
     /// <summary>Fewer scripts are not worth an entry of their own, so they wait until the earlier ones are applied.</summary>
     private const int LeastToContinue = 4;
 
-    /// <summary>Each takes memory while it pauses.</summary>
+    /// <summary>The most concurrent rounds. The limit exists because a paused round holds memory.</summary>
     private const int MaxRounds = 16;
 
     /// <summary>Once the rounds hold so many bytes together, they finish one by one.</summary>
@@ -48,11 +49,11 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     private readonly Dictionary<Slot, SlotQueue> _queues = [];
     private readonly Queue<SlotQueue> _turns = new();
     private readonly SpanningWrites _spanning = new();
-    private readonly List<SlotQueue> _running = []; // Those with a round, oldest first.
+    private readonly List<SlotQueue> _running = []; // The queues with a running round, oldest first.
     private readonly ListingCursors _cursors = new();
     private readonly OpenRounds _open = new();
     private readonly HashSet<Slot> _demanded = [];
-    private SlotQueue? _needsMuch; // Only its round may keep many pages in memory.
+    private SlotQueue? _needsMuch; // The only queue whose round may keep many pages in memory.
     private Instant _restEnd = Instant.Never;
     private Instant _lockWaitEnd = Instant.Never;
     private long _stampMs;
@@ -67,7 +68,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     /// <summary>A round has begun, and not ended.</summary>
     public bool IsRunning => _running.Count > 0;
 
-    /// <summary>The memory of these rounds.</summary>
+    /// <summary>The memory that the running rounds hold, in bytes.</summary>
     public long RunningBytes => IsRunning ? _running.Sum(static queue => queue.Round!.HeldBytes) : 0;
 
     public Instant NextRelease => HasScripts && !Rests && _turns.Any(MayRun) ? Now : Instant.Min(_restEnd, _lockWaitEnd);
@@ -106,14 +107,14 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         }
         else
         {
-            var queue = LineOf(slots[0]);
+            var queue = QueueOf(slots[0]);
             (isScript ? queue.Scripts : queue.Others).Enqueue(held);
         }
 
         return new Verdict.Wait(held);
     }
 
-    /// <summary>A write that has passed goes into a later entry, so the next rounds of its slots must wait for that.</summary>
+    /// <summary>Makes the next round of a slot wait for a later entry, because a write that has passed this stage goes into one.</summary>
     public void AwaitAgain(Slot slot)
     {
         _queues.GetValueOrDefault(slot)?.Awaited = null;
@@ -138,7 +139,9 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
 
     public void EndDemands() => _demanded.Clear();
 
-    /// <summary>Records have come from the disk, or a count of subscribers from the other nodes.</summary>
+    /// <summary>
+    /// Wakes the waiting scripts. Called when records were loaded from disk, or other nodes have sent a subscriber count.
+    /// </summary>
     public void Fetched()
     {
         foreach (var queue in _turns)
@@ -198,14 +201,14 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
             if (endsRound)
             {
                 EndRound(queue);
-                _ = _open.Take(queue.Slot); // It may have the changes of half a script.
+                _ = _open.Take(queue.Slot); // The round may contain the changes of an unfinished script.
             }
 
             Requeue(queue);
         }
     }
 
-    /// <summary>Notes for which entry each line must wait. Call it after writes were proposed.</summary>
+    /// <summary>Notes for which entry each queue must wait. Call it after writes were proposed.</summary>
     public void Proposed()
     {
         if (_open.Any && path.HasProposedAll)
@@ -232,7 +235,7 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
         }
     }
 
-    private SlotQueue LineOf(Slot slot)
+    private SlotQueue QueueOf(Slot slot)
     {
         if (!_queues.TryGetValue(slot, out var queue))
         {
@@ -396,7 +399,9 @@ internal sealed class ScriptQueues(ReplicaContext context, WritePath path, Capac
     {
         public Slot Slot => slot;
 
-        /// <summary>Never empty between two flushes. During a round the first one is running.</summary>
+        /// <summary>
+        /// The batches with scripts that have yet to run. Never empty between flushes. During a round the first is running.
+        /// </summary>
         public Queue<HeldWrite> Scripts { get; } = new();
 
         public Queue<HeldWrite> Traced { get; } = new();

@@ -16,19 +16,19 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Shards.Admission.Scripting;
 
 /// <summary>
-/// Runs batches of one slot at the leader, and replaces their scripts by traces. Each sees the changes of those before it. These are
-/// dropped in the end: only the log changes records.
+/// Runs batches of one slot at the leader, and replaces their scripts by traces. Each batch sees the changes of the batches before it.
+/// These changes are dropped in the end: only the log changes records.
 /// </summary>
 /// <remarks>
-/// The log may apply its first batches while later ones run. That changes only keys and pages which the round has changed too, and which
-/// it therefore does not read from the store. Any other write leaves a mark that the round does not know, and it gives up.
+/// The log may apply the round's first batches while later ones run. That changes only keys and pages which the round has changed too, and
+/// therefore does not read from the store. Any other write gives the slot a mark that the round does not know, and the round aborts.
 /// </remarks>
 internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, Func<long, long> microsecondsAt)
 {
     private const double LongestMs = 10;
     private const double WorkPerMs = 40_000;
 
-    /// <summary>Room for the error of a script, should it be stopped.</summary>
+    /// <summary>The bytes reserved for the error message of a script that is stopped.</summary>
     private const int ErrorBytes = 1024;
 
     /// <summary>The most bytes of a guard.</summary>
@@ -36,49 +36,50 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
 
     private const string NamesTooMuch = "the records of one command exceed the limit of 16 MiB";
 
-    /// <summary>The changes of earlier scripts count towards a script's limit, so they may take only this part of it.</summary>
+    /// <summary>The changes of earlier scripts count towards a script's limit, so they may use only 1/n of that limit.</summary>
     private const int SharedPart = 64;
 
     private readonly Dictionary<ReadOnlyMemory<byte>, SubscriberCount> _subscribers = new(Data.SameBytes.Instance);
     private readonly ChangeSet _changes = new(machine.Store);
-    private readonly HashSet<ulong> _marks = []; // The first one, and those after its batches. Empty below the level of guards.
+    // The slot's initial mark, and its mark after each batch. Empty below the format level of guards.
+    private readonly HashSet<ulong> _marks = [];
     private ScriptRun? _run;
     private ScriptTrace? _trace; // of the last script; null if it has not run
     private bool _isAborted; // The log will not make all the changes.
     private bool _namesTooMuch; // The records of the last command don't fit into memory together.
     private ulong _batches;
     private int _loggedBytes;
-    private ulong _nextMark; // The next batch expects it.
+    private ulong _nextMark; // The mark that the next batch expects.
     private long _dueMs = long.MaxValue; // the first expiry of a record that earlier batches have read or written
 
-    /// <summary>No other round of its shard has the same.</summary>
+    /// <summary>Identifies the round uniquely within its shard.</summary>
     public (Term Term, ulong Number) Name { get; init; }
 
-    /// <summary>The cursors of <c>SCAN</c>, which outlast it.</summary>
+    /// <summary>The cursors of <c>SCAN</c>, which outlive the round.</summary>
     public ListingCursors Cursors { get; init; } = new();
 
     /// <summary>The most bytes of a batch with its traces.</summary>
     public int MaxLoggedBytes { get; init; } = RedisBatch.MaxBytes;
 
-    /// <summary>Asks whether it may keep many pages in memory while it waits for the disk.</summary>
+    /// <summary>Returns whether the round may keep many pages in memory while it waits for the disk.</summary>
     public Func<bool> MayNeedMuch { get; init; } = static () => true;
 
-    /// <summary>Passes a question to the node.</summary>
+    /// <summary>Asks the node to count the subscribers of a channel.</summary>
     public Action<SubscriberCount> Request { get; init; } = static _ => { };
 
-    /// <summary>The limits of the entries that its batches will be in.</summary>
+    /// <summary>The limits of the entries that will carry the round's batches.</summary>
     public EntryLimits Limits { get; init; } = EntryLimits.Default;
 
-    /// <summary>Which keys lack room; null while all have room.</summary>
+    /// <summary>Which keys lack free space; null if none does.</summary>
     public IShortage? Shortage { get; init; }
 
-    /// <summary>The time that it has taken, without its pauses.</summary>
+    /// <summary>The time that the round has run, without its pauses.</summary>
     public double UsedMs { get; private set; }
 
-    /// <summary>The memory of its changes and its script, as far as the engine does not bound it.</summary>
+    /// <summary>The memory of the round's changes and its running script, as far as the engine does not bound it.</summary>
     public long HeldBytes => ScriptHost.MemoryOf(_changes) + (_run?.UnsharedBytes ?? 0);
 
-    /// <summary>Later scripts wait for the next round.</summary>
+    /// <summary>Whether the round takes no more scripts, so that later ones wait for the next round.</summary>
     public bool IsOver =>
         _isAborted || UsedMs > LongestMs || Math.Max(_loggedBytes, _changes.Bytes) > options.MaxEntryBytes
         || ScriptHost.MemoryOf(_changes) > Limits.BatchBytes / SharedPart;
@@ -92,12 +93,12 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
     /// <summary>Why the last batch was given up, and must run again in another round; null if it was not.</summary>
     public BusyCause? Outdated { get; private set; }
 
-    /// <summary>Later scripts may run in it before its batches are applied.</summary>
+    /// <summary>Whether later scripts may run in this round before its batches are applied.</summary>
     public bool MayContinue => HasGuards && !IsOver;
 
     private bool HasGuards => _marks.Count > 0;
 
-    /// <summary>Prepares for scripts that have come after its batches were passed on.</summary>
+    /// <summary>Prepares the round for scripts that arrived after its batches were passed on.</summary>
     public ScriptRound Reopen()
     {
         _subscribers.Clear();
@@ -119,7 +120,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         Refusal = null;
         if (machine.SlotRefusal(slot, stale: false) is not null || machine.TryRecall(in command, outlived: false, out _))
         {
-            yield break; // The log has the answer.
+            yield break; // Applying the entry yields the refusal or the stored result.
         }
 
         if (_batches == 0 && machine.Level >= FormatLevel.ScriptGuards)
@@ -141,7 +142,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
             Version = new Version(0, 0, ulong.MaxValue, ++_batches),
         };
 
-        // After each pause the store may be another: its pages need no longer fit the roots among the changes.
+        // The store may change during any pause, and its pages may then no longer match the collection roots in the change set.
         using var steps = RunCommands(batch, records).GetEnumerator();
         while ((Outdated = CauseToGiveUp(records)) is null && steps.MoveNext())
         {
@@ -310,7 +311,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         _isAborted = _trace!.IsStopped || _trace.Reply.Length > head.ReplyBytes;
         if (_trace.Reply.Length > head.ReplyBytes && head.ReplyBytes < Limits.ReplyBytes)
         {
-            _trace = null; // Its node sends it again with more room for the reply. Until then the log needs no trace.
+            _trace = null; // The client's node resends the script with a larger reply limit. Until then the log needs no trace.
         }
     }
 
@@ -349,7 +350,7 @@ internal sealed class ScriptRound(StateMachine machine, ReplicaOptions options, 
         return state;
     }
 
-    // It pauses once at least, since a command may also wait for a range.
+    // Pauses at least once, since a command may also wait for a key range.
     private IEnumerable<Pause> Fetch(Workspace records)
     {
         var (named, mustPause) = (new NamedRecords(records.Named.Count > 2 ? records.Named : []), true);

@@ -2,11 +2,11 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Admission.Scripting;
 
-/// <summary>The steps of transactions that wait for scripts. Their keys may have several slots, and so several lines.</summary>
+/// <summary>The steps of transactions that wait for scripts. Their keys may have several slots, and so several queues.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A step waits for one round in each line that it finds at its arrival.</item>
-/// <item>Until the step has passed, no further round begins in any of its slots. So it never writes behind the back of a script.</item>
+/// <item>A step waits for one round in each queue that exists when the step arrives.</item>
+/// <item>Until the step has passed, no further round begins in any of its slots. So it never changes what a running script reads.</item>
 /// <item>A round that a step waits for is held up only by older steps. So there is no deadlock, and neither kind starves.</item>
 /// </list>
 /// </remarks>
@@ -14,7 +14,7 @@ internal sealed class SpanningWrites
 {
     private readonly List<Step> _steps = [];
 
-    public void Add(HeldWrite write, Slot[] slots, IEnumerable<Slot> withLines) => _steps.Add(new Step(write, slots, [.. withLines]));
+    public void Add(HeldWrite write, Slot[] slots, IEnumerable<Slot> queued) => _steps.Add(new Step(write, slots, [.. queued]));
 
     /// <summary>Whether the next round of a slot must wait for a step.</summary>
     public bool HoldsUp(Slot slot)
@@ -30,7 +30,7 @@ internal sealed class SpanningWrites
         return false;
     }
 
-    /// <summary>A round has ended. Removes and returns the steps that wait for no other, oldest first.</summary>
+    /// <summary>Called when a round has ended. Removes and returns the steps that wait for no other round, oldest first.</summary>
     public List<HeldWrite> TakeAfterRound(Slot slot)
     {
         foreach (var step in _steps)

@@ -10,20 +10,20 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
-/// Writes that take far more <see cref="Work"/> than their bytes, and wait at the leader for their turn. Every request to a shard
-/// waits for all that is in its log. So these enter the log in short rounds, and other writes overtake them.
+/// Throttles writes that take far more <see cref="Work"/> than their size suggests. They wait at the leader. Every request to a shard
+/// waits for all that is in its log. So these writes enter the log in short rounds, and other writes overtake them.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>Writes to one slot keep their order: while one waits here, the later ones queue behind it, whatever their work.</item>
 /// <item>A round has one write at least. Once it is full, the next one begins when the whole log up to it is applied.</item>
-/// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be cut begins a round. All earlier writes to its slot
-/// are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
-/// <item>So does a transaction that watches a missing key (<see cref="MissingKeys"/>).</item>
+/// <item>Below <see cref="FormatLevel.WholeTransactions"/>, a Redis batch that may be truncated begins a round. All earlier writes to its
+/// slot are applied then. So its records show whether it will run to its end, and otherwise it is refused.</item>
+/// <item>A transaction that watches a missing key also begins a round (<see cref="MissingKeys"/>).</item>
 /// <item>A batch whose records are on disk waits until their sizes are known. Every replica needs them all in memory at once, so it is
-/// refused if they are too large. In the log it would end the nodes again at each start.</item>
+/// refused if they are too large. In the log it would crash the nodes again at each start.</item>
 /// <item>Below <see cref="FormatLevel.EntryLimits"/> an entry has no budget. So it ends after a batch that may copy a collection, however
-/// small that is now.</item>
+/// small that collection is now.</item>
 /// </list>
 /// </remarks>
 internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
@@ -59,12 +59,12 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
 
     private long HeavyWork => Math.Max(1, Options.ApplyBytesPerFlush / HeavyPerFlush);
 
-    // Before that level all records fit into memory.
+    // Below the format level RecordsOnDisk all records fit into memory.
     private long MaxNamedBytes => Raft.Level >= FormatLevel.RecordsOnDisk ? _maxBatchBytes : long.MaxValue;
 
     private bool IsAllApplied => !path.Proposals.HasGathered && LastApplied >= Raft.Log.LastIndex;
 
-    /// <summary>Sets the most bytes of the records that one batch names, for nodes whose memory so many replicas share.</summary>
+    /// <summary>Limits the bytes of the records that one batch names, given how many replicas share a node's memory.</summary>
     public void LimitBatches(long maxBytes, int replicas)
     {
         if (maxBytes != _maxBatchBytes || replicas != _replicas)
@@ -191,7 +191,7 @@ internal sealed class HeavyWrites(ReplicaContext context, WritePath path) : Repl
         return !_awaitsRecords;
     }
 
-    // Also a spoilt transaction goes into the log, where an earlier attempt may be. False if it has requested records from the disk.
+    // Even an aborted transaction goes into the log, which may hold an earlier attempt. False if records were requested from disk.
     private bool TryJudgeMissing(Waiter waiter)
     {
         var missing = MissingOf(waiter.Parsed.Redis!);

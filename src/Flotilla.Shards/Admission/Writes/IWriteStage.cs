@@ -4,19 +4,19 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Shards.Admission.Writes;
 
-/// <summary>A write on its way into the log. The memory of its command does not change until its answer.</summary>
+/// <summary>A write that is not proposed yet. The memory of its command does not change until it is answered.</summary>
 internal readonly record struct PendingWrite(RequestId Id, ParsedCommand Parsed, Instant Deadline)
 {
-    /// <summary>The request as it came, once its scripts were replaced by traces; otherwise null.</summary>
+    /// <summary>The original request, once its scripts were replaced by traces; otherwise null.</summary>
     public ScriptRequest? Script { get; init; }
 }
 
-/// <summary>A batch with scripts as it came. The leader keeps it, to run them again if their guard fails.</summary>
+/// <summary>The original form of a batch with scripts. The leader keeps it, to run the scripts again if their guard fails.</summary>
 internal sealed class ScriptRequest(Command command)
 {
     public Command Command => command;
 
-    /// <summary>A record that it has read has expired before its commit. So the time of its slot is held for its next run.</summary>
+    /// <summary>Whether the slot's time must be held for the next run, because a record that was read expired before the commit.</summary>
     public bool NeedsHold { get; set; }
 }
 
@@ -26,13 +26,13 @@ internal abstract record Verdict
     /// <summary>The write goes on to the next stage.</summary>
     public static Verdict Pass { get; } = new Passed();
 
-    /// <summary>The write would have to wait, but too many do.</summary>
+    /// <summary>The write is refused: it would have to wait, but too many writes are already waiting.</summary>
     public static Verdict QueueFull { get; } = new Refuse(CommandResult.Of(BusyCause.Queue));
 
     /// <summary>The stage has queued the write.</summary>
     public sealed record Wait(HeldWrite Write) : Verdict;
 
-    /// <summary>The write ends here.</summary>
+    /// <summary>The stage refuses the write.</summary>
     public sealed record Refuse(CommandResult Refusal) : Verdict;
 
     private sealed record Passed : Verdict;
@@ -55,6 +55,6 @@ internal interface IWriteStage
     /// <summary>Ends the waits that are over, by <see cref="WritePath.Pass"/> or <see cref="WritePath.Refuse"/>. Once a flush.</summary>
     void Release(ClockReading clock);
 
-    /// <summary>Forgets its writes that were refused meanwhile, at their deadline or because this replica no longer leads.</summary>
+    /// <summary>Drops the queued writes that were refused meanwhile, at their deadline or because this replica no longer leads.</summary>
     void ForgetRefused();
 }

@@ -9,18 +9,19 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
-/// The writes that wait at the leader for locked keys. A log can't wait: it refuses them. So safety does not rest on this line, but order
-/// and progress do.
+/// The writes that wait at the leader for locked keys. Applying the log can't wait, so it refuses such writes. Safety therefore does not
+/// rest on this queue, but order and progress do.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A key counts as it will be when the log is applied: locked from the moment that its Prepare passes, and free when its Finish
 /// does.</item>
-/// <item>The line is ordered by age. Only a Decide with a reservation passes an older write that wants one of its keys.</item>
-/// <item>A step that <see cref="TransactionStep.IsOneOfSeveral"/> waits only for younger parts. If anything else is in its way, it gets a
+/// <item>The queue is ordered by age. Only a Decide with a reservation passes an older write that wants one of its keys.</item>
+/// <item>A step that <see cref="TransactionStep.IsOneOfSeveral"/> waits only for younger parts. If anything else blocks it, it gets a
 /// <see cref="Reason.Conflict"/> (wait-die: Rosenkrantz et al., TODS 1978). All other steps hold nothing at higher shards, and wait for
 /// anybody. docs/internals/transactions.md says why there is no deadlock.</item>
-/// <item>The room for parts is waited for like a key. Only the log knows the size of a part, so such waiters pass one at a time.</item>
+/// <item>A step waits for capacity in the transaction table as it waits for a key. The size of a part is known only when its entry is
+/// applied, so such waiters pass one at a time.</item>
 /// </list>
 /// </remarks>
 internal sealed class LockQueue(ReplicaContext context, WritePath path) : ReplicaPart(context), IWriteStage
@@ -45,7 +46,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     // Attempts whose Finish has come since the last release. A step of theirs that still waits would lock keys for nobody.
     private readonly HashSet<UInt128> _abandoned = [];
 
-    // The step among the prepares that has waited for room; null for none.
+    // The step in _prepares that has waited for capacity; null for none.
     private Waiter? _takesSpace;
 
     private (SlotSet Slots, Instant Until) _draining = (SlotSet.Empty, default);
@@ -55,7 +56,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
 
     public Instant NextRelease => _queue.Count > 0 && _isWoken ? Now : _reservations.NextExpiry;
 
-    /// <summary>Until then all new parts are refused, for a backup.</summary>
+    /// <summary>Until this time all steps that would prepare a new part are refused, for a backup.</summary>
     public Instant HeldUntil { get; set; }
 
     /// <summary>A step that makes a part has passed, and has no answer yet.</summary>
@@ -96,7 +97,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     /// <summary>Whether a step has reserved its keys. Others wait for it, so it must not wait for them.</summary>
     public bool HasReserved(TransactionStep? step) => step is { MakesPart: false } && _reservations.HasAttempt(step.Attempt.Id);
 
-    /// <summary>A Finish goes into the log.</summary>
+    /// <summary>Notes that a Finish is being proposed, so the keys of its attempts count as free.</summary>
     public void NoteFinish(RequestId id, Settlement.Finish finish)
     {
         _finishes[id] = [.. finish.Attempts.Select(static one => one.Id).Where(attempt => Table.PartOf(attempt) is not null)];
@@ -112,10 +113,10 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         }
     }
 
-    /// <summary>Parts have ended.</summary>
+    /// <summary>Has the waiting writes checked again, because prepared transactions have ended.</summary>
     public void Wake() => _isWoken = true;
 
-    /// <summary>Call it with all answers of a flush.</summary>
+    /// <summary>Stops tracking the steps that have been answered. Call it with all answers of a flush.</summary>
     public void NoteAnswers(List<(RequestId Id, CommandResult Result)> replies)
     {
         for (var i = 0; i < replies.Count && _prepares.Count + _finishes.Count > 0; i++)
@@ -149,7 +150,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
         }
 
         _isWoken = false;
-        foreach (var waiter in TakeLine())
+        foreach (var waiter in TakeQueue())
         {
             if (waiter.Step is { Kind: not StepKind.Decide } late && _abandoned.Contains(late.Attempt.Id))
             {
@@ -168,7 +169,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
             var dies = IsDrained(waiter) || (obstacle == Obstacle.Older && waiter.Step is { IsOneOfSeveral: true })
                 || (waiter.Step is { MakesPart: true } step && Table.PartOf(step.Attempt.Id) is not null);
 
-            // A conflict ends a session's name. So if an earlier copy may have run, only the log can say so.
+            // A conflict is final for a write's name in its session. So if an earlier attempt may have run, only the log may report one.
             var isRetry = waiter.Command.WriteIdentity is WriteIdentity.InSession { IsRetry: true };
             if (dies ? isRetry : obstacle == Obstacle.None)
             {
@@ -191,7 +192,7 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
 
     public void ForgetRefused()
     {
-        foreach (var waiter in TakeLine())
+        foreach (var waiter in TakeQueue())
         {
             if (waiter.IsHeld)
             {
@@ -240,14 +241,14 @@ internal sealed class LockQueue(ReplicaContext context, WritePath path) : Replic
     {
         _queue.Insert(place, waiter);
 
-        // A step that waits for room must not keep plain writes from keys that nobody has locked.
+        // A step that waits for capacity must not block plain writes to keys that nobody has locked.
         if (!LacksSpace(waiter))
         {
             _wanted.UnionWith(waiter.Locks);
         }
     }
 
-    private Waiter[] TakeLine()
+    private Waiter[] TakeQueue()
     {
         var waiters = _queue.ToArray();
         _queue.Clear();

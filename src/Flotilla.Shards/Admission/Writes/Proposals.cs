@@ -55,15 +55,15 @@ internal sealed class Proposals(ReplicaOptions options)
     /// <summary>The limits for the next entries; null while the format level allows none.</summary>
     public EntryLimits? Limits { get; set; }
 
-    /// <summary>A time not after the earliest deadline of the waiting writes.</summary>
+    /// <summary>A lower bound for the earliest deadline of the waiting writes.</summary>
     public Instant EarliestDeadline { get; private set; } = Instant.Never;
 
     /// <summary>Whether writes wait to be proposed.</summary>
     public bool HasGathered => _gathered.Count > 0;
 
     /// <summary>
-    /// Committed entries wait to be applied. Then no Redis batches are proposed, since their work may be far above any estimate, and the
-    /// backlog could grow without end.
+    /// Whether committed entries wait to be applied. Then no Redis batches are proposed, since their work may be far above any estimate,
+    /// and the backlog could grow without bound.
     /// </summary>
     public bool IsBehind { get; set; }
 
@@ -84,7 +84,7 @@ internal sealed class Proposals(ReplicaOptions options)
         EarliestDeadline = Instant.Min(EarliestDeadline, deadline);
     }
 
-    /// <summary>The next write that is gathered begins another entry.</summary>
+    /// <summary>Makes the next gathered write begin a new entry.</summary>
     public void EndEntry() => _endsEntry = true;
 
     /// <summary>Answers the gathered writes for which <paramref name="refusal"/> returns a result.</summary>
@@ -127,7 +127,7 @@ internal sealed class Proposals(ReplicaOptions options)
 
         if (raft.Role == Role.Leader && (HeldBy is not null || (raft.PersistsUnderWay > 0 && _gatheredBytes < options.MaxEntryBytes)))
         {
-            return last; // The disk could not begin yet. Until it can, all new writes share one entry.
+            return last; // The disk could not start on this entry yet. Until it can, new writes are gathered into one entry.
         }
 
         if (raft.Role == Role.Leader && IsBehind
@@ -214,7 +214,7 @@ internal sealed class Proposals(ReplicaOptions options)
 
     /// <summary>
     /// Answers the writes of the entry for which <see cref="Applying"/> returned true as indeterminate, because a recovery follows that
-    /// changes the versions in their results (<see cref="Renewal"/>, 7). Who repeats them gets the new ones.
+    /// changes the versions in their results (<see cref="Renewal"/>, 7). A client that retries gets the new versions.
     /// </summary>
     public void Doubt(ReplicaOutput output) => End(_proposed.Dequeue(), ResultCode.Indeterminate, output);
 

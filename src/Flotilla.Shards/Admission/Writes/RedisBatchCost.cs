@@ -21,7 +21,7 @@ internal static class RedisBatchCost
     /// <summary>Whether a command of a batch may copy a whole collection.</summary>
     public static bool Copies(DecodedBatch batch) => batch.Expanded.Any(static one => one.Command.Copies);
 
-    /// <summary>An estimate of its <see cref="Work"/>, beside its bytes in the log.</summary>
+    /// <summary>Estimates the <see cref="Work"/> of a batch, in addition to its bytes in the log.</summary>
     public static long WorkOf(DecodedBatch batch, IRecordView records)
     {
         // A command may work on a value that an earlier one has made.
@@ -49,8 +49,8 @@ internal static class RedisBatchCost
     }
 
     /// <summary>
-    /// Whether a batch may lose commands to <see cref="EntryLimits.BatchBytes"/>, if its log is below
-    /// <see cref="FormatLevel.WholeTransactions"/>. There every write counts with its whole value. False is certain.
+    /// Whether a batch may be truncated by <see cref="EntryLimits.BatchBytes"/>, if its log is below
+    /// <see cref="FormatLevel.WholeTransactions"/>. There every write counts with its whole value. There are no false negatives.
     /// </summary>
     /// <param name="batch">The batch.</param>
     /// <param name="records">The records.</param>
@@ -105,7 +105,7 @@ internal static class RedisBatchCost
     private static int? BytesOf(ReadOnlyMemory<byte> key, IRecordView records) =>
         !records.Knows(key.Span) ? null : records.TryGet(key.Span, out var record) ? record.Value.Length : 0;
 
-    // These make a long value out of nothing. In a BITFIELD an offset follows each type.
+    // These commands can create a long value from short arguments. In a BITFIELD an offset follows each type.
     internal static long OffsetOf(DataCommand command, ReadOnlyMemory<byte>[] arguments) => command.Name switch
     {
         "setrange" => OffsetOf(arguments[2].Span, unitBits: 8),

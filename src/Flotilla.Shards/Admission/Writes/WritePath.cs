@@ -12,9 +12,9 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Admission.Writes;
 
 /// <summary>
-/// The way of a write into the log: through the stages in their order, and then into the next entry. A new rule that delays or refuses
-/// writes is one more <see cref="IWriteStage"/> at the head of the list. Behind the scripts nothing else may hold
-/// a write back, since their rounds wait only for locks and heavy writes.
+/// The path of a write into the log: through the stages in their order, and then into the next entry. To add a rule that delays or refuses
+/// writes, put a new <see cref="IWriteStage"/> at the head of the list. No new stage may hold a write back after the script stage, since
+/// script rounds wait only for locks and heavy writes.
 /// </summary>
 /// <remarks>No write in a stage is in a log, so every refusal here is definite.</remarks>
 internal sealed class WritePath : ReplicaPart
@@ -81,7 +81,7 @@ internal sealed class WritePath : ReplicaPart
         }
     }
 
-    /// <summary>A stage lets a write go on that has waited there.</summary>
+    /// <summary>Passes a write that has waited in a stage on to the next stage.</summary>
     public void Pass(IWriteStage stage, HeldWrite write)
     {
         if (write.ClientDeadline <= Now)
@@ -94,10 +94,10 @@ internal sealed class WritePath : ReplicaPart
         Admit(new PendingWrite(write.Id, write.Parsed, write.ClientDeadline) { Script = write.Script }, Array.IndexOf(_stages, stage) + 1);
     }
 
-    /// <summary>A stage refuses a write that has waited there.</summary>
+    /// <summary>Refuses a write that has waited in a stage.</summary>
     public void Refuse(HeldWrite write, CommandResult refusal) => _held.Refuse(write, refusal);
 
-    /// <summary>A stage has carried out a request that needs no log.</summary>
+    /// <summary>Answers a request that a stage has carried out without the log.</summary>
     public void Answer(HeldWrite write, CommandResult result)
     {
         _held.Remove(write);
@@ -107,7 +107,7 @@ internal sealed class WritePath : ReplicaPart
     /// <summary>How many writes wait in a stage.</summary>
     public int CountIn(IWriteStage stage) => _held.CountOf(stage.WaitsFor);
 
-    /// <summary>A time not after the first deadline of the writes that wait in a stage.</summary>
+    /// <summary>A lower bound for the earliest deadline of the writes that wait in a stage.</summary>
     public Instant NextRefusalIn(IWriteStage stage) => _held.EarliestDeadlineOf(stage.WaitsFor);
 
     /// <summary>Whether a key of a slot is locked, reserved or waited for.</summary>
@@ -222,7 +222,7 @@ internal sealed class WritePath : ReplicaPart
         stage.ForgetRefused();
     }
 
-    // These may change while a write waits, so they are checked right before it is proposed.
+    // The conditions checked here may change while a write waits, so they are checked just before it is proposed.
     private void RefuseUnfit()
     {
         if (Raft.ReplicasDiffer)

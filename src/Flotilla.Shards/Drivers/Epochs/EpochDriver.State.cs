@@ -14,7 +14,7 @@ internal sealed partial class EpochDriver
     private RegisterEpoch _renewed; // the epoch to restart
     private bool _isLogWished; // somebody needs the log, which an epoch forbids
 
-    // When this driver may do again what it has just done or undone. Other leaders do not know these times.
+    // Cooldowns: when this driver may repeat what it has just done or undone. Other leaders do not know these times.
     private Instant _logUntil = Past;
     private Instant _openAgainAt;
     private Instant _sealAgainAt = Past;
@@ -34,10 +34,10 @@ internal sealed partial class EpochDriver
 
         public IReadOnlyList<NodeId> Silent => Round?.Silent ?? [];
 
-        /// <summary>The epoch that the followers were told of.</summary>
+        /// <summary>The epoch that the followers were notified of.</summary>
         public (RegisterEpoch Epoch, bool IsSealed) Reported { get; set; }
 
-        /// <summary>Waits until a step is applied. False if it was not proposed.</summary>
+        /// <summary>Makes the driver wait until a step is applied. False if the step was not proposed.</summary>
         public bool Await(LogIndex? proposed, bool isOpen = false)
         {
             Work = proposed is { } step ? new Work.Awaiting(step, isOpen) : Work;
@@ -47,7 +47,7 @@ internal sealed partial class EpochDriver
         public void NoteApplied(LogIndex applied) => Work = Work is Work.Awaiting awaiting && awaiting.Step <= applied ? Work.None : Work;
     }
 
-    /// <summary>A round of heartbeats, which tells who answers, and the voters that did not answer the round before.</summary>
+    /// <summary>A round of heartbeats, which shows who responds, and the voters that did not respond in the previous round.</summary>
     private readonly record struct Round(ulong Number, Instant At, IReadOnlyList<NodeId> Silent);
 
     /// <summary>The one thing that a leader has under way.</summary>
@@ -74,13 +74,13 @@ internal sealed partial class EpochDriver
             /// <summary>The voters to read; null before the first request.</summary>
             public List<Voter>? Readers { get; set; }
 
-            /// <summary>Voters that answered in earlier readings, but did not let themselves be read.</summary>
+            /// <summary>Voters that responded in earlier readings, but whose overlays could not be read to the end.</summary>
             public List<NodeId> Stalled { get; init; } = [];
 
             /// <summary>In async: the voters that are not read.</summary>
             public List<NodeId> Lost { get; set; } = [];
 
-            /// <summary>A part that is not in the log yet.</summary>
+            /// <summary>A part of the merge that is not in the log yet.</summary>
             public RegisterEffect.Merged? Part { get; set; }
         }
 

@@ -53,7 +53,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     /// <summary>The open epoch is about to be sealed.</summary>
     public bool IsSealing { get; private set; }
 
-    /// <summary>A step is under way or requested, so the group must not become quiet.</summary>
+    /// <summary>Whether a step is under way or requested, so that the group must not become quiescent.</summary>
     public bool IsBusy { get; private set; }
 
     /// <summary>A part of the merge waits to be proposed.</summary>
@@ -168,8 +168,8 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             return false;
         }
 
-        var tells = Tell(leading, state, raft, now);
-        var proposed = tells | (!state.IsRunning
+        var hasNotified = NotifyFollowers(leading, state, raft, now);
+        var proposed = hasNotified | (!state.IsRunning
             ? Between(leading, machine, raft, now)
             : !state.IsSealed ? Running(leading, state, machine, raft, host, now)
             : Ending(leading, state, raft, host, clock));
@@ -179,7 +179,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
     }
 
     // Tells the followers at once what to apply, and not with the next heartbeat, because requests wait meanwhile.
-    private static bool Tell(Leading leading, EpochState state, Raft.Raft raft, Instant now)
+    private static bool NotifyFollowers(Leading leading, EpochState state, Raft.Raft raft, Instant now)
     {
         if (leading.Reported == (state.Epoch, state.IsSealed))
         {
@@ -227,7 +227,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         if (!machine.MayOpen(kind) || raft.ConfigurationIndex > machine.LastApplied
             || configuration.IsJoint || configuration.Voters.Count == 0 || raft.ReplicasDiffer)
         {
-            return false; // Entries will remove the obstacle.
+            return false; // Later entries will remove the obstacle.
         }
 
         if (raft.NameIncarnations(now))
@@ -396,7 +396,7 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
             clock);
     }
 
-    // A voter answers, but does not let itself be read to the end. Starts anew without it if a majority remains.
+    // A voter responds, but its overlay can't be read to the end. Starts over without it if a majority remains.
     private static Work.Reading GiveUpStalled(
         Leading leading, Work.Reading reading, EpochState state, RegisterHost host, ClockReading clock)
     {
@@ -413,8 +413,8 @@ internal sealed partial class EpochDriver(ReplicaOptions options, Func<byte[], L
         return reading;
     }
 
-    // The voters to read. In quorum, any majority of all is enough. In async, strangers are skipped. A forced switch
-    // also skips silent and stalled voters, as long as a majority remains.
+    // The voters to read. In quorum, any majority of all is enough. In async, voters that have lost their data directory are skipped. A
+    // forced switch also skips silent and stalled voters, as long as a majority remains.
     private List<Voter> Readers(
         Work.Reading reading, Leading leading, EpochState state, Raft.Raft raft, RegisterHost host, bool isForced, Instant now)
     {

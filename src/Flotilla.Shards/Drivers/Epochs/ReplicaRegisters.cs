@@ -23,7 +23,7 @@ public sealed class ReplicaRegisters : ReplicaPart
 {
     private readonly RegisterHost _host;
     private readonly ModeRouter _router;
-    private readonly ulong _persistsAtStart; // The log on disk numbers the persists from here.
+    private readonly ulong _persistsAtStart; // The on-disk log counts persists from this number.
     private ClockReading _clock;
     private EpochPhase _phase;
     private Instant _phaseSince;
@@ -62,7 +62,8 @@ public sealed class ReplicaRegisters : ReplicaPart
     internal EpochDriver Driver { get; }
 
     /// <summary>
-    /// The overlay here has writes of mode async, and this replica has not seen their epoch end. A forced switch may have skipped them.
+    /// Whether this replica may hold the only copies of some writes: its overlay has writes of mode async, and it has not seen their epoch
+    /// end. A forced switch may have skipped them.
     /// </summary>
     internal bool MayHoldOnlyCopies =>
         _host.Registers.Overlay.Count > 0 && Machine.Epochs.State is not { IsRunning: true, Kind: RegisterKind.Quorum };
@@ -98,8 +99,8 @@ public sealed class ReplicaRegisters : ReplicaPart
     }
 
     /// <summary>
-    /// The complete register state for the disk, in O(1). Any thread may read it. Call this after a flush and
-    /// before other input. Then it contains all persists up to its number. These were handed out, but may not be durable yet.
+    /// The complete register state for the disk, in O(1). Any thread may read it. Call this after a flush and before other input. Then the
+    /// checkpoint contains all persists up to its number. Those persists were handed out, but may not be durable yet.
     /// </summary>
     public RegisterCheckpoint TakeRegisterCheckpoint() => _host.Registers.TakeCheckpoint();
 
@@ -148,7 +149,9 @@ public sealed class ReplicaRegisters : ReplicaPart
         }
     }
 
-    /// <summary>Raises the commit index of a start. Milestones stand for committed entries, and follow them on disk.</summary>
+    /// <summary>
+    /// Raises the commit index that was recovered at startup. Milestones imply committed entries, and follow them on disk.
+    /// </summary>
     internal static RaftRecovery CommittedThrough(RaftRecovery recovered, EpochMilestones milestones)
     {
         var last = LogIndex.Max(recovered.LastIndex, recovered.Snapshot?.Index ?? LogIndex.Zero);

@@ -7,14 +7,14 @@ using Flotilla.Shards.Hosting.Memory;
 namespace Flotilla.Shards.Drivers.Memory;
 
 /// <summary>
-/// Keeps a replica's records within its memory, and asks the disk for those that are missing (docs/internals/storage.md). Whatever lacks
-/// one has changed nothing yet, and tries again in the flush after an answer from the disk. Only then are records evicted. Who gets no
-/// turn in that flush may have to ask again.
+/// Keeps a replica's records within its memory, and asks the disk for those that are missing (docs/internals/storage.md). An operation
+/// that lacks a record has changed nothing yet, and retries in the flush after the disk has responded. Only then are records evicted. An
+/// operation that gets no turn in that flush may have to request its records again.
 /// </summary>
 internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, ScriptQueues scripts, CommittedEntries committed)
     : ReplicaPart(context)
 {
-    // Watches the memory of the paused entry.
+    // Monitors the memory of the paused entry.
     private EntryGuard? _guard;
 
     /// <summary>The cache has more to evict, so the next flush must follow at once.</summary>
@@ -33,14 +33,14 @@ internal sealed class CacheKeeper(ReplicaContext context, MemoryClaim claim, Scr
 
     private CachedStore? Cache => Machine.Store.Cache?.Store;
 
-    /// <summary>The replica gets no more flushes. Returns its part of the <see cref="IWorkingMemory"/>, and its slabs.</summary>
+    /// <summary>Releases the replica's share of the <see cref="IWorkingMemory"/>, and its slabs. Call it after the last flush.</summary>
     public void ReleaseMemory()
     {
         claim.Release();
         Cache?.EvictAll();
     }
 
-    /// <summary>Renews the claim for working memory. To its commands, the end of a wait is an answer from the disk.</summary>
+    /// <summary>Renews the claim for working memory. Commands treat the end of a wait for memory like a response from the disk.</summary>
     public void BeginFlush(bool awaitsCheckpoint)
     {
         if (_guard?.Machine != Machine)

@@ -14,7 +14,7 @@ namespace Flotilla.Shards.Drivers.Memory;
 /// </summary>
 internal sealed class EntryEstimate
 {
-    /// <summary>More than an element takes in a page beside its bytes.</summary>
+    /// <summary>An upper bound for the overhead of an element in a page.</summary>
     private const int BytesBesideElement = 8;
 
     private readonly SortedDictionary<ReadOnlyMemory<byte>, int> _mentions = new(BytewiseOrder.Instance); // of keys not measured yet

@@ -7,22 +7,22 @@ using Flotilla.Shards.State;
 namespace Flotilla.Shards.Drivers.Memory;
 
 /// <summary>
-/// Stops a replica within an entry before that exhausts the heap, and finds out how much the entry needs. No checkpoint begins within an
-/// entry, so all its changes must fit. Leaders bound their entries, but not those of earlier releases, and a node's memory may have shrunk.
-/// To the state machine this is a pause, so no result changes.
+/// Stops a replica within an entry before the entry exhausts the heap, and measures how much memory it needs. No checkpoint begins within
+/// an entry, so all its changes must fit. Leaders bound their entries, but leaders of earlier releases did not, and a node's memory may
+/// have shrunk. To the state machine this is a pause, so no result changes.
 /// </summary>
 /// <param name="run">The run that has paused in the entry.</param>
 /// <param name="maxBytes">See <see cref="ReplicaOptions.MaxEntryMemoryBytes"/>.</param>
-/// <param name="following">Returns the next entries of the log, up to so many bytes.</param>
+/// <param name="following">Returns the next entries of the log, up to the given number of bytes.</param>
 internal sealed class EntryGuard(EntryRun run, long maxBytes, Func<int, List<Entry>> following)
 {
-    /// <summary>A burst of large commands fills several entries. So much of the log is measured too, to save a second restart.</summary>
+    /// <summary>This much of the following log is measured too, to avoid a second restart: a burst can fill several entries.</summary>
     private const int FollowingBytes = 128 << 10;
 
     private EntryEstimate? _estimate;
     private List<EntryEstimate>? _following;
 
-    /// <summary>The machine that it guards. A snapshot replaces the machine of a replica.</summary>
+    /// <summary>The guarded state machine. A snapshot replaces the machine of a replica.</summary>
     public StateMachine Machine => run.Machine;
 
     /// <summary>The entry must not continue: it is being measured, or does not fit.</summary>

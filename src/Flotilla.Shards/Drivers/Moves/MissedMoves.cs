@@ -7,23 +7,23 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Repairs a shard that was recovered from a survivor which was behind, so that it does not know how moves from it went on. Pure
-/// functions. Use them only after their cause has lasted for <see cref="TimeoutMs"/>, since for a moment any move looks so.
+/// Repairs a shard that was recovered from a lagging survivor, and so does not know how its outgoing moves ended. Pure functions. Use them
+/// only after their cause has lasted for <see cref="TimeoutMs"/>, since any healthy move briefly passes through the same states.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>Another shard has some of its slots under a higher epoch.</b> Such an epoch begins only when the target of a move from the
 /// present owner accepts. So the slots have left, and all that was written there since counts. The shard gives them up.</item>
-/// <item><b>Slots are frozen, and their target says that the move is over.</b> The lost nodes have told it so, once the move was released
-/// or cancelled. If it was released, somebody has the slots under a higher epoch: see 1. Otherwise they are still here.</item>
+/// <item><b>Slots are frozen, and their target says that the move is over.</b> The lost nodes reported that to the target once the move was
+/// released or cancelled. If it was released, somebody has the slots under a higher epoch: see 1. Otherwise they are still here.</item>
 /// </list>
 /// </remarks>
 public static class MissedMoves
 {
-    /// <summary>How long the state must last.</summary>
+    /// <summary>How long an inconsistency must last before it is repaired.</summary>
     public const double TimeoutMs = 10_000;
 
-    /// <summary>Gives up the slots that others have; one step for each of them.</summary>
+    /// <summary>Gives up the slots that other shards own; one step for each such shard.</summary>
     /// <param name="ownership">The applied state.</param>
     /// <param name="view">The leader's view of which shard owns each slot.</param>
     public static IEnumerable<ShardLogEntry> Yield(Ownership ownership, OwnershipView view)

@@ -12,7 +12,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </summary>
 internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long shiftMs = 0)
 {
-    // Costs are in bytes of small records. A large one costs far less for each byte, and one that is only read less again.
+    // Costs are in bytes of small records. A large record costs far less per byte, and a record that is only read costs less still.
     private const int CostOfRecord = 128;
     private const int SentBytesPerCost = 8;
     private const int ReadBytesPerCost = 256;
@@ -29,7 +29,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     private KeyImage? _keys;
     private UInt128 _sessions;
 
-    /// <summary>The records. They must hear of every change from now on.</summary>
+    /// <summary>The records being moved. They must be notified of every change from now on.</summary>
     public MovingRecords Records { get; } = new(store, slots, shiftMs);
 
     /// <summary>Whether all data up to the last round is in chunks that were handed out.</summary>
@@ -42,12 +42,13 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     public bool SendsRound => HasEarlyRound || (_catchesUp && !IsDone);
 
     /// <summary>
-    /// The scan has read less than three times what early rounds have sent. They cost for as long as it lasts, so a slower scan would
-    /// spare the clients nothing.
+    /// Whether the scan has read less than three times what early rounds have sent. Early rounds cost work for as long as the scan lasts,
+    /// so
+    /// slowing the scan down would not help the clients.
     /// </summary>
     public bool ScanLags => _owedBytes > 0;
 
-    /// <summary>No early round may begin, because resets must be the first items of their chunks.</summary>
+    /// <summary>Whether resets are being sent. No early round may begin then, because resets must come first in their chunks.</summary>
     public bool SendsResets => _passes.TryPeek(out var pass) && pass is Resets;
 
     /// <summary>Records examined in scans of the whole shard.</summary>
@@ -59,7 +60,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     /// <summary>The records of the move that the last scan has passed.</summary>
     public long Passed { get; private set; }
 
-    /// <summary>The keys and values of the move that the last scan has passed.</summary>
+    /// <summary>The bytes of the move's keys and values that the last scan has passed.</summary>
     public long PassedBytes { get; private set; }
 
     /// <summary>The work of the passes so far, in bytes of small records. Early rounds count as the work of clients.</summary>
@@ -140,7 +141,7 @@ internal sealed class MoveContent(ChecksummedStore store, SlotEpochs slots, long
     {
         var before = _chunk.Length;
 
-        // After a large value the passes get a chunk of their own, or steady writes of such values would keep them out.
+        // After a large value the passes get a chunk of their own. Otherwise steady writes of such values would starve them.
         var roundEndsChunk = !_roundFilledChunk && AdvanceEarlyRound((chunkBytes + 1) / 2, visits);
         _roundFilledChunk = _chunk.Length >= chunkBytes;
         _owedBytes = Math.Min(MaxOwedBytes, _owedBytes + (ScannedPerChangedByte * (long)(_chunk.Length - before)));

@@ -9,14 +9,14 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Drivers.Moves;
 
 /// <summary>
-/// Drives the moves from and to one shard during one term of its leader. It looks at the applied state and at messages
-/// from other shards' leaders, and returns steps to propose and messages to send. It has no I/O and no important
-/// memory: each term has a new driver, and the driver of a replaced leader does no harm.
+/// Drives the moves from and to one shard during one term of its leader. It reads the applied state and the messages
+/// from other shards' leaders, and returns steps to propose and messages to send. It has no I/O and no state that must
+/// survive: each term has a new driver, and the driver of a replaced leader does no harm.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item><b>Progress.</b> Each move waits for one thing at a time and repeats its request for it. Repeated messages are
-/// answered from the applied state. A move whose target is silent or unwilling is cancelled if it is not frozen yet. A
+/// answered from the applied state. A move whose target is silent or refuses is cancelled if it is not frozen yet. A
 /// frozen move is accepted or aborted as soon as the target's log takes one entry. Moves are independent, so a stuck
 /// one delays no other. Only a source's floor waits for its oldest open move to that target.</item>
 /// <item><b>Bounded memory and time.</b> A move holds the keys that changed during two rounds, and a window of chunks plus one. Each
@@ -112,7 +112,7 @@ public sealed class MoveDriver
         }
     }
 
-    /// <summary>A group is retired for ever. Moves to it end, and it needs no outcome.</summary>
+    /// <summary>Notes that a group is permanently retired. Moves to it end, and it need not be notified of their outcome.</summary>
     public void TargetIsGone(GroupId group) => _gone.Add(group);
 
     /// <summary>Continues all moves. Call this at <see cref="NextDeadline"/>, after messages, and after entries were applied.</summary>
@@ -157,7 +157,7 @@ public sealed class MoveDriver
         NextDeadline = Instant.Min(next, _purge?.At.PlusMs(_options.RetryMs) ?? Instant.Never);
     }
 
-    /// <summary>A move can't keep up with the shard's writes, so new ones must wait.</summary>
+    /// <summary>Whether new writes must wait, because a move can't keep up with the shard's writes.</summary>
     public bool HoldsWrites => _moves.Count > 0 && _moves.Values.Any(static move => move.HoldsWrites);
 
     /// <inheritdoc cref="TargetMoves.StagesForOtherNodes"/>
@@ -221,7 +221,7 @@ public sealed class MoveDriver
         }
     }
 
-    // A walk reads the whole shard. So it waits for larger moves under way, unless somebody needs its slots or their room.
+    // A purge scans the whole shard. So it waits for larger running moves, unless its slots or the space that they take are needed.
     private bool PurgeWaitsForMoves(StateMachine machine)
     {
         var ownership = machine.Ownership;
@@ -233,7 +233,7 @@ public sealed class MoveDriver
         return machine.Records.Bytes >= _options.LargeShardBytes && ownership.Leaving.Count > ownership.ToPurge.Count;
     }
 
-    // A purge is paced as moves are, so that clients notice neither.
+    // A purge is throttled like a move, so that clients notice neither.
     private void Purge(StateMachine machine, Instant now, long allowance, MoveOutput output)
     {
         // The data of a retired shard is deleted as a whole.

@@ -23,11 +23,11 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
     private bool _isOpen;
 
     /// <summary>
-    /// The lowest allowance is minus this. Data that can't wait is subtracted too, but must not delay everything else for long.
+    /// How far the allowance may fall below zero. Urgent data is subtracted too, but must not delay everything else for long.
     /// </summary>
     private const long MostDebt = 256 << 10;
 
-    /// <summary>Bytes of chunks that may be sent. Sent chunks, chunks from other nodes and purges are subtracted.</summary>
+    /// <summary>The throttle's budget: bytes that may be sent. Sent chunks, chunks from other nodes and purges are subtracted.</summary>
     public long Allowance { get; private set; }
 
     /// <summary>When <see cref="Step"/> has work, if nothing is received or applied before.</summary>
@@ -83,7 +83,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         return _driver is not null;
     }
 
-    /// <summary>Records have come from the disk.</summary>
+    /// <summary>Makes the next step run the driver. Called when records have been loaded from disk.</summary>
     public void Wake() => _isWoken = _driver is not null;
 
     /// <summary>Receives a message about a move.</summary>
@@ -145,7 +145,7 @@ internal sealed class MoveHost(MoveOptions options, ShardId shard, GroupId group
         var isHeld = _driver.Awaited is { } awaited && (heldByAll is null || heldByAll >= awaited);
         if (_isWoken || hasWork || isHeld || _driver.HasNews || _driver.NextDeadline <= now)
         {
-            _isWoken = machine.LastTerm != term; // Until an entry of the leader's own term is applied.
+            _isWoken = machine.LastTerm != term; // Stays awake until an entry of the leader's own term is applied.
             _seen = machine.LastApplied;
             _driver.Step(machine, now, Allowance, _output);
             var spent = Math.Min(_output.Spent, Allowance + MostDebt);

@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// <summary>The output of one step of a <see cref="MoveDriver"/>.</summary>
 public sealed class MoveOutput
 {
-    /// <summary>Steps to propose in the shard's own log, in this order. The driver is not told whether they are accepted.</summary>
+    /// <summary>Steps to propose in the shard's own log, in this order. The driver is not notified whether they are accepted.</summary>
     public List<ShardLogEntry> Steps { get; } = [];
 
     /// <summary>Messages to the leaders of other shards' groups, in this order. They may get lost.</summary>

@@ -60,7 +60,7 @@ public static class MovePlan
 
         foreach (var (target, slots) in byTarget)
         {
-            // A target that must still learn that a move is over gets no other move before.
+            // A target that has yet to learn that a move is over gets no new move until it has.
             var isDeaf = ownership.Outgoing.Any(m => m.TargetShard == target && m.Phase == OutgoingPhase.Cancelled);
             var busy = ownership.Outgoing.Count(m => m.TargetShard == target && m.Phase is OutgoingPhase.Copying or OutgoingPhase.Frozen);
             if (open < limits.Moves && busy < limits.MovesPerTarget
@@ -75,7 +75,7 @@ public static class MovePlan
         return steps;
     }
 
-    // The first slots that fit together. One that is too large even alone stays, and holds up no others.
+    // The first slots that fit together. A slot that is too large by itself stays, and does not block the others.
     private static SlotSet Fitting(List<Slot> slots, long space, MoveLimits limits)
     {
         var possible = slots.FindAll(slot => limits.BytesOf(slot) <= space);
@@ -111,16 +111,17 @@ public static class MovePlan
 /// its slots together.</param>
 public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int SlotsPerMove = 1024)
 {
-    /// <summary>For how many bytes a target has room.</summary>
+    /// <summary>Returns the free space of a target shard, in bytes.</summary>
     public Func<ShardId, long> FreeSpace { get; init; } = static _ => long.MaxValue;
 
     /// <summary>
-    /// A move takes more than <see cref="SlotsPerMove"/> slots as long as all of them fit into this part of the target's room. Other
-    /// sources see the same room, and moves that overfill it together would all be cancelled. Default 0.
+    /// A move takes more than <see cref="SlotsPerMove"/> slots as long as all of them fit into this fraction of the target's free space.
+    /// Other
+    /// sources see the same free space, and moves that overfill the target together would all be cancelled. Default 0.
     /// </summary>
     public double ShareForMore { get; init; }
 
-    /// <summary>The bytes that a slot needs there. At least 1, so that a full target gets no slots.</summary>
+    /// <summary>The bytes that a slot needs at the target. At least 1, so that a full target gets no slots.</summary>
     public Func<Slot, long> BytesOf { get; init; } = static _ => 1;
 
     /// <summary>
@@ -129,6 +130,6 @@ public sealed record MoveLimits(int Moves = 2, int MovesPerTarget = 1, int Slots
     /// </summary>
     public SlotSet Overruled { get; init; } = SlotSet.Empty;
 
-    /// <summary>A move of fewer slots, for lack of memory, is not worth its cost and waits.</summary>
+    /// <summary>The smallest move worth its cost. If lack of memory allows only fewer slots, the move waits.</summary>
     public int LeastSlots => Math.Max(1, SlotsPerMove / 16);
 }

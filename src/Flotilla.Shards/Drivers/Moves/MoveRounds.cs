@@ -29,10 +29,10 @@ internal sealed class MoveRounds(MoveOptions options, LogIndex move, MoveContent
         NoteBegun(applied);
     }
 
-    /// <summary>A round has taken the changes up to an entry. A scan that was too short for an early round needs no bookmarks.</summary>
+    /// <summary>Notes that a round covers the changes up to an entry. A scan too short for an early round needs no bookmarks.</summary>
     public void NoteBegun(LogIndex applied) => _ofRound = _from is null ? null : new ShardLogEntry.Bookmark(move, applied, _from);
 
-    /// <summary>A bookmark that has become true, or null.</summary>
+    /// <summary>The bookmark of a round that the target has completely staged; null if there is none.</summary>
     /// <param name="sent">How many chunks were sent.</param>
     /// <param name="staged">How many of them the target has staged.</param>
     public ShardLogEntry.Bookmark? TakeBookmark(uint sent, uint staged)

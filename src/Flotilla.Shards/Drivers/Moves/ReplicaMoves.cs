@@ -44,10 +44,10 @@ public sealed class ReplicaMoves : ReplicaPart
         set => _host.DesiredSlots = value;
     }
 
-    /// <summary>The shard is so large that a move should read it only once.</summary>
+    /// <summary>Whether the shard is so large that a move should scan it only once.</summary>
     public bool IsCostlyToScan => Machine.Records.Bytes >= Options.Moves.LargeShardBytes;
 
-    /// <summary>Slots are leaving a large shard. Another leader would have to read it again.</summary>
+    /// <summary>Whether slots are leaving a large shard, so that a new leader would have to scan it again.</summary>
     public bool HasCostlyScan => IsCostlyToScan && !Ownership.Leaving.IsEmpty;
 
     /// <summary>This replica leads, and sends slots, gets them from another node, or purges. See <see cref="AllowMoveBytes"/>.</summary>
@@ -111,7 +111,7 @@ public sealed class ReplicaMoves : ReplicaPart
         }
     }
 
-    /// <summary>The room that the records of a slot take, in bytes.</summary>
+    /// <summary>The space that the records of a slot take, in bytes.</summary>
     public long BytesOf(Slot slot) => Machine.Store.Counts.BytesOf(slot);
 
     /// <summary>The bytes of the keys and values that are moving to a shard.</summary>
@@ -125,13 +125,13 @@ public sealed class ReplicaMoves : ReplicaPart
     /// <returns>The bytes that were spent since the last call.</returns>
     public long AllowMoveBytes(long bytes) => _host.Allow(bytes, Options.MaxMoveAllowance);
 
-    /// <summary>The target's group is retired for ever, so moves to it end.</summary>
+    /// <summary>Ends the moves to a group that is permanently retired.</summary>
     public void TargetIsGone(GroupId group) => _host.TargetIsGone(group);
 
     /// <summary>The moves from this shard as its leader sees them; empty if this replica does not lead.</summary>
     public IReadOnlyList<MoveStatus> MoveStatus() => _host.Progress(Machine, Now);
 
-    /// <summary>Records have come from the disk, for which a move may wait.</summary>
+    /// <summary>Wakes the moves that may wait for records. Called when records have been loaded from disk.</summary>
     internal void Fetched() => _host.Wake();
 
     /// <summary>Proposes the next steps. Runs after entries are applied, so that they follow at once. True if it proposed one.</summary>
@@ -154,13 +154,13 @@ public sealed class ReplicaMoves : ReplicaPart
         return hasProposed;
     }
 
-    // Such a step is dropped, and requested again.
+    // Whether a step can't be proposed now. Such a step is dropped, and requested again later.
     private bool MustWait(ShardLogEntry step, bool checkpointsLag) => step switch
     {
         // It would have no effect.
         not ShardLogEntry.SetAccess when Machine.Epochs.State.IsRunning => true,
 
-        // It would spoil the view of a backup.
+        // A Freeze would invalidate a backup snapshot.
         ShardLogEntry.Freeze when Now < _locks.HeldUntil => true,
 
         // The move would keep the leader's data, and delete those of the other side.
@@ -170,7 +170,7 @@ public sealed class ReplicaMoves : ReplicaPart
         ShardLogEntry.Stage stage => Raft.Level < FormatLevel.Newest && Chunk.LevelOf(stage.Items) > Raft.Level,
         ShardLogEntry.Purge => checkpointsLag,
 
-        // It would advance the log time, so records here would expire early. The source's next attempt compares the times again.
+        // The Accept would advance the log time, so records here would expire early. The source's next attempt compares the times again.
         ShardLogEntry.Accept accept => Machine.Level >= FormatLevel.AgreedTime && accept.LogTimeMs > _host.StampMs + ShardTime.StepMs,
         _ => false,
     };
@@ -179,7 +179,7 @@ public sealed class ReplicaMoves : ReplicaPart
     {
         if (Raft.Level < FormatLevel.Renewal && step is ShardLogEntry.Accept accept)
         {
-            step = accept with { Renewal = default }; // Versions may repeat, as after all recoveries below that level.
+            step = accept with { Renewal = default }; // Versions may repeat, as after any recovery below this format level.
         }
 
         if (step is ShardLogEntry.Freeze freeze)
@@ -191,7 +191,7 @@ public sealed class ReplicaMoves : ReplicaPart
         return Context.Propose(ShardLogCodec.Encode(stampMs, step), stampMs, Now) is not null;
     }
 
-    // A Freeze that meets a part has no effect, and is repeated. If a part is stuck, refusing others would not help.
+    // A Freeze that meets a prepared transaction has no effect, and is repeated. If one is stuck, refusing others would not help.
     private void DrainFor(ShardLogEntry.Freeze freeze, Instant now)
     {
         if (Ownership.OutgoingByBegin.GetValueOrDefault(freeze.Move)?.Slots.Slots is { } slots

@@ -100,14 +100,16 @@ public static class ShardLife
         return [.. view.Shards.Where(static d => d.State == ShardState.Retired).Select(static d => new GroupId(d.Key.Group))];
     }
 
-    /// <summary>The mode that a joining shard takes in place of raft: that of all active shards. Null if there is no such one.</summary>
+    /// <summary>
+    /// The mode that a joining shard takes in place of raft: the mode that all active shards share. Null if there is none.
+    /// </summary>
     public static ShardMode? ModeToTake(OwnershipView view)
     {
         ShardMode[] modes = [.. view.Shards.Where(static d => d.State == ShardState.Active).Select(static d => d.Mode).Distinct()];
         return modes is [not ShardMode.Raft and var mode] ? mode : null;
     }
 
-    /// <summary>Whether all active shards were told to leave at once and this one must stay.</summary>
+    /// <summary>Whether all active shards were asked to leave at once, so that this one must stay.</summary>
     private static bool IsLastResort(ShardKey self, OwnershipView view) =>
         view.Ring.Shards.Count == 0
             && view.Shards.Where(static d => d.State is ShardState.Leaving or ShardState.Active)

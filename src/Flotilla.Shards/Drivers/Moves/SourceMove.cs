@@ -39,9 +39,9 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     // The totals of all attempts.
     private long _bytesSent;
     private int _rounds;
-    private long _bytesOfEarlierLeaders; // At most; nobody has counted them.
+    private long _bytesOfEarlierLeaders; // An upper bound; the real number is not known.
 
-    // What was last heard, said and proposed, in any state. Requests are repeated only after a pause.
+    // What was last received, sent and proposed, in any state. Requests are repeated only after a pause.
     private MoveMessage.Answer? _answer;
     private Instant _pausedUntil;
     private Instant _lastSaid;
@@ -55,14 +55,14 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
     public MovingRecords? Records => Copy?.Content.Records;
 
     /// <summary>
-    /// Clients write faster than the target takes their changes, so they must wait. They never wait for a silent target.
+    /// Whether writes must wait, because clients write faster than the target takes their changes. They never wait for a silent target.
     /// </summary>
     public bool HoldsWrites =>
         !_isStale && _state is Comparing or Copying or CatchingUp
         && Copy is { SendsChanges: true, Content.Records: var records }
         && Math.Max(records.ChangedBytes, records.AddedBytes) >= MaxBacklogBytes;
 
-    // It halves with each round of catching up, so that little is left to send while the slots are frozen.
+    // The limit halves with each round of catching up, so that little is left to send while the slots are frozen.
     private int MaxBacklogBytes => Math.Max(options.MaxBacklogBytes >> Math.Min(_rounds, 20), options.ChunkBytes);
 
     private Copy? Copy => (_state as Sending)?.Copy;
@@ -188,7 +188,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         _offeredAtMs = null;
     }
 
-    // Cancels a move whose slots are not frozen, if the target is unwilling, or the move makes no progress. True if it does.
+    // Cancels a move whose slots are not frozen, if the target refuses it or it makes no progress. True if it is cancelled.
     private bool Cancels(bool isThrottled, Instant now, MoveOutput output)
     {
         var cancels = _answer?.State is TargetState.Aborted or TargetState.Over || IsStuck(isThrottled, now);
@@ -209,7 +209,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
             _slots = served = new Served(progress, now);
         }
 
-        // A move that has come far outlasts a longer wait, such as for a merge at the target, unless the changed keys fill the memory.
+        // A far advanced move gets a longer timeout, say for a compaction at the target, unless the changed keys fill the memory.
         var sentBytes = _bytesOfEarlierLeaders + _bytesSent;
         var extraMs = Records?.MemoryBytes < 2L * options.MaxBacklogBytes ? sentBytes / SentBytesPerMsOfTimeout : 0;
         return now.MsSince(served.ProgressAt) >= options.TimeoutMs + extraMs;
@@ -233,7 +233,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
                 return true;
         }
 
-        // The rest is finite. As long as the target takes some of it, another attempt would only freeze the slots again.
+        // The remaining data is finite. As long as the target takes some of it, another attempt would only freeze the slots again.
         if (now.MsSince(frozen.AcknowledgedAt) < options.FrozenMs)
         {
             return false;
@@ -249,7 +249,8 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
         switch (_state)
         {
             case Offering { Staged: not null } when machine.Level >= FormatLevel.AgreedTime && _targetClock is null:
-                _state = new Offering(); // A single wrong clock may still set the time of a new shard. It soon has the same level.
+                // A single wrong clock may still set the time of a new target shard. The target soon reaches the same format level.
+                _state = new Offering();
                 break;
             case Offering { Staged: { } staged }:
                 _state = BeginCopy(staged, move, machine, now, output);
@@ -416,7 +417,7 @@ internal sealed class SourceMove(MoveOptions options, ShardId shard, MoveId id, 
 
     private bool MayRunPasses(OutgoingMove move, long allowance, Instant now) => (allowance > 0 && now >= _pausedUntil) || MayNotWait(move);
 
-    // Three cases may exceed the allowance. Nobody serves frozen slots. Changes must be sent faster than clients write, or the rounds
+    // Three cases may exceed the allowance. Frozen slots are unavailable. Changes must be sent faster than clients write, or the rounds
     // would never get small. And a scan must be faster than clients add records ahead of it, or change those behind it.
     private bool MayNotWait(OutgoingMove move) =>
         move.Phase == OutgoingPhase.Frozen || _state is CatchingUp

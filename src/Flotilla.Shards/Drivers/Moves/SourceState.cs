@@ -54,13 +54,13 @@ internal sealed class Copy(MoveContent content, MoveRounds rounds)
     /// <summary>The chunks that the target has not acknowledged.</summary>
     public Queue<(uint Number, byte[] Items)> Unacknowledged { get; } = [];
 
-    /// <summary>When these chunks were last sent, or one was acknowledged.</summary>
+    /// <summary>When the unacknowledged chunks were last sent, or a chunk was last acknowledged.</summary>
     public Instant LastResent { get; set; }
 
     /// <summary>The target has acknowledged nothing since chunks had to be sent again.</summary>
     public bool IsTargetSilent { get; set; }
 
-    /// <summary>Changes reach the target now, so writes that wait for that do not wait long.</summary>
+    /// <summary>Whether changes currently reach the target, so that writes held back for the move do not wait long.</summary>
     public bool SendsChanges => !IsTargetSilent && !content.SendsResets;
 }
 

@@ -14,7 +14,7 @@ namespace Flotilla.Shards.Drivers.Moves;
 /// </summary>
 internal sealed class TargetMoves(MoveOptions options, ShardId shard)
 {
-    /// <summary>Sources pause once the allowance is so far below 0. A smaller debt would stop them between any two allowances.</summary>
+    /// <summary>Sources pause once the allowance is this far below 0. A smaller limit would stop them between any two refills.</summary>
     private const int ToleratedDebtBytes = 128 << 10;
 
     private readonly Queue<MoveMessage> _inbox = [];
@@ -66,7 +66,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         foreach (var (id, source) in _sources.ToArray())
         {
             var (state, attempt, chunks) = StateOf(id, machine.Ownership);
-            if (state == TargetState.Accepted && !MayTell(source, machine.LastApplied))
+            if (state == TargetState.Accepted && !MayReport(source, machine.LastApplied))
             {
                 source.Owes = true;
                 continue;
@@ -101,7 +101,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
     // The source purges its copies once it knows of the Accept. So all members that must hold a write must hold these
     // records first. The index of the Accept is not stored. It is not above the applied index when this leader first
     // finds it, and members that hold an entry hold all earlier ones.
-    private bool MayTell(MoveSource source, LogIndex applied)
+    private bool MayReport(MoveSource source, LogIndex applied)
     {
         source.AcceptedBy ??= applied;
         if (HeldByAll is null || HeldByAll >= source.AcceptedBy)
@@ -211,7 +211,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         }
         catch (MalformedPayloadException)
         {
-            return null; // In the log, it would stop every replica.
+            return null; // A malformed chunk in the log would stop every replica.
         }
     }
 
@@ -232,7 +232,7 @@ internal sealed class TargetMoves(MoveOptions options, ShardId shard)
         return (state, move.Attempt, move.Chunks);
     }
 
-    // The source of a move, the last report to it, and the step that is on its way into the log.
+    // The source of a move, the last report sent to it, and the step that was proposed but is not applied yet.
     private sealed class MoveSource
     {
         public ShardId Shard { get; set; }

@@ -22,7 +22,7 @@ public sealed record ShardMembership(
     /// <summary>The members that do not answer.</summary>
     public IReadOnlyList<NodeId> Silent { get; init; } = [];
 
-    /// <summary>Those of them that have been silent for so long that they count as lost.</summary>
+    /// <summary>The members that have been silent for so long that they count as lost.</summary>
     public IReadOnlyList<NodeId> Gone { get; init; } = [];
 
     /// <summary>The voters that answer, but can't be relied on to store a write: they are full, stalled or in a crash loop.</summary>
@@ -31,16 +31,16 @@ public sealed record ShardMembership(
     /// <summary>The impaired voters whose disks are full.</summary>
     public IReadOnlyList<NodeId> Full { get; init; } = [];
 
-    /// <summary>The nodes that have lately refused a copy of it.</summary>
+    /// <summary>The nodes that have recently refused a replica of this shard.</summary>
     public IReadOnlyList<NodeId> Refusing { get; init; } = [];
 
     /// <summary>About the size of a replica.</summary>
     public long Bytes { get; init; }
 
-    /// <summary>Slots move from it or to it, so its size is changing.</summary>
+    /// <summary>Whether slots are moving from or to the shard, so that its size is changing.</summary>
     public bool MovesSlots { get; init; }
 
-    /// <summary>A learner is about to become a voter. One that is silent is not, unless a swap waits for it.</summary>
+    /// <summary>Whether a learner is about to become a voter. A silent learner counts only if a swap waits for it.</summary>
     public bool IsCopying => Learners.Any(learner => Moving.Contains(learner) || !Silent.Contains(learner));
 
     /// <summary>The voters that answer and store writes.</summary>
@@ -71,7 +71,7 @@ public sealed record ShardMembership(
     /// <summary>Whether a node is a voter or a learner.</summary>
     public bool Has(NodeId node) => Voters.Contains(node) || Learners.Contains(node);
 
-    /// <summary>Whether an operator has removed a data directory. If that of the member was never known, it holds for all.</summary>
+    /// <summary>Whether an operator has removed a data directory. If the member's directory was never known, all of them count.</summary>
     public bool HasRemoved(NodeId node, Incarnation directory) =>
         Removed.Any(member => member.Id == node && (member.Incarnation == directory || member.Incarnation.IsNone));
 }
@@ -88,7 +88,7 @@ public sealed record FleetNode(NodeId Id, Incarnation Directory, string? Zone = 
     /// <summary>The node answers.</summary>
     public bool Answers { get; init; } = true;
 
-    /// <summary>It answers, may hold replicas, and reports no trouble.</summary>
+    /// <summary>Whether the node responds, may hold replicas, and reports no trouble.</summary>
     public bool TakesReplicas { get; init; } = true;
 
     /// <summary>The node has failed repeatedly of late, so it gets a replica only if a shard would otherwise lack one.</summary>
@@ -97,13 +97,13 @@ public sealed record FleetNode(NodeId Id, Incarnation Directory, string? Zone = 
     /// <summary>The node's disk is so full that its replicas store no new records.</summary>
     public bool IsFull { get; init; }
 
-    /// <summary>Its disk is so full that replicas should leave.</summary>
+    /// <summary>Whether the node's disk is so full that replicas should move elsewhere.</summary>
     public bool IsCrowded { get; init; }
 
     /// <summary>The bytes of the largest replica that fits.</summary>
     public long UsableSpace { get; init; } = long.MaxValue;
 
-    /// <summary>The bytes that it can take, and still be far from crowded.</summary>
+    /// <summary>The bytes that the node can take while staying well below the threshold of <c>IsCrowded</c>.</summary>
     public long SpareBytes { get; init; } = long.MaxValue;
 }
 

@@ -42,9 +42,10 @@ public sealed record PlacementStep(ShardId Shard, PlacementReason Reason, NodeId
 /// Each <see cref="PlacementReason"/> says which swaps it allows. Of those with the most urgent reason, the rule takes the best one.
 /// <list type="number">
 /// <item>No step lowers the number of voters, or of those that work: each adds a node that works, and replaces at most one.</item>
-/// <item>Steps end. Repair and relief move replicas only away from nodes that get none, zone steps lower the voters in excess, and balance
-/// lowers the sum of the squares of the counts without undoing a zone step.</item>
-/// <item>Unasked, a replica moves only between nodes with a zone, and a voluntary move needs spare capacity at its target.</item>
+/// <item>The steps converge. Steps for failed or full nodes move replicas only away from nodes that get none, zone steps lower the voters
+/// in excess, and balance lowers the sum of the squares of the counts without undoing a zone step.</item>
+/// <item>Without an operator's request, a replica moves only between nodes with a zone, and a voluntary move needs spare capacity at its
+/// target.</item>
 /// <item>Where shards can survive the loss of a zone, only an operator or a full disk makes one give that up. So nothing is copied while
 /// one of three zones is down.</item>
 /// </list>
@@ -95,7 +96,7 @@ public static class PlacementRule
         return ranked.FirstOrDefault();
     }
 
-    // The best node of each zone. A stable one with spare room is also good for every other reason.
+    // The best node of each zone. A stable node with spare capacity also suits every other placement reason.
     private static IEnumerable<FleetNode> Candidates(ShardMembership shard, Fleet fleet) => fleet.Targets
         .Select(zone => Best(zone, shard, needsSpare: true) ?? Best(zone, shard, needsSpare: false))
         .OfType<FleetNode>();
@@ -220,7 +221,7 @@ public static class PlacementRule
     /// <param name="To">The node that would get the copy.</param>
     private readonly record struct Swap(NodeId Old, FleetNode? From, FleetNode To)
     {
-        /// <summary>The change of the voters that their zones have beyond what the shard can afford to lose.</summary>
+        /// <summary>The change in the number of voters that zones hold beyond what the shard can afford to lose.</summary>
         public int Excess { get; init; }
 
         /// <summary>The change of the pairs of voters that share a zone.</summary>

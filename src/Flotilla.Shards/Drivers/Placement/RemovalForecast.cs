@@ -68,7 +68,7 @@ public sealed record RemovalForecast(ShardId Shard, RemovalEffect Effect, int Co
 
         NodeId SuccessorFor(ShardMembership shard, NodeId[] leaving)
         {
-            // A node's room is half of its free space, so each planned byte takes half a byte of it.
+            // A node's usable space is half of its free space, so each planned byte takes half a byte of it.
             var filled = plannedBytes.Where(planned => fleet.Find(planned.Key)!.UsableSpace - (planned.Value / 2) < shard.Bytes);
             return PlacementRule.BestAddition(shard with { Refusing = [.. leaving, .. filled.Select(static one => one.Key)] }, fleet);
         }

@@ -32,7 +32,7 @@ public sealed class ZoneLayout
     /// <summary>The zones that are up would by themselves be enough for <see cref="CanSurviveZone"/>.</summary>
     public bool CanSurviveAnotherZone { get; }
 
-    /// <summary>A zone is undersized. It would be the first choice of every shard, so zones only break ties between targets.</summary>
+    /// <summary>Whether a zone is undersized. Every shard would choose it first, so zones then only break ties between targets.</summary>
     public bool HasUndersized { get; }
 
     /// <summary>The most voters that a shard of this size can lose with a zone, and still have a majority.</summary>
@@ -53,7 +53,7 @@ public sealed class ZoneLayout
     /// </summary>
     public bool IsOverloaded(string? zone) => CanSurviveZone && IsWantedByAllAndBelow(zone, parts: 2 * _zones.Count);
 
-    // With more zones than replicas, a shard can spread without the small zone. The zone is below one part of all nodes.
+    // True if the zone has less than 1/parts of all nodes. With more zones than replicas, a shard can spread without the small zone.
     private bool IsWantedByAllAndBelow(string? zone, int parts) =>
         _zones.Count <= _replicas && zone is not null && _zones.TryGetValue(zone, out var found) && found.Nodes * parts < _nodes;
 

@@ -1,12 +1,12 @@
 namespace Flotilla.Shards.Drivers.Quotas;
 
 /// <summary>
-/// The records by which the .NET caches invalidate others. Without them an invalid entry would be served again, so a leader does not
-/// choose them as it does other records, whichever prefix a quota has.
+/// The marker records with which the .NET caches invalidate other records. Without them an invalid entry would be served again, so a
+/// leader does not evict them like other records, whichever prefix a quota has.
 /// </summary>
 internal static class CacheMarks
 {
-    /// <summary>Whether a key has the time at which a tag of a hybrid cache was removed. FusionCache writes it in two ways.</summary>
+    /// <summary>Whether a key stores the time at which a tag of a hybrid cache was removed. FusionCache uses two key formats.</summary>
     public static bool IsRemovedTag(ReadOnlySpan<byte> key) => key.IndexOf("__fc:t:"u8) >= 0 || key.IndexOf("__fc-t-"u8) >= 0;
 
     /// <summary>

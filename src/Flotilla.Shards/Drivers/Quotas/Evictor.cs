@@ -9,12 +9,12 @@ using Flotilla.Topology;
 namespace Flotilla.Shards.Drivers.Quotas;
 
 /// <summary>
-/// Keeps the caches of a shard below their limits, as its leader. It lasts for one term, table and set of slots. It only chooses: the log
-/// names its victims, and <c>Eviction</c> decides.
+/// Keeps the caches of a shard below their limits, at its leader. An instance lasts for one term, quota table and set of slots. It only
+/// chooses the victims and proposes them; <c>Eviction</c> decides when the entry is applied.
 /// </summary>
 internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules rules, RecentReads reads) : ReplicaPart(context)
 {
-    /// <summary>A cache evicts above the first of these parts of its limit, down to the second. Writers wait at the limit.</summary>
+    /// <summary>Eviction starts above this percentage of the limit, and stops at <c>EndPercent</c>. Writers wait at the limit.</summary>
     private const int BeginPercent = 90;
     private const int EndPercent = 88;
 
@@ -22,11 +22,11 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     private const int MaxKeyBytes = 256 << 10;
     private const int PagesPerFlush = 4;
 
-    /// <summary>The rounds without a victim after which a cache rests: all its records are locked, frozen or marks.</summary>
+    /// <summary>After this many rounds without a victim, eviction pauses: all records of the cache are locked, frozen or markers.</summary>
     private const int RoundsUntilRest = 3;
     private const double RestMs = 100;
 
-    /// <summary>The rests in a row after which a full cache refuses its writers.</summary>
+    /// <summary>After this many consecutive pauses of eviction, a full cache refuses writes.</summary>
     private const int RestsUntilRefusals = 10;
 
     private readonly Dictionary<int, Cache> _caches = [];
@@ -120,7 +120,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
         path.Quotas.Wake();
     }
 
-    // The mark of a page may go once the page has gone. If both are written again, the mark gets another version.
+    // A page's marker may be evicted once the page is gone. If both are written again, the marker gets another version.
     private void ResolveMarks() => _chosen.RemoveAll(victim =>
     {
         if (victim.Page is not { } page || !Machine.Store.Fetch(page))
@@ -165,7 +165,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
     {
         public VictimWalk Walk => walk;
 
-        /// <summary>The cache has been above the upper mark, and is not down to the lower one yet.</summary>
+        /// <summary>Whether the cache has exceeded the high watermark, and is not down to the low watermark yet.</summary>
         public bool Evicts { get; set; }
 
         /// <summary>The bytes of its victims that are not applied yet.</summary>
@@ -173,7 +173,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
 
         public Instant RestsUntil { get; set; }
 
-        /// <summary>How often the cache has rested since its last victim.</summary>
+        /// <summary>How often eviction from this cache has paused since its last victim.</summary>
         public int Rests { get; set; }
     }
 
@@ -185,7 +185,7 @@ internal sealed class Evictor(ReplicaContext context, WritePath path, QuotaRules
 
         public Slot Slot { get; } = Slot.Of(record.Key);
 
-        /// <summary>The page that must have gone first, while that is not known; otherwise null.</summary>
+        /// <summary>For a marker: the key of the cached page that must be gone first, until that is confirmed. Otherwise null.</summary>
         public byte[]? Page { get; set; }
     }
 }

@@ -7,13 +7,13 @@ namespace Flotilla.Shards.Drivers.Quotas;
 /// <param name="Quota">The quota.</param>
 /// <param name="Use">Its records in this shard; null until they were counted.</param>
 /// <param name="ShareBytes">This shard's part of the quota.</param>
-/// <param name="LimitBytes">The same, or less for a cache whose voters lack the disks for it.</param>
+/// <param name="LimitBytes">The effective limit: the share, or less for a cache whose voters lack the disk space for it.</param>
 public sealed record QuotaUse(Quota Quota, RecordCount? Use, long ShareBytes, long LimitBytes)
 {
     /// <summary>The records are being counted, so the use is an estimate or missing.</summary>
     public bool IsCounting { get; init; }
 
-    /// <summary>The cache is too large, but its leader has found no record that may go.</summary>
+    /// <summary>Whether the cache is too large, but its leader has found no evictable record.</summary>
     public bool HasNoVictims { get; init; }
 
     /// <summary>The writes that this replica has refused since its start.</summary>

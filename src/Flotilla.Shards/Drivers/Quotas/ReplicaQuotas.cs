@@ -24,10 +24,10 @@ public sealed record Tenure(Term Term, SlotEpochs Slots);
 /// </remarks>
 public sealed class ReplicaQuotas : ReplicaPart
 {
-    /// <summary>Writes to a full cache wait so long for a confirmation.</summary>
+    /// <summary>How long writes to a full cache wait for the quota table to be confirmed.</summary>
     private const double StuckAfterMs = 2000;
 
-    /// <summary>The times of reads take this part of what the replica's cache may take, at most.</summary>
+    /// <summary>The record of recent reads may use at most 1/n of the replica's cache memory.</summary>
     private const int PartForReads = 16;
 
     private readonly WritePath _path;
@@ -47,7 +47,7 @@ public sealed class ReplicaQuotas : ReplicaPart
         _counter = new QuotaCounter(context);
     }
 
-    /// <summary>The most bytes of a cache for which the disks of all voters have room. The node sets this.</summary>
+    /// <summary>The largest cache size, in bytes, that fits on the disks of all voters. The node sets this.</summary>
     public long DiskLimit
     {
         get => _rules.DiskLimit;
@@ -89,7 +89,7 @@ public sealed class ReplicaQuotas : ReplicaPart
         }
     }
 
-    /// <summary>A table was the cluster's newest at a moment after <see cref="Unconfirmed"/> returned this tenure.</summary>
+    /// <summary>Confirms that a table was the cluster's newest at some time after <see cref="Unconfirmed"/> returned this tenure.</summary>
     public void Confirm(Tenure tenure, QuotaTable table)
     {
         Follow(table);
@@ -100,7 +100,7 @@ public sealed class ReplicaQuotas : ReplicaPart
     /// <summary>The reads of caches that this follower has served since the last call, for its leader's <see cref="NoteReads"/>.</summary>
     public byte[] TakeReads() => Machine.Store.Reads?.TakeGathered() ?? [];
 
-    /// <summary>A follower has served these reads.</summary>
+    /// <summary>Records the reads that a follower has served, so that eviction treats these keys as recently used.</summary>
     public void NoteReads(ReadOnlySpan<byte> reads) => Machine.Store.Reads?.NoteGathered(reads);
 
     /// <summary>The quotas of which this shard has a share.</summary>

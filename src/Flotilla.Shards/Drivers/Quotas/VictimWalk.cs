@@ -6,7 +6,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Shards.Drivers.Quotas;
 
-/// <summary>Goes round the keys of one cache, and picks the records that were least recently used. It needs no index.</summary>
+/// <summary>Cycles through the keys of one cache, and picks the records that were least recently used. It needs no index.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>The time of a record is the log index of its last write, or of its last read (<see cref="RecentReads"/>).</item>
@@ -27,15 +27,15 @@ internal sealed class VictimWalk(StateMachine machine, RecentReads reads, int qu
     private readonly PrefixCursor _cursor = new(machine.Store, machine.Store.Quotas.Table.PrefixOf(quota));
     private readonly List<ulong> _sample = [];
     private SplitMix64 _random = new(machine.LastApplied.Value);
-    private byte[]? _hand; // Null between two rounds.
+    private byte[]? _hand; // The next key to visit; null between two rounds.
     private long _spared; // in this round
     private int _newPages; // in a row
-    private ulong? _oldUpTo; // By the last round's sample.
+    private ulong? _oldUpTo; // The time up to which a record counts as old, by the last round's sample.
 
     /// <summary>The last page needs records from the disk to go on.</summary>
     public bool WaitsForDisk { get; private set; }
 
-    /// <summary>How many rounds have ended since it last picked a record that may go at once.</summary>
+    /// <summary>How many rounds have ended since the walk last picked a record that can be evicted at once.</summary>
     public int IdleRounds { get; set; }
 
     /// <summary>Reads the next page, and picks its old records until they have so many bytes.</summary>

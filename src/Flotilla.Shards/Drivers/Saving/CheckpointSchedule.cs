@@ -14,7 +14,7 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
     private const double RestMs = 10_000;
     private const double RetryMs = 500;
 
-    /// <summary>A change below this part of the log between two checkpoints is not worth a head. A start applies it quickly.</summary>
+    /// <summary>A change below 1/n of the usual log between checkpoints is not worth a checkpoint. A restart replays it quickly.</summary>
     private const int SmallPart = 128;
 
     private long _logBytes;
@@ -26,10 +26,10 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
 
     public bool IsUnderWay { get; private set; }
 
-    /// <summary>When the next one is due without another input.</summary>
+    /// <summary>When the next checkpoint is due without further input.</summary>
     public Instant NextAt { get; private set; } = Instant.Never;
 
-    /// <summary>Only the time makes the next one due. It can afford to keep the events for watchers.</summary>
+    /// <summary>Whether the next checkpoint is due by time alone. Such a checkpoint can afford to keep the events for watchers.</summary>
     public bool IsUnhurried(Instant now) => now >= NextAt;
 
     public void Applied(long cost) => _logBytes += cost;
@@ -68,18 +68,18 @@ internal sealed class CheckpointSchedule(ReplicaOptions options, long recordByte
 /// <summary>How far the checkpoints of a replica are behind its changes, which wait in memory.</summary>
 public enum CheckpointLag
 {
-    /// <summary>Not at all.</summary>
+    /// <summary>Checkpoints keep up.</summary>
     None,
 
-    /// <summary>A leader proposes no writes for the moment, because merges lag. A checkpoint would only give them another file.</summary>
+    /// <summary>A leader briefly proposes no writes, because compactions lag. A checkpoint would only give them another file.</summary>
     Throttled,
 
     /// <summary>A checkpoint should begin.</summary>
     Due,
 
-    /// <summary>Also, a leader proposes no writes. They wait, and are refused at their deadline.</summary>
+    /// <summary>A checkpoint is due, and a leader proposes no writes. They wait, and are refused at their deadline.</summary>
     HoldsWrites,
 
-    /// <summary>Also, no entry is applied.</summary>
+    /// <summary>A checkpoint is due, no writes are proposed, and no entry is applied.</summary>
     HoldsEntries,
 }

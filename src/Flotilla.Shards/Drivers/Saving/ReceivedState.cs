@@ -6,11 +6,11 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
-/// <summary>The state from a whole stream. Its records are on disk, in a store that has no head yet.</summary>
+/// <summary>The state from a completely received snapshot stream. Its records are on disk, in a store that has no head yet.</summary>
 /// <param name="Stream">The stream.</param>
 /// <param name="Snapshot">What its sender has announced.</param>
 /// <param name="Machine">The state, which the replica takes over.</param>
-/// <param name="Configuration">The group's configuration in it.</param>
+/// <param name="Configuration">The group's configuration in that state.</param>
 public sealed record ReceivedState(StreamId Stream, SnapshotMeta Snapshot, StateMachine Machine, Configuration Configuration)
 {
     /// <summary>The checkpoint that gives the store its head, and so drops the replica's old store.</summary>

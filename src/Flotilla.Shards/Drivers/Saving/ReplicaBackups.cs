@@ -7,7 +7,7 @@ using Flotilla.Shards.State.Moves;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
-/// <summary>What a view for a backup needs of a replica (docs/internals/backups.md). Only between two entries.</summary>
+/// <summary>What a backup snapshot needs from a replica (docs/internals/backups.md). Use it only between two entries.</summary>
 public sealed class ReplicaBackups : ReplicaPart
 {
     private readonly EpochDriver _epochs;
@@ -44,7 +44,7 @@ public sealed class ReplicaBackups : ReplicaPart
         return Machine.MayTakeImage ? Context.TakeImage(forBackup: true) : null;
     }
 
-    /// <summary>Until then, this replica proposes no part and no Freeze. A past time ends the hold of this view.</summary>
+    /// <summary>Keeps this replica from proposing a part or a Freeze until the given time. A past time ends the snapshot's hold.</summary>
     public void HoldForBackup(ulong snapshotId, Instant until)
     {
         _holds.RemoveAll(hold => hold.SnapshotId == snapshotId || hold.Until <= Now);
@@ -52,7 +52,9 @@ public sealed class ReplicaBackups : ReplicaPart
         _locks.HeldUntil = _holds.Max(static hold => hold.Until);
     }
 
-    /// <summary>Why there is no <see cref="Mark"/>, apart from parts after an entry. A leader then ends its register epoch.</summary>
+    /// <summary>
+    /// Why there is no <see cref="Mark"/>, ignoring parts after the given entry. Also has a leader end its register epoch.
+    /// </summary>
     public string? MarkRefusal(LogIndex through)
     {
         if (StateMachine.KindOf(Ownership.Mode) is not null || Machine.Epochs.State.IsRunning)
@@ -69,7 +71,7 @@ public sealed class ReplicaBackups : ReplicaPart
     /// <summary>Why there is no <see cref="Mark"/>, or why it will change although this replica is held.</summary>
     public string? DrainRefusal() => MarkRefusal(LastApplied) ?? (_locks.IsPreparing ? Stuck("its replicas") : null);
 
-    /// <summary>Says what a part up to an entry waits for; null if all of them have ended.</summary>
+    /// <summary>Describes what the oldest part up to the given entry waits for; null if all such parts have ended.</summary>
     public string? PartRefusal(LogIndex through) =>
         Machine.Transactions.Oldest is { } part && part.Index <= through ? Stuck($"shard {part.Attempt.Anchor.Shard}") : null;
 

@@ -10,13 +10,13 @@ using Flotilla.Shards.State;
 
 namespace Flotilla.Shards.Drivers.Saving;
 
-/// <summary>Saves the applied state, as checkpoints and snapshots, so that the log can be cut (docs/internals/storage.md).</summary>
+/// <summary>Saves the applied state, as checkpoints and snapshots, so that the log can be truncated (docs/internals/storage.md).</summary>
 /// <remarks>
 /// A state from a stream becomes durable as a checkpoint, whose commit drops the old store. Therefore:
 /// <list type="number">
 /// <item>That checkpoint follows all checkpoints of the old state, and only if it is newer.</item>
 /// <item>No entry begins while it is being written. Otherwise the old state could overtake it, and go on without a store.</item>
-/// <item>The log is reset, and the leader is told, only after its commit.</item>
+/// <item>The log is reset, and the leader is notified, only after its commit.</item>
 /// <item>It is repeated until it succeeds, since even a commit that has failed ends the reads of the old store.</item>
 /// </list>
 /// </remarks>
@@ -26,7 +26,7 @@ public sealed class ReplicaSaves : ReplicaPart
     private const int HeadBytesPerResult = 40;
 
     /// <summary>
-    /// A start applies the log again, so work counts towards a snapshot. But only by this part, because a snapshot takes time too.
+    /// A restart replays the log, so work counts towards the next snapshot. But it is divided by this, because a snapshot takes time too.
     /// </summary>
     private const int WorkPerSnapshotByte = 8;
 
@@ -37,8 +37,8 @@ public sealed class ReplicaSaves : ReplicaPart
     private readonly CheckpointSchedule _checkpoints;
     private readonly RegisterHost _registers;
     private readonly CapacityRules _capacity;
-    private ReceivedState? _received; // It waits for a checkpoint of the old state to end.
-    private ReceivedState? _installing; // Its checkpoint is being written.
+    private ReceivedState? _received; // A received state that waits for a checkpoint of the old state to end.
+    private ReceivedState? _installing; // A received state whose checkpoint is being written.
 
     internal ReplicaSaves(ReplicaContext context, RegisterHost registers, CapacityRules capacity)
         : base(context)
@@ -48,7 +48,7 @@ public sealed class ReplicaSaves : ReplicaPart
         _checkpoints = new CheckpointSchedule(Options, Machine.Records.Bytes);
     }
 
-    /// <summary>Its durable state is its last checkpoint. Otherwise it is a snapshot, which an earlier release could load.</summary>
+    /// <summary>Whether the durable state is the last checkpoint. Otherwise it is a snapshot, which earlier releases can load.</summary>
     public bool HasCheckpoints => Machine.Store.Cache is not null && Machine.Level >= FormatLevel.RecordsOnDisk;
 
     /// <summary>How far checkpoints are behind. The node sets this before a flush.</summary>
@@ -60,17 +60,17 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>About how many bytes a checkpoint writes beside the changes, if all idempotency keys are new to the disk.</summary>
     public long HeadBytes => (Machine.IdempotencyKeyCount + Machine.RecordedResultCount) * HeadBytesPerResult;
 
-    /// <summary>Another replica writes a snapshot to the same disk. This one waits, unless its snapshot was asked for.</summary>
+    /// <summary>Whether another replica writes a snapshot to the same disk. This one then waits, unless a snapshot was requested.</summary>
     public bool OthersWriteSnapshots
     {
         get => _snapshots.OthersWrite;
         set => _snapshots.OthersWrite = value;
     }
 
-    /// <summary>No entry is applied before a checkpoint. Only where one can begin, or it would wait for ever.</summary>
+    /// <summary>Whether applying must wait for a checkpoint. Only where one can begin, or the replica would wait forever.</summary>
     internal bool AwaitsCheckpoint => _installing is not null || (Lag == CheckpointLag.HoldsEntries && Machine.MayTakeImage);
 
-    /// <summary>No write is proposed before a checkpoint.</summary>
+    /// <summary>Whether proposals must wait, because checkpoints or compactions lag.</summary>
     internal bool HoldsWrites => Lag is CheckpointLag.Throttled or >= CheckpointLag.HoldsWrites;
 
     internal Instant NextDeadline => Instant.Min(
@@ -84,8 +84,10 @@ public sealed class ReplicaSaves : ReplicaPart
     /// <summary>Saves the state at the next flush, whatever the length of the log: as a checkpoint, or else as a snapshot.</summary>
     public void RequestSnapshot() => _snapshots.Requested = _checkpoints.Requested = true;
 
-    /// <summary>The node's log needs the room of this replica's oldest entries. Takes a snapshot, unless the last one suffices.</summary>
-    /// <param name="through">Entries up to here must go.</param>
+    /// <summary>
+    /// Frees this replica's oldest entries, whose space the node's log needs. Takes a snapshot, unless the last one suffices.
+    /// </summary>
+    /// <param name="through">Entries up to here must be removed.</param>
     /// <param name="older">Up to here, a snapshot replaces entries for followers too. Not below <paramref name="through"/>.</param>
     /// <param name="clock">The time.</param>
     /// <returns>False if no snapshot can hold all these entries yet, because some are not applied.</returns>
@@ -112,7 +114,7 @@ public sealed class ReplicaSaves : ReplicaPart
         }
     }
 
-    /// <summary>The checkpoint for a clean stop; null if the last one is enough, or if there can be none now.</summary>
+    /// <summary>The checkpoint for a graceful shutdown; null if the last one is enough, or if there can be none now.</summary>
     public StateCheckpoint? TakeLastCheckpoint() =>
         HasCheckpoints && MaySave && LastApplied > Raft.CheckpointIndex ? TakeCheckpoint(withEvents: true) : null;
 
@@ -158,7 +160,9 @@ public sealed class ReplicaSaves : ReplicaPart
         }
     }
 
-    /// <summary>An entry was applied with this much <see cref="Work"/>, and has changed the bytes of the records by so many.</summary>
+    /// <summary>
+    /// Accounts for an applied entry: its <see cref="Work"/>, and by how many bytes it has changed the size of the records.
+    /// </summary>
     internal void NoteApplied(in Entry entry, long work, long grownBytes, ClockReading clock)
     {
         var cost = Math.Max(entry.Cost, work / WorkPerSnapshotByte);
@@ -167,7 +171,8 @@ public sealed class ReplicaSaves : ReplicaPart
         if (entry.Kind == EntryKind.Configuration
             && Raft.ConfigurationAt(entry.Index.Previous).HasMarks && !Raft.ConfigurationAt(entry.Index).HasMarks)
         {
-            // One side was kept. Applying the log again may give the other side's data, so new members must get a snapshot.
+            // Diverged replicas were resolved for one side. Replaying the log may give the other side's data, so new members need a
+            // snapshot.
             _ = LetGo(entry.Index, entry.Index, clock);
         }
         else if (HasCheckpoints && Math.Abs(grownBytes) > LargeEntryBytes)
@@ -202,7 +207,7 @@ public sealed class ReplicaSaves : ReplicaPart
         _checkpoints.Requested |= !WritesCheckpoint && (replacesSnapshot || Lag >= CheckpointLag.Due);
         if (Machine.Store.Cache is not null && _checkpoints.IsDue(Machine.Records.Bytes, HeadBytes, Now))
         {
-            // The reserve of a low disk is for the merges that free room.
+            // The reserve of a low disk is for the compactions that free space.
             var isLow = _capacity.Memory.LowOnDisk.Contains(Context.Self);
             Output.Checkpoint = TakeCheckpoint(withEvents: _checkpoints.IsUnhurried(Now) && !isLow);
             _checkpoints.Begun(Machine.Records.Bytes);

@@ -5,8 +5,8 @@ using Flotilla.Shards.Requests;
 namespace Flotilla.Shards.Hosting.Epochs;
 
 /// <summary>
-/// A client's request that goes to the registers, or waits until it is known where it goes. It owns its memory, so it
-/// can be sent another way as long as it certainly had no effect.
+/// A client's request that goes to the registers, or waits until its path is known. It owns its memory, so it can be rerouted as long as
+/// it certainly had no effect.
 /// </summary>
 internal sealed class RegisterCall
 {
@@ -56,7 +56,7 @@ internal sealed class RegisterCall
     public static RegisterCall Get(RequestId id, ReadOnlyMemory<byte> key, bool stale, Instant deadline) =>
         new(id, deadline, new Command(default, key.ToArray(), default, default, 0, 0), null, stale);
 
-    /// <summary>A page of a scan. Its keys are copied for the same reason.</summary>
+    /// <summary>A page of a scan. Its keys are copied, since messages about it may still be in flight after the answer.</summary>
     public static RegisterCall Page(RequestId id, in ScanRequest request, bool stale, Instant deadline) =>
         new(id, deadline, default, request with { From = request.From.ToArray(), Prefix = request.Prefix.ToArray() }, stale);
 }

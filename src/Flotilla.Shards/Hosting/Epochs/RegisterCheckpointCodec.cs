@@ -8,7 +8,7 @@ namespace Flotilla.Shards.Hosting.Epochs;
 /// <summary>The format of a checkpoint of registers. Versioned and append-only.</summary>
 /// <remarks>
 /// <code>
-/// block = last:u8 (0: more of this page follows in the next block, 1)  piece of a page
+/// block = last:u8 (0: more of this page follows in the next block, 1)  chunk of a page
 /// page  = 1:u8  format:u8 (1)  opened:varint  sealed:varint  ended:varint  through:varint  keys:varint      the first page
 ///       | 2:u8  items                                                                                    all others, in the order of keys
 /// </code>
@@ -48,11 +48,11 @@ public sealed class RegisterCheckpointWriter(RegisterCheckpoint checkpoint, int 
             return false;
         }
 
-        var piece = Math.Min(_page.Length - _at, _block.Length - 1);
-        _page.Written.Span.Slice(_at, piece).CopyTo(_block.AsSpan(1));
-        _at += piece;
+        var length = Math.Min(_page.Length - _at, _block.Length - 1);
+        _page.Written.Span.Slice(_at, length).CopyTo(_block.AsSpan(1));
+        _at += length;
         _block[0] = _at == _page.Length ? (byte)1 : (byte)0;
-        block = _block.AsMemory(0, piece + 1);
+        block = _block.AsMemory(0, length + 1);
         return true;
     }
 

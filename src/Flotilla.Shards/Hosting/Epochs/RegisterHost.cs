@@ -35,7 +35,7 @@ internal sealed class RegisterHost
     private readonly RegisterReplica _registers;
     private readonly Dictionary<ulong, RegisterCall> _calls = [];
     private NodeId[] _voters = [];
-    private ShardTime _time; // It can't change while an epoch runs.
+    private ShardTime _time; // The shard's time offset can't change while an epoch runs.
 
     /// <param name="self">This node.</param>
     /// <param name="incarnation">Its data directory.</param>

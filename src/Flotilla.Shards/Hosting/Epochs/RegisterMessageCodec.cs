@@ -24,9 +24,9 @@ namespace Flotilla.Shards.Hosting.Epochs;
 ///   12 MergeReply    isLast:u8  count × item
 ///   13 RangeQuery    from:bytes  prefix:bytes  limit:varint (1 or more)
 ///   14 RangeReply    isLast:u8  count × item
-///   15 QueryReply, from a voter without room: as 2
+///   15 QueryReply, from a voter without free space: as 2
 ///   16 Store, for a read: as 3
-///   17 MergeQuery    after:bytes  through:bytes  64 × u128 little-endian (where the asker has told what it knows)
+///   17 MergeQuery    after:bytes  through:bytes  64 × u128 little-endian (if the requester has reported what it knows)
 /// </code>
 /// Every count is a varint. The rest is as in <c>RegisterEncoding</c>.
 /// </remarks>

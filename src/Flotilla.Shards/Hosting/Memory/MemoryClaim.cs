@@ -3,14 +3,14 @@ using Flotilla.Raft;
 
 namespace Flotilla.Shards.Hosting.Memory;
 
-/// <summary>One replica's part of the <see cref="IWorkingMemory"/>: undecided changes, and records that its cache can't evict.</summary>
+/// <summary>One replica's share of the <see cref="IWorkingMemory"/>: uncommitted changes, and records that its cache can't evict.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>A replica that waits applies nothing, runs no script and reads nothing from the disk. Its cache evicts what it has kept. To its
 /// commands that is a slow disk, so no result changes.</item>
 /// <item>The replica with the turn needs only the disk to finish, never another replica.</item>
-/// <item>A turn lasts to the end of an entry, so every entry is applied in the end. Reads and new scripts can't keep it for long.</item>
-/// <item>Decided changes stay in memory until their checkpoint. So a claim lasts while checkpoints lag.</item>
+/// <item>A turn lasts to the end of an entry, so every entry is eventually applied. Reads and new scripts can't keep it for long.</item>
+/// <item>Committed changes stay in memory until their checkpoint. So a claim lasts while checkpoints lag.</item>
 /// </list>
 /// </remarks>
 internal sealed class MemoryClaim(IWorkingMemory? memory)
@@ -19,7 +19,7 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
     private const int RetryMs = 5;
     private const int TurnMs = 2000;
 
-    /// <summary>A flush that changes more has written far more than its entries had.</summary>
+    /// <summary>A flush that changes more bytes than this has written far more than its log entries contained.</summary>
     private const int LoggedBytes = ReplicaOptions.LongestValueBytes + (1 << 20);
 
     private MemoryGrant? _grant;
@@ -31,10 +31,10 @@ internal sealed class MemoryClaim(IWorkingMemory? memory)
 
     public bool Waits => _grant == MemoryGrant.None;
 
-    /// <summary>Its turn should end.</summary>
+    /// <summary>Whether the replica has had the turn for so long that it should give it up.</summary>
     public bool IsOverdue => _now >= _turnEnd;
 
-    /// <summary>When it needs the next flush.</summary>
+    /// <summary>When the replica needs its next flush to renew or release the claim.</summary>
     public Instant NextDeadline => _grant is null ? Instant.Never : _now.PlusMs(RetryMs);
 
     /// <summary>Returns true if a wait has ended.</summary>

@@ -12,16 +12,16 @@ namespace Flotilla.Shards.Hosting.Memory;
 /// </remarks>
 public sealed class MemoryLevels
 {
-    /// <summary>From here on a node deserves a warning.</summary>
+    /// <summary>The percentage of its budget from which a node gets a warning.</summary>
     public const int WarningPercent = 85;
 
-    /// <summary>From here on a node takes no more records.</summary>
+    /// <summary>The percentage of its budget from which a node takes no more records.</summary>
     public const int FullPercent = 95;
 
     /// <summary>Below this, a full node takes records again.</summary>
     public const int RecoveredPercent = 92;
 
-    /// <summary>From here on the process is in danger. Data that can wait does so until the node is below its budget.</summary>
+    /// <summary>From this percentage the process is in danger. Data that can wait does so until the node is below its budget.</summary>
     public const int OverfullPercent = 110;
 
     private MemoryLevels(IReadOnlyList<NodeId> full, IReadOnlyList<NodeId> overfull) => (Full, Overfull) = (full, overfull);
@@ -38,7 +38,7 @@ public sealed class MemoryLevels
     /// <summary>The nodes whose disks are down to their reserve.</summary>
     public IReadOnlyList<NodeId> LowOnDisk { get; private init; } = [];
 
-    /// <summary>The same with other low disks. Returns this object if nothing changes.</summary>
+    /// <summary>A copy with the given nodes as <c>LowOnDisk</c>. Returns this object if nothing changes.</summary>
     public MemoryLevels WithLowDisks(IReadOnlyList<NodeId> nodes) =>
         nodes.SequenceEqual(LowOnDisk) ? this : new(Full, Overfull) { LowOnDisk = nodes };
 

@@ -129,7 +129,7 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
     }
 
     /// <summary>
-    /// Watches the members' progress, and returns the step that removes one from the set or adds it again. Call it
+    /// Monitors the members' progress, and returns the step that removes one from the set or adds it again. Call it
     /// after each batch of inputs, on a leader in a mode that <see cref="Ownership.NeedsAllInSync"/>.
     /// </summary>
     public ShardLogEntry? Check(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
@@ -173,7 +173,7 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
             : null;
     }
 
-    // A node that is no longer a voter is dropped from the list in the same way, so that it starts in sync if it votes again.
+    // A node that is no longer a voter is also dropped from the list of removed members, so that it starts in sync if it votes again.
     private ShardLogEntry.SetInSync? PutBack(Raft.Raft raft, Ownership ownership, LogIndex applied, Instant now)
     {
         var configuration = raft.ConfigurationAt(applied);
@@ -205,7 +205,7 @@ internal sealed class InSyncTracker(ReplicaOptions options, NodeId self)
         return options.HealAfterMs > 0 && watch.SilentSince is { } since && now.MsSince(since) >= options.HealAfterMs;
     }
 
-    // Whether the member was silent at the last look. A pause of this process since then does not mean that it is back.
+    // Whether the member was silent at the last check. A pause of this process since then does not mean that it is back.
     private bool WasSilent(Raft.Raft raft, NodeId member) =>
         raft.Term == _term && _watches.TryGetValue(member, out var watch) && watch.SilentSince is not null;
 

@@ -21,7 +21,9 @@ public abstract record MoveMessage(MoveId Id, ShardId From)
     public sealed record Data(MoveId Id, ShardId From, MoveAttempt Attempt, uint Number, ReadOnlyMemory<byte> Items)
         : MoveMessage(Id, From)
     {
-        /// <summary>The source's leader is on another node, so this node's pace has not counted the chunk yet. Not on the wire.</summary>
+        /// <summary>
+        /// The source's leader is on another node, so this node's throttle has not counted the chunk yet. Not on the wire.
+        /// </summary>
         public bool IsFromOtherNode { get; init; }
     }
 
@@ -56,7 +58,7 @@ public abstract record MoveMessage(MoveId Id, ShardId From)
         MoveId Id, ShardId From, TargetState State, MoveAttempt Attempt, uint Chunks, IReadOnlyList<UInt128>? Digests)
         : MoveMessage(Id, From)
     {
-        /// <summary>Chunks exceed the pace of the target's node. Until the next answer, send only what can't wait.</summary>
+        /// <summary>Chunks exceed the rate limit of the target's node. Until the next answer, send only what can't wait.</summary>
         public bool RequestsPause { get; init; }
 
         /// <summary>The time of the target. Only with <see cref="Digests"/>, and from format level 10 on.</summary>

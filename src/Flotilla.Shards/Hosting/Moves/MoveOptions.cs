@@ -53,7 +53,7 @@ public sealed record MoveOptions
     public double SlowRetryMs { get; init; } = 3000;
 
     /// <summary>
-    /// A move that is not frozen is cancelled if its target has been silent or unwilling for this long. Milliseconds, default 15,000.
+    /// A move that is not frozen is cancelled if its target has been silent or has refused it for this long. Milliseconds, default 15,000.
     /// </summary>
     public double TimeoutMs { get; init; } = 15_000;
 
@@ -62,7 +62,7 @@ public sealed record MoveOptions
     /// </summary>
     public double FrozenMs { get; init; } = 2000;
 
-    /// <summary>A move works off such a backlog at once, whatever its allowance.</summary>
+    /// <summary>A move sends a backlog of this many bytes at once, whatever its allowance.</summary>
     internal int UrgentBacklogBytes => MaxBacklogBytes / 4;
 
     internal bool IsLarge(Slot slot, ChecksummedStore store) => store.Counts.BytesOf(slot) >= LargeSlotBytes;

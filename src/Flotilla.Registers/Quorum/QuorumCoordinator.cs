@@ -209,7 +209,7 @@ internal sealed class QuorumCoordinator : Coordinator
         var requested = operation.IsStoring ? operation.Holders : operation.Heard;
         if (operation is { IsStoring: true, Write: null, Tries: 0 } && Terms.Voters - BitOperations.PopCount(_full) >= Majority)
         {
-            requested |= _full; // The reserve of full disks is used only if the other voters do not answer.
+            requested |= _full; // The space that full disks keep for reads is used only if the other voters do not answer.
         }
 
         for (ushort i = 0; i < Terms.Voters; i++)

@@ -14,7 +14,7 @@ public readonly record struct Checksum(LogIndex Index, ulong Value)
 /// <summary>How a follower compares with its leader. Explicit and append-only: the values are on the wire.</summary>
 public enum Agreement : byte
 {
-    /// <summary>They were not compared yet.</summary>
+    /// <summary>The follower has not been compared with its leader yet.</summary>
     Unknown = 0,
 
     /// <summary>The checksums are equal.</summary>
@@ -32,7 +32,7 @@ public enum Agreement : byte
 /// <param name="Agreement">The result.</param>
 public readonly record struct Comparison(LogIndex Index, Agreement Agreement)
 {
-    /// <summary>The two hold different data.</summary>
+    /// <summary>The follower and its leader hold different data.</summary>
     public bool Differs => Agreement is Agreement.Differs or Agreement.Conflicts;
 }
 

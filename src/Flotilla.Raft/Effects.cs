@@ -20,7 +20,7 @@ public readonly record struct PersistSequence(ulong Value) : IComparable<Persist
 public abstract record Effect
 {
     /// <summary>
-    /// Writes state to the disk in one atomic piece, after all earlier persists of this group. The host reports
+    /// Writes state to the disk atomically, after all earlier persists of this group. The host reports
     /// <see cref="Raft.Persisted"/> when the write is durable.
     /// </summary>
     /// <param name="Sequence">The number to report.</param>
@@ -76,7 +76,7 @@ public abstract record Effect
     /// <summary>Reads the next chunk of a stream. The host reports to the <see cref="Raft.StreamSender"/>. One at a time.</summary>
     public sealed record ReadStream(ulong Id, bool IsUrgent) : Effect;
 
-    /// <summary>Closes the view of a stream.</summary>
+    /// <summary>Closes the read view from which a snapshot stream is read.</summary>
     public sealed record CloseStream(ulong Id) : Effect;
 
     /// <summary>
@@ -112,7 +112,7 @@ public abstract record Effect
     public sealed record RoleChanged(Role Role, Term Term, NodeId Leader, StepDownCause StepDown) : Effect;
 }
 
-/// <summary>The fault for which a leader has stepped down or handed over by itself.</summary>
+/// <summary>The fault that made a leader step down or transfer leadership by itself.</summary>
 public enum StepDownCause
 {
     /// <summary>No leader has stepped down for a fault.</summary>

@@ -36,7 +36,7 @@ public readonly record struct HardState(Term Term, NodeId VotedFor, LogIndex Com
 /// <summary>The incarnation that a replica has stored for one peer.</summary>
 /// <param name="Peer">The peer.</param>
 /// <param name="Incarnation">The only data directory whose votes and acknowledgements count for it.</param>
-/// <param name="ReportedEmpty">This replica told that incarnation "I am empty", and must always repeat this answer.</param>
+/// <param name="ReportedEmpty">This replica answered "I am empty" to that incarnation, and must always repeat this answer.</param>
 public readonly record struct KnownPeer(NodeId Peer, Incarnation Incarnation, bool ReportedEmpty);
 
 /// <summary>The durable state of the identity protocol (<c>Identity/Admission.cs</c>); small, and written as a whole.</summary>

@@ -83,7 +83,9 @@ public readonly record struct NodeId(string Value) : IComparable<NodeId>
     /// <inheritdoc/>
     public int CompareTo(NodeId other) => string.CompareOrdinal(Value, other.Value);
 
-    /// <summary>The same in every process, unlike that of a string. So a seed of the simulator repeats the order of hash tables.</summary>
+    /// <summary>
+    /// A hash code that, unlike a string's, is equal in every process, so a simulator seed reproduces the order of hash tables.
+    /// </summary>
     public override int GetHashCode()
     {
         var hash = 0;

@@ -1,27 +1,27 @@
 namespace Flotilla.Raft;
 
 /// <summary>
-/// How late the processes of a cluster react, in milliseconds, as they last said. On an overloaded machine a process may wait for a
-/// processor longer than an election timeout. Each election then makes more work, and the next one begins before it ends. So the
-/// election timeout grows with the lateness (<see cref="RaftOptions.LongestElectionTimeoutMs"/>). An immutable snapshot.
+/// An immutable snapshot of the event loop lag that each process of the cluster last reported, in milliseconds. On an overloaded machine a
+/// process may wait for the CPU longer than an election timeout. Each election then causes more work, and the next election begins before
+/// it ends. So the election timeout grows with the lag (<see cref="RaftOptions.LongestElectionTimeoutMs"/>).
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>What counts is the lateness that a majority of the voters keeps within. Slow nodes in the minority change no timeout, so
-/// the others replace a dead leader as fast as without them.</item>
-/// <item>No promise depends on a timeout. Wrong or old values cost an election too many, or a later one.</item>
+/// <item>The lag that counts is the lowest one that a majority of the voters does not exceed. Slow nodes in the minority change no timeout,
+/// so the others replace a dead leader as fast as they would without them.</item>
+/// <item>No safety guarantee depends on a timeout. Wrong or outdated values only cause a needless election, or delay one.</item>
 /// </list>
 /// </remarks>
-/// <param name="processes">The lateness of each process; others have none.</param>
+/// <param name="processes">The event loop lag of each process. A process that is not listed has no lag.</param>
 public sealed class LoopLag(IReadOnlyDictionary<NodeId, int> processes)
 {
-    /// <summary>Nobody is late.</summary>
+    /// <summary>No process has any event loop lag.</summary>
     public static LoopLag None { get; } = new(new Dictionary<NodeId, int>());
 
-    /// <summary>The lateness of one process.</summary>
+    /// <summary>The event loop lag of one process, in milliseconds.</summary>
     public int Of(NodeId process) => processes.GetValueOrDefault(process);
 
-    /// <summary>The lateness that a majority of these voters keeps within.</summary>
+    /// <summary>The lowest event loop lag that a majority of these voters does not exceed, in milliseconds.</summary>
     public int OfMajority(IReadOnlyList<NodeId> voters)
     {
         ArgumentNullException.ThrowIfNull(voters);
@@ -42,20 +42,20 @@ public sealed class LoopLag(IReadOnlyDictionary<NodeId, int> processes)
 }
 
 /// <summary>
-/// Measures how late one process reacts: its second longest delay in the last 15 to 30 s. A single pause, after which all is well, is no
-/// overload. The value has steps that double, so that it seldom changes. Not thread-safe.
+/// Measures the event loop lag of one process as its second longest delay in the last 15 to 30 s, so that a single pause does not count as
+/// overload. The value is rounded up to a power of two, so that it seldom changes. Not thread-safe.
 /// </summary>
 public sealed class LoopLagMeter
 {
-    /// <summary>The highest value that another process may tell. Milliseconds.</summary>
+    /// <summary>The highest lag that another process may report, in milliseconds.</summary>
     public const int LongestMs = 8192;
 
     /// <summary>Shorter delays count as none, since they would not stretch the default election timeout. Milliseconds.</summary>
     private const int NormalMs = 32;
 
     /// <summary>
-    /// A longer delay is a frozen process, and counts as none. No election timeout bridges it, so a longer one would only delay the next
-    /// failover. Milliseconds.
+    /// A delay above this many milliseconds means that the process was frozen, and is ignored. No election timeout is long enough to cover
+    /// such a delay, so raising the timeout would only delay the next failover.
     /// </summary>
     private const int FrozenMs = RaftOptions.LongestByDefaultMs;
 
@@ -70,8 +70,8 @@ public sealed class LoopLagMeter
     public int Ms { get; private set; }
 
     /// <summary>
-    /// The process did something this many milliseconds later than it meant to. Returns whether <see cref="Ms"/> has changed. Call
-    /// it for each step, also if there was no delay.
+    /// Records that the process did something this many milliseconds later than scheduled. Returns whether <see cref="Ms"/> has changed.
+    /// Call it for each step, even if there was no delay.
     /// </summary>
     public bool Note(double ms, Instant now)
     {

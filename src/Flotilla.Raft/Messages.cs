@@ -23,7 +23,9 @@ public abstract record Message(Term Term)
     /// </summary>
     public Checksum Checksum { get; init; }
 
-    /// <summary>In these replies: how the sender compares with the leader.</summary>
+    /// <summary>
+    /// In replies to <see cref="AppendEntries"/> and <see cref="GoQuiet"/>: how the sender's data compares with the leader's.
+    /// </summary>
     public Comparison Comparison { get; init; }
 
     /// <summary>
@@ -82,8 +84,8 @@ public sealed record AppendEntries(
     public IReadOnlyList<NodeId> Route { get; init; } = [];
 
     /// <summary>
-    /// If the configuration names no incarnation for the receiver: the one that the leader met first, if any. It cannot admit
-    /// one. It only tells another incarnation that it is no member.
+    /// If the configuration names no incarnation for the receiver: the incarnation that the leader met first, if any. This field never
+    /// admits a replica. It only tells a different incarnation that it is not the member.
     /// </summary>
     public Incarnation Met { get; init; }
 
@@ -131,7 +133,7 @@ public sealed record InstallSnapshot(
     uint Crc,
     Incarnation ReceiverIncarnation = default) : Message(Term)
 {
-    /// <summary>The leader's log waits for this stream, so neither side should pace it.</summary>
+    /// <summary>The leader cannot truncate its log until this stream is complete, so neither side should throttle the stream.</summary>
     public bool IsUrgent { get; init; }
 }
 

@@ -15,8 +15,8 @@ public sealed record RaftOptions
     public int ElectionTimeoutMs { get; init; } = 300;
 
     /// <summary>
-    /// While most voters are overloaded (<see cref="LoopLag"/>), <see cref="ElectionTimeoutMs"/> counts as up to this. Not above it:
-    /// the timeout never changes. Milliseconds, default <see cref="LongestByDefaultMs"/>.
+    /// The limit up to which <see cref="ElectionTimeoutMs"/> is raised while most voters are overloaded (<see cref="LoopLag"/>). If the
+    /// limit is not above the configured timeout, the timeout never changes. Milliseconds, default <see cref="LongestByDefaultMs"/>.
     /// </summary>
     public int LongestElectionTimeoutMs { get; init; } = LongestByDefaultMs;
 
@@ -26,13 +26,14 @@ public sealed record RaftOptions
     public int HeartbeatMs { get; init; } = 50;
 
     /// <summary>
-    /// How long a restarted replica asks a voter what it remembers, if there is no sign that the voter runs. Milliseconds, default 600.
+    /// How long a restarted replica waits for a voter to report what it remembers, if there is no sign that the voter is running.
+    /// Milliseconds, default 600.
     /// </summary>
     public int ListenMs { get; init; } = 600;
 
     /// <summary>
-    /// The same after the last sign that it runs. No overload lasts longer, and a frozen process must not stop the others for ever.
-    /// Milliseconds, default 10,000.
+    /// How long a restarted replica waits for a voter to report what it remembers, after the last sign that the voter is running. No
+    /// overload lasts longer, and a frozen process must not block the others for ever. Milliseconds, default 10,000.
     /// </summary>
     public int ListenToPresentMs { get; init; } = 10_000;
 
@@ -60,8 +61,8 @@ public sealed record RaftOptions
     public int MaxUncommittedBytes { get; init; } = 32 << 20;
 
     /// <summary>
-    /// The bytes of payload that a replica with a full disk still stores until there is room again. They cover entries that are
-    /// in progress when disks become full. Configurations do not count. Default 64 KiB.
+    /// The bytes of payload that a replica with a full disk still stores until it has free space again. They cover entries that are in
+    /// progress when disks become full. Configurations do not count. Default 64 KiB.
     /// </summary>
     public long FullDiskBytes { get; init; } = 64 << 10;
 
@@ -86,8 +87,8 @@ public sealed record RaftOptions
     public long SmallStateBytes { get; init; } = 16 << 20;
 
     /// <summary>
-    /// During a stream, writers wait once the log has grown by this much more than the follower has got. While the follower then catches
-    /// up, only half of what it gets counts. Default 1 GiB.
+    /// While a snapshot is streamed, writes are held back once the log has grown by this many bytes more than the follower has received.
+    /// While the follower then catches up, only half of the bytes that it receives count. Default 1 GiB.
     /// </summary>
     public long StreamLeadBytes { get; init; } = 1L << 30;
 
@@ -95,7 +96,7 @@ public sealed record RaftOptions
     public int SnapshotChunkBytes { get; init; } = 256 << 10;
 
     /// <summary>
-    /// The maximum speed of a snapshot file to one follower, in bytes per second. By default only the host's reads set the pace.
+    /// The rate limit for sending a snapshot file to one follower, in bytes per second. By default only the host's reads limit the rate.
     /// </summary>
     public int SnapshotBytesPerSecond { get; init; } = int.MaxValue;
 

@@ -10,10 +10,10 @@ namespace Flotilla.Raft;
 /// <param name="Bytes">The length of the file, or about that of the stream.</param>
 public sealed record SnapshotMeta(LogIndex Index, Term Term, ulong Id, long Bytes)
 {
-    /// <summary>It stands for a checkpoint, which has no file. Only in <see cref="RaftRecovery"/>.</summary>
+    /// <summary>The snapshot stands for a checkpoint, which has no file. Only in <see cref="RaftRecovery"/>.</summary>
     public bool IsCheckpoint { get; init; }
 
-    /// <summary>The snapshot is read from a view while it is sent, and has no file.</summary>
+    /// <summary>The snapshot has no file: the leader streams it from a read view of its state.</summary>
     public bool IsStream { get; init; }
 
     /// <inheritdoc/>

@@ -8,11 +8,11 @@ namespace Flotilla.Raft.Identity;
 /// initial replicas. There are n initial replicas, and m is the size of a majority.</para>
 /// <list type="number">
 /// <item><b>n − m + 1 other empty replicas admit it.</b> If the group ever elected a leader or committed an entry, at least m
-/// replicas had state. The asker may be one of them, if its disk was wiped. So at most n − m <i>others</i> are empty, and more
+/// replicas had state. The requester may be one of them, if its disk was wiped. So at most n − m <i>others</i> are empty, and more
 /// than that prove that the group never had state. With n = 1 the replica admits itself. Its host must then give a wiped
 /// directory a new group id.</item>
 /// <item><b>"Empty" is a lasting answer.</b> Replicas that start early stop being empty before the late ones ask. So a replica
-/// durably stores the asker's incarnation before it answers "empty", and repeats the answer to that incarnation for ever. This
+/// durably stores the requester's incarnation before it answers "empty", and repeats the answer to that incarnation for ever. This
 /// incarnation existed before the replica had any state. Another incarnation of the same node gets the answer that its
 /// membership is taken.</item>
 /// <item><b>All n − 1 others admit a latecomer</b> if they have state and have durably stored its incarnation. (A replica without
@@ -62,7 +62,8 @@ internal sealed class Admission
     public bool JoinedLater { get; init; }
 
     /// <summary>
-    /// This data directory joined later, and is a member only through a leader's entry. A latecomer is a member without such an entry.
+    /// This data directory joined the cluster after its bootstrap, and is a member only because a leader added it with a log entry. In
+    /// contrast, an initial voter that merely starts late (a latecomer) is a member without such an entry.
     /// </summary>
     public bool WasAddedByLeader => JoinedLater && (!IsInitial || Stored(_self) == _incarnation);
 

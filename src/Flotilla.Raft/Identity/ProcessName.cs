@@ -3,7 +3,9 @@ namespace Flotilla.Raft.Identity;
 /// <summary>Whether a second process may take over the stream of a node.</summary>
 public enum Newcomer
 {
-    /// <summary>The new process replaces the old one.</summary>
+    /// <summary>
+    /// The host now probes the old process. The new process is refused if the old one answers, and replaces it once the old one is gone.
+    /// </summary>
     LetIn = 0,
 
     /// <summary>
@@ -31,7 +33,7 @@ public enum Newcomer
 /// refuses connections, is unreachable, or belongs to another process.</para>
 /// <para>3. <b>A refused process stops.</b> If two peers each know a different copy, each copy is refused by one of them, and
 /// both stop. The node has then lost its vote, but the cluster loses no acknowledged write.</para>
-/// <para>Not covered: the moment before a copy connects to the peer that refuses it, and a first process that is cut off from
+/// <para>Not covered: the moment before a copy connects to the peer that refuses it, and a first process that is partitioned from
 /// that peer.</para>
 /// </remarks>
 public readonly record struct ProcessName(Incarnation Incarnation, ulong Process)

@@ -3,26 +3,28 @@ namespace Flotilla.Raft.Identity;
 /// <summary>What the host has found out about the process of another node.</summary>
 public enum Presence
 {
-    /// <summary>The host is calling it, and will report the result.</summary>
+    /// <summary>The host is trying to connect to the process, and will report the result.</summary>
     Unknown = 0,
 
-    /// <summary>It runs: its port has accepted a connection, its stream is open, or it says that it starts.</summary>
+    /// <summary>The process is running: its port accepted a connection, its stream is open, or it reports that it is starting.</summary>
     Present = 1,
 
-    /// <summary>A call has failed without proving anything, for example for lack of a route. The host calls again.</summary>
+    /// <summary>A connection attempt failed without proving anything, for example because there was no route. The host retries.</summary>
     Doubtful = 2,
 
-    /// <summary>Its machine says that no process listens, or has not answered for <see cref="RaftOptions.ListenMs"/>.</summary>
+    /// <summary>
+    /// The node's machine reports that no process is listening, or has not answered for <see cref="RaftOptions.ListenMs"/>.
+    /// </summary>
     Absent = 3,
 }
 
 /// <summary>
-/// The voters that have not said yet what they remember of a restarted replica, and how long it still waits for each
+/// Tracks the voters that have not yet reported what they remember of a restarted replica, and how much longer the replica waits for each
 /// (<c>Raft.Promises.cs</c>, invariant 5). Every voter begins as <see cref="Presence.Doubtful"/>.
 /// </summary>
 internal sealed class Witnesses(RaftOptions options)
 {
-    /// <summary>The time between two questions. Milliseconds.</summary>
+    /// <summary>The interval at which the voters are queried, in milliseconds.</summary>
     public const int QueryIntervalMs = 50;
 
     private readonly SortedDictionary<NodeId, double> _leftMs = [];
@@ -32,10 +34,10 @@ internal sealed class Witnesses(RaftOptions options)
     /// <summary>The voters that have not answered, ordered.</summary>
     public IReadOnlyCollection<NodeId> Unheard => _leftMs.Keys;
 
-    /// <summary>Those of them whose answer may still come.</summary>
+    /// <summary>The voters that have not answered, and for which the replica is still waiting.</summary>
     public IEnumerable<NodeId> Awaited => _leftMs.Where(static voter => voter.Value > 0).Select(static voter => voter.Key);
 
-    /// <summary>Some voter is awaited.</summary>
+    /// <summary>The replica is still waiting for at least one voter.</summary>
     public bool AreAwaited { get; private set; }
 
     /// <summary>Begins to wait for these voters.</summary>
@@ -59,7 +61,7 @@ internal sealed class Witnesses(RaftOptions options)
         }
     }
 
-    /// <summary>Takes over what the host reports of a voter. Returns false if its answer is not needed.</summary>
+    /// <summary>Adjusts the wait for a voter to the presence that the host reports. Returns false if its answer is not needed.</summary>
     public bool Note(NodeId voter, Presence presence)
     {
         if (!_leftMs.TryGetValue(voter, out var leftMs))
@@ -79,7 +81,8 @@ internal sealed class Witnesses(RaftOptions options)
     }
 
     /// <summary>
-    /// Counts the time since the last questions. A pause of this process does not count: it has neither asked nor read answers meanwhile.
+    /// Subtracts the time since the last queries from each voter's remaining wait. A pause of this process does not count, because it
+    /// neither sent queries nor read answers during the pause.
     /// </summary>
     public void Count(Instant now)
     {
@@ -93,7 +96,7 @@ internal sealed class Witnesses(RaftOptions options)
         Update();
     }
 
-    /// <summary>Ends the check for good, unless a voter is awaited.</summary>
+    /// <summary>Ends the rollback check permanently, unless the replica is still waiting for a voter.</summary>
     public void End()
     {
         if (!AreAwaited && _leftMs.Count > 0)

@@ -43,7 +43,10 @@ public readonly record struct Member(NodeId Id, Suffrage Suffrage, Incarnation I
     /// </summary>
     public bool IsMoving { get; init; }
 
-    /// <summary>An operator removes this voter, as soon as another node has its copy. Likewise.</summary>
+    /// <summary>
+    /// An operator is removing this voter, which leaves as soon as another node has a copy of its data. Only from
+    /// <see cref="FormatLevel.Placement"/> on.
+    /// </summary>
     public bool IsDrained { get; init; }
 
     /// <inheritdoc/>
@@ -162,8 +165,8 @@ public sealed class Configuration : IEquatable<Configuration>
     public int Level { get; }
 
     /// <summary>
-    /// Only in the entry with which a recovery begins: the last entry that the survivor knew to be committed. In place of a later one,
-    /// the lost majority may have committed another. Null in other entries, and below <see cref="FormatLevel.Recovery"/>.
+    /// Set only in the entry with which a recovery begins: the last entry that the survivor knew to be committed. At any later index, the
+    /// lost majority may have committed a different entry. Null in other entries, and below <see cref="FormatLevel.Recovery"/>.
     /// </summary>
     public LogIndex? Confirmed { get; init; }
 
@@ -215,7 +218,9 @@ public sealed class Configuration : IEquatable<Configuration>
     public Configuration Draining(NodeId voter) =>
         new(Members.Select(m => m.Id == voter ? m with { IsDrained = true } : m), Removed, Level);
 
-    /// <summary>This configuration in which a node is neither drained nor removed nor kept, unless it is shut out.</summary>
+    /// <summary>
+    /// This configuration without a node's marks as drained, removed or kept. A data directory that is shut out stays so.
+    /// </summary>
     public Configuration Welcoming(NodeId id) => new(
         (Find(id) is { IsDrained: true, IsMoving: true } ? WithoutCopy() : this).Members
             .Select(m => m.Id == id ? m with { IsDrained = false } : m),
@@ -292,8 +297,9 @@ public sealed class Configuration : IEquatable<Configuration>
     public static bool NamesNoNode(RemovedMember member) => member.Id == ShutOutName || member.Id == KeptName;
 
     /// <summary>
-    /// Whether the removed replica in this data directory may hold writes that the group lacks, and so stays for the operator. It was shut
-    /// out, or removed while replicas differed, or removed by a release that did not note this.
+    /// Whether the removed replica in this data directory may hold writes that the group lacks, and is therefore kept for the operator.
+    /// That is the case if it was shut out, removed while replicas differed, or removed by a release that did not record whether they
+    /// differed.
     /// </summary>
     public bool IsKept(Incarnation incarnation) => IsShutOut(incarnation) || Removed.Contains(new RemovedMember(KeptName, incarnation));
 
@@ -318,11 +324,11 @@ public sealed class Configuration : IEquatable<Configuration>
     public Configuration WithIncarnations(Func<NodeId, Incarnation> known) =>
         new(Members.Select(m => m.Incarnation.IsNone ? m with { Incarnation = known(m.Id) } : m), Removed, Level);
 
-    /// <summary>The same members with other marks.</summary>
+    /// <summary>Returns this configuration with new divergence marks (<c>Member.IsMarked</c>).</summary>
     public Configuration Marking(Func<NodeId, bool> isMarked) =>
         new(Members.Select(m => m with { IsMarked = isMarked(m.Id) }), Removed, Level) { Confirmed = Confirmed };
 
-    /// <summary>The same members at another level.</summary>
+    /// <summary>Returns this configuration at another format level.</summary>
     public Configuration AtLevel(int level) => new Configuration(Members, Removed, level).Keeping(
         Level < FormatLevel.Placement && level >= FormatLevel.Placement ? Removed.Select(static member => member.Incarnation) : []);
 

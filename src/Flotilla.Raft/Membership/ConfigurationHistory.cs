@@ -14,7 +14,9 @@ internal sealed class ConfigurationHistory
     /// <summary>The configuration in force.</summary>
     public Configuration Current => _history[^1].Configuration;
 
-    /// <summary>The entry that made it; or the snapshot's index, or 0, if no entry in the log did.</summary>
+    /// <summary>
+    /// The index of the entry that made the current configuration. If no entry in the log did, the snapshot's index or 0.
+    /// </summary>
     public LogIndex CurrentIndex => _history[^1].Index;
 
     /// <summary>The configuration after the entry at <paramref name="index"/>, which must not be below the log's base.</summary>

@@ -87,13 +87,13 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     /// <summary>After a stream has failed, the next one begins no earlier than this.</summary>
     public Instant StreamAgainAt { get; private set; } = now;
 
-    /// <summary>The follower's way from an installed snapshot to the end of the log; null before and after that.</summary>
+    /// <summary>The follower's progress from an installed snapshot to the end of the log; null unless it is in that phase.</summary>
     public CatchUp? CatchUp { get; set; }
 
     /// <summary>When <see cref="Match"/> last rose.</summary>
     public Instant LastProgress { get; private set; } = now;
 
-    /// <summary>Until then entries are not relayed to this follower by others.</summary>
+    /// <summary>Until this time, the leader sends entries to this follower directly, and no other follower relays them.</summary>
     public Instant RelayAgainAt { get; private set; } = now;
 
     /// <summary>The last entry and the send time of the oldest unacknowledged message, if another follower was to relay it.</summary>
@@ -136,8 +136,8 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
     }
 
     /// <summary>
-    /// The follower's disk is full. It did not store what was sent after <see cref="Match"/>, so the leader sends this again once
-    /// there is room. As long as the follower makes progress, it gets what <see cref="MaySend"/> allows. After that it gets
+    /// The follower's disk is full. It did not store what was sent after <see cref="Match"/>, so the leader resends those entries once
+    /// there is free space. As long as the follower makes progress, it gets what <see cref="MaySend"/> allows. After that it gets
     /// heartbeats only. A snapshot transfer that has started continues.
     /// </summary>
     public void Stop(bool makesProgress)
@@ -153,7 +153,7 @@ internal sealed class Follower(NodeId id, LogIndex next, Instant now)
         ProbeSent = !makesProgress;
     }
 
-    /// <summary>The follower's disk has room again.</summary>
+    /// <summary>The follower's disk has free space again.</summary>
     public void Continue()
     {
         HasNoSpace = false;

@@ -10,7 +10,7 @@ namespace Flotilla.Raft.Progress;
 /// from reaching it. The replica's own commit index is no measure, because it never exceeds the entries that have arrived.</item>
 /// <item><b>The replica also needs an entry of that leader's term.</b> A new leader may not know yet how much was committed before its
 /// election, above all after a restart of all nodes. All of that precedes its first entry (Leader Completeness).</item>
-/// <item><b>A new leader sets a new target.</b> A recovery may have cut the log, which might then never reach the old target.</item>
+/// <item><b>A new leader sets a new target.</b> A recovery may have truncated the log, which might then never reach the old target.</item>
 /// <item><b>The result is final.</b> Later lag does not undo it.</item>
 /// </list>
 /// </remarks>

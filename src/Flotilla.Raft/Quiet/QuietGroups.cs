@@ -159,8 +159,8 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
     public IReadOnlyList<T> TakeSilent(Instant now) => GroupsOf(source => now.MsSince(source.LastHeard) >= ElectionTimeoutMs);
 
     /// <summary>
-    /// The groups that are led quietly here, and of which a majority of the voters has been silent for an election timeout. The
-    /// host calls <see cref="Raft.QuorumIsSilent"/> on each, steps it and notes it. Checked only when a node becomes silent.
+    /// The quiet groups that are led here, and in which a majority of the voters has been silent for an election timeout. The host calls
+    /// <see cref="Raft.QuorumIsSilent"/> on each, steps it and notes it. Checked only when a node becomes silent.
     /// </summary>
     public IReadOnlyList<T> TakeForlorn(Instant now)
     {
@@ -289,7 +289,7 @@ public sealed class QuietGroups<T>(NodeId self, RaftOptions options)
         /// <summary>The number of quiet groups here that the node leads or is a member of.</summary>
         public int Shared { get; set; }
 
-        /// <summary>The number of those groups that are led here.</summary>
+        /// <summary>The number of quiet groups that are led here, and of which the node is a member.</summary>
         public int Led { get; set; }
 
         public Instant LastHeard { get; private set; } = new(long.MinValue / 2);

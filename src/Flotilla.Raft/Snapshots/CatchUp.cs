@@ -1,10 +1,14 @@
 namespace Flotilla.Raft.Snapshots;
 
-/// <summary>A follower has installed a snapshot, and now gets the log that was written meanwhile. The leader keeps that log.</summary>
+/// <summary>
+/// Tracks a follower that has installed a snapshot, and now receives the entries written meanwhile. The leader keeps them.
+/// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>It ends only when the follower lacks no more than the tail that every replica keeps. So no second snapshot follows.</item>
-/// <item>Beyond a lead, writers add at most half as much as the follower gets. So it ends, and the log is bounded.</item>
+/// <item>The catch-up ends only when the follower lacks no more than the log tail that every replica keeps. So no second snapshot
+/// follows.</item>
+/// <item>Once writers are ahead by <c>StreamLeadBytes</c>, they add at most half as much as the follower receives. So the catch-up ends,
+/// and the log is bounded.</item>
 /// </list>
 /// </remarks>
 /// <param name="log">The leader's log.</param>
@@ -15,13 +19,17 @@ internal sealed class CatchUp(RaftLog log, LogIndex installed)
     private readonly long _appendedAtStart = log.AppendedBytes;
     private readonly long _lagAtStart = log.BytesAfter(installed);
 
-    /// <summary><see cref="LeadOver"/> when the follower last stood still. Writers do not wait until all that is made up for.</summary>
+    /// <summary>
+    /// <see cref="LeadOver"/> when the follower last stalled. Writes are held back only while the lead also exceeds this.
+    /// </summary>
     public long LeadAtStandstill { get; set; }
 
     /// <summary>Whether a follower with the entries up to this one needs no more log than the tail.</summary>
     public bool IsDoneAt(LogIndex match, long tailBytes) => match >= _lastAtStart && log.BytesAfter(match) <= tailBytes;
 
-    /// <summary>The bytes that writers have added, less half of those that a follower with these entries has got.</summary>
+    /// <summary>
+    /// The bytes written since the catch-up began, minus half of the bytes that a follower at this match index has received.
+    /// </summary>
     public long LeadOver(LogIndex match)
     {
         var written = log.AppendedBytes - _appendedAtStart;

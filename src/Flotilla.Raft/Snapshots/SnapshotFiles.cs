@@ -8,9 +8,9 @@ namespace Flotilla.Raft.Snapshots;
 /// <remarks>
 /// <list type="number">
 /// <item>Each chunk names its file by a random id, so chunks of different files are never mixed (hazard 25).</item>
-/// <item>A file stays while it is being sent (hazard 28).</item>
-/// <item>A checkpoint replaces the files up to it. The host then writes a file only for a follower (<see cref="IsLacking"/>), and the
-/// log after that file stays from its beginning.</item>
+/// <item>A file is kept while it is being sent (hazard 28).</item>
+/// <item>A checkpoint replaces the files up to its index. The host then writes a file only for a follower (<see cref="IsLacking"/>), and
+/// the log after that file's index is kept from the moment the host begins to write it.</item>
 /// </list>
 /// </remarks>
 public sealed class SnapshotFiles
@@ -164,7 +164,7 @@ public sealed class SnapshotFiles
                 continue;
             }
 
-            // A follower without room for the file must not keep the log here for ever. It is offered a later one.
+            // A follower without space for the file must not block log truncation for ever. It is offered a later file.
             var isRefused = transfer.Offset == 0 && unwanted > transfer.Snapshot.Index && _raft.CheckpointIndex > transfer.Snapshot.Index
                 && now.MsSince(transfer.Began) > _options.SnapshotTimeoutMs;
             if (isRefused || transfer.IsSilent(_options, now))

@@ -3,7 +3,7 @@ namespace Flotilla.Raft.Snapshots;
 /// <summary>The progress of sending one snapshot to one follower.</summary>
 internal abstract class SnapshotTransfer(SnapshotMeta snapshot, Instant now)
 {
-    /// <summary>A transfer that has come far outlasts a longer silence: 8 s more for each GiB.</summary>
+    /// <summary>Makes the timeout grow with the progress of a transfer, by 8 s for each GiB.</summary>
     private const int BytesPerMsOfTimeout = 128 << 10;
 
     public SnapshotMeta Snapshot { get; } = snapshot;

@@ -5,17 +5,18 @@ namespace Flotilla.Raft.Snapshots;
 /// <list type="number">
 /// <item>The host gets each chunk of one stream once and in order, and then one <see cref="Effect.EndImport"/>.</item>
 /// <item>A stream that has ended never begins again in this process. So a late report of the host can't count for another import.</item>
-/// <item>A stream ends with its term, in silence, or when the log has overtaken it. After <see cref="TryBeginInstall"/> only the host
-/// ends it, because its state may be durable already.</item>
+/// <item>A stream ends when its term ends, when it times out, or when the log has overtaken it. After <see cref="TryBeginInstall"/> only
+/// the host ends it, because its state may be durable already.</item>
 /// </list>
 /// </remarks>
 public sealed class StreamReceiver
 {
     private readonly Raft _raft;
     private readonly RaftOptions _options;
-    private readonly Dictionary<long, ReadOnlyMemory<byte>> _early = []; // By offset. The sender's window bounds them.
+    // Chunks that arrived out of order, by offset. The sender's window bounds them.
+    private readonly Dictionary<long, ReadOnlyMemory<byte>> _early = [];
     private SnapshotMeta? _snapshot;
-    private StreamId _id; // Of the present stream, or else of the last one.
+    private StreamId _id; // The id of the current stream, or else of the last one.
     private NodeId _sender;
     private Instant _heardAt;
     private long _receivedBytes;

@@ -3,14 +3,16 @@ using Flotilla.Raft.Progress;
 namespace Flotilla.Raft.Snapshots;
 
 /// <summary>
-/// Sends the leader's state to followers as streams: snapshots without a file, which the host reads from a view (docs/internals/raft.md).
+/// Sends the leader's state to followers as streams: snapshots without a file, which the host reads from a read view of its state
+/// (docs/internals/raft.md).
 /// </summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A stream has one view and one follower. It continues after lost chunks, and never with another view (hazard 25).</item>
-/// <item>Every view is closed: when the follower has the state, refuses it, is silent or stands still, or the leadership ends.</item>
-/// <item>Writers can't outrun a stream that advances, so one is enough (hazard 28). First it becomes urgent, and then they wait for it.
-/// They do not wait for one that stands still, which is given up instead. They also wait for the <see cref="CatchUp"/> after it.</item>
+/// <item>A stream has one read view and one follower. It continues after lost chunks, but never with another read view (hazard 25).</item>
+/// <item>Every read view is closed: when the follower has the state, refuses it, is silent or stalls, or when the leadership ends.</item>
+/// <item>Writers can't outrun a stream that makes progress, so one stream is enough (hazard 28). First the stream becomes urgent, and then
+/// writers wait for it. They do not wait for a stalled stream, which is abandoned instead. They also wait for the <see cref="CatchUp"/>
+/// that follows the stream.</item>
 /// </list>
 /// </remarks>
 public sealed class StreamSender
@@ -18,10 +20,12 @@ public sealed class StreamSender
     /// <summary>The messages of all groups share a connection, so a larger window would delay them.</summary>
     private const int MaxWindowBytes = 2 << 20;
 
-    /// <summary>Writers wait no longer for the next chunk to be stored. That is well within the time limit of a request.</summary>
+    /// <summary>The longest time that writers wait for the next chunk to be stored. It is well within the timeout of a request.</summary>
     private const double MaxHoldMs = 1000;
 
-    /// <summary>A stream that keeps little log may stand still so many times as long, such as for a large merge.</summary>
+    /// <summary>
+    /// Multiplies the timeout of a stalled stream that retains little log, so that it survives a large compaction, for example.
+    /// </summary>
     private const int TimeoutWithLittleLog = 12;
 
     private readonly Raft _raft;
@@ -78,7 +82,7 @@ public sealed class StreamSender
         }
     }
 
-    /// <summary>The view of a stream could not be read. Another stream follows after a pause.</summary>
+    /// <summary>The host could not read the next chunk from a stream's read view. Another stream follows after a pause.</summary>
     public void ReadFailed(ulong id, Instant now) => FollowerWith(id)?.FailStream(now);
 
     internal void OnReply(Follower follower, StreamTransfer stream, InstallSnapshotReply reply, Instant now)
@@ -174,7 +178,8 @@ public sealed class StreamSender
 
         if (now.MsSince(stream.WaitsSince) >= _raft.ElectionTimeoutMs)
         {
-            // The chunks may only be slow, so an empty one asks whether they have arrived. The first one is short enough to ask itself.
+            // The chunks may only be slow, so an empty chunk asks whether they have arrived. The first chunk is short enough to be resent
+            // instead.
             stream.WaitsSince = now;
             stream.HasRequested = true;
             _raft.Send(follower.Id, stream.Offset == 0 ? stream.Window.First() : NextChunk(follower, stream, default, 0), default);

@@ -20,7 +20,7 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     /// <summary>When <see cref="SnapshotTransfer.Offset"/> last rose, or the stream began.</summary>
     public Instant AdvancedAt { get; private set; } = now;
 
-    /// <summary><see cref="LeadOf"/> when the stream last stood still. Writers do not wait until all that is made up for.</summary>
+    /// <summary><see cref="LeadOf"/> when the stream last stalled. Writes are held back only while the lead also exceeds this.</summary>
     public long LeadAtStandstill { get; set; }
 
     /// <summary>Since when the leader waits for the follower without having asked for its progress.</summary>
@@ -39,7 +39,7 @@ internal sealed class StreamTransfer(SnapshotMeta snapshot, long appendedBytes, 
     public bool WantsChunk(long windowBytes) =>
         !Reading && !IsRead && (_window.Count == 0 || (Offset > 0 && ReadBytes - Offset < windowBytes));
 
-    /// <summary>The host is still opening the view. That time is not the follower's.</summary>
+    /// <summary>The host is still opening the read view. That time does not count towards the follower's timeout.</summary>
     public void AwaitView(Instant now)
     {
         LastAnswer = now;

@@ -22,7 +22,8 @@ public sealed class App : IDisposable
             RedirectStandardError = true,
             UseShellExecute = false,
 
-            // The runtime's pool of buffers would look like a leak. With these it keeps one of each size, and none for each thread.
+            // The runtime's pool of buffers would look like a leak. With these settings it keeps one of each size, and none for each
+            // thread.
             Environment =
             {
                 ["DOTNET_SYSTEM_BUFFERS_SHAREDARRAYPOOL_MAXPARTITIONCOUNT"] = "1",
@@ -40,7 +41,7 @@ public sealed class App : IDisposable
 
     public int Id => _process.Id;
 
-    /// <summary>What it has printed. Throws if it has ended with an error.</summary>
+    /// <summary>The lines that the process has printed. Throws if it has exited with an error.</summary>
     public IReadOnlyList<string> Lines => _process.HasExited && !_errors.IsEmpty
         ? throw new InvalidOperationException(string.Join('\n', _errors))
         : [.. _lines];

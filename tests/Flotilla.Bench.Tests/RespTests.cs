@@ -27,7 +27,7 @@ public sealed class RespTests
     }
 
     [Fact]
-    public void Replies_are_counted_wherever_their_bytes_are_cut()
+    public void Replies_are_counted_wherever_their_bytes_are_split()
     {
         var bytes = "+OK\r\n-ERR no\r\n$-1\r\n:-1\r\n*2\r\n*0\r\n$5\r\n\r\n-\r\n\r\n"u8;
         var replies = new RespReplies();

@@ -13,29 +13,29 @@ public sealed partial class VerdictsTests
     private static readonly (string Title, Naming Naming, bool InDoubt)[] Attempts =
     [
         ("read", Naming.Read, false),
-        ("write in a session, or under a key of the client library", Naming.Own, false),
+        ("write in a session, or with the client library's own idempotency key", Naming.Own, false),
         ("in doubt", Naming.Own, true),
-        ("write under a key", Naming.Given, false),
+        ("write with an idempotency key", Naming.Given, false),
         ("in doubt", Naming.Given, true),
-        ("write by registers", Naming.Register, false),
+        ("write in `quorum` or `async`", Naming.Register, false),
         ("in doubt", Naming.SameWrite, true),
-        ("write without a name", Naming.Plain, false),
-        ("name drawn", Naming.Drawing, false),
-        ("session opened or closed", Naming.Housekeeping, false),
+        ("write without a write ID", Naming.Plain, false),
+        ("version request", Naming.Drawing, false),
+        ("opening or closing a session", Naming.Housekeeping, false),
     ];
 
     private static readonly (string Title, Said Said)[] Answers =
     [
-        ("a result: done, not found, condition not met, bad request", Said.Result),
-        ("nothing", Said.Nothing),
-        ("not led here, no majority, no room here", Said.NotNow),
-        ("the slot moves, or went to another shard", Said.SlotGone),
-        ("the slot was never here", Said.NeverHadSlot),
-        ("the shard answers in the other way: by its log, or by registers", Said.OtherMode),
-        ("session or register epoch is over", Said.NameExpired),
-        ("the key's life is over", Said.KeyExpired),
-        ("the key's stretch of the log is over", Said.KeySettled),
-        ("refused: too much waits, too large, not in this mode", Said.Refused),
+        ("a result: success, not found, failed condition, bad request", Said.Result),
+        ("no reply", Said.Nothing),
+        ("no leader here, no majority, or no free disk space", Said.NotNow),
+        ("the slot is moving, or has moved to another shard", Said.SlotGone),
+        ("the shard never owned the slot", Said.NeverHadSlot),
+        ("the shard has switched between its log and registers", Said.OtherMode),
+        ("the session or register epoch has ended", Said.NameExpired),
+        ("the idempotency key has expired", Said.KeyExpired),
+        ("the idempotency key is for a period of the log that has ended", Said.KeySettled),
+        ("rejected: overloaded, too large, or not supported in this mode", Said.Refused),
     ];
 
     [GeneratedRegex(@"(?<=<!-- verdicts -->\n).*?\n(?=\n\| word)", RegexOptions.Singleline, 10_000)]
@@ -56,7 +56,7 @@ public sealed partial class VerdictsTests
 
         Assert.True(
             page == rendered,
-            $"docs/internals/write-deduplication.md does not show what Verdicts.cs says. Write the table anew and commit it: {Update}");
+            $"docs/internals/write-deduplication.md does not show what Verdicts.cs says. Regenerate the table and commit it: {Update}");
     }
 
     [Fact, Trait("Hazard", "34"), Trait("Hazard", "36")]
@@ -72,7 +72,7 @@ public sealed partial class VerdictsTests
 
     private static string Render()
     {
-        var text = new StringBuilder($"\n| the shard says | {string.Join(" | ", Attempts.Select(static a => a.Title))} |\n|---|");
+        var text = new StringBuilder($"\n| reply | {string.Join(" | ", Attempts.Select(static a => a.Title))} |\n|---|");
         text.Insert(text.Length, "---|", Attempts.Length).Append('\n');
         foreach (var (title, said) in Answers)
         {

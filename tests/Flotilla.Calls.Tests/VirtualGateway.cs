@@ -39,7 +39,7 @@ internal sealed class VirtualGateway(IFakeReplicas replicas)
     public Pending BeginIncrement(int timeoutMs = EnoughMs, bool forward = true, Action<Outcome>? done = null) =>
         Begin(Command.Increment(Bytes("n"), 1), timeoutMs, forward: forward, done: done);
 
-    /// <summary>Begins a write. Time stands still until the test lets it pass.</summary>
+    /// <summary>Begins a write. Time does not advance until the test advances it.</summary>
     public Pending Begin(
         Command command, int timeoutMs = EnoughMs, bool isRetry = false, bool forward = true, Action<Outcome>? done = null)
     {

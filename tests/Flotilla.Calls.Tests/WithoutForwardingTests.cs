@@ -5,7 +5,7 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Calls.Tests;
 
-/// <summary>What a client is told that wants to ask the leader itself (<c>forward=false</c>).</summary>
+/// <summary>The responses to a client that wants to contact the leader itself (<c>forward=false</c>).</summary>
 public sealed class WithoutForwardingTests
 {
     private static readonly NodeId[] Voters = [new("n1"), new("n2"), new("n3")];

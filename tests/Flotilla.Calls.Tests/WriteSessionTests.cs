@@ -44,7 +44,7 @@ public sealed class WriteSessionTests
     }
 
     [Fact]
-    public void A_window_of_answers_in_any_order_makes_room_for_another_window()
+    public void A_window_of_answers_in_any_order_frees_capacity_for_another_window()
     {
         var session = New(5);
         var order = Enumerable.Range(5, SessionBook.Window).Select(i => (ulong)i).ToArray();

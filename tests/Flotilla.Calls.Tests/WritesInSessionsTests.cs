@@ -63,7 +63,7 @@ public sealed class WritesInSessionsTests
     }
 
     [Fact, Trait("Hazard", "34")]
-    public void Where_there_is_no_room_for_sessions_writes_go_plain_and_are_sent_once_when_in_doubt()
+    public void Where_there_is_no_capacity_for_sessions_writes_go_plain_and_are_sent_once_when_in_doubt()
     {
         _shards.Sessions = SessionTerms.Default with { MaxSessions = 1 };
         var taken = SessionId.Of(_shards.Apply(0, Command.OpenSession()));
@@ -74,7 +74,7 @@ public sealed class WritesInSessionsTests
         Assert.Equal(2, _shards.Attempts.Count);
         Assert.Equal("2", _shards.Counter());
 
-        // Once there is room for a session again, writes are safe again.
+        // Once the shard has capacity for a session again, writes are safe again.
         _shards.Apply(0, Command.CloseSession(taken));
         _gateway.Pass(ShardSessions.PlainMs - 1);
         _gateway.Increment();

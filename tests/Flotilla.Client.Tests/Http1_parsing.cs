@@ -2,7 +2,7 @@ using System.Text;
 
 namespace Flotilla.Client.Tests;
 
-/// <summary>The HTTP/1.1 response parser gets its input cut at every position, and invalid input.</summary>
+/// <summary>The HTTP/1.1 response parser gets its input split at every position, and invalid input.</summary>
 public sealed class Http1_parsing
 {
     public static TheoryData<string, int, string> Answers => new()
@@ -21,7 +21,7 @@ public sealed class Http1_parsing
 
     [Theory]
     [MemberData(nameof(Answers))]
-    public void An_answer_is_read_the_same_however_it_is_cut(string text, int status, string body)
+    public void An_answer_is_read_the_same_however_it_is_split(string text, int status, string body)
     {
         var bytes = Encoding.Latin1.GetBytes(text);
         for (var first = 1; first < bytes.Length; first++)

@@ -4,15 +4,15 @@ using System.Text;
 namespace Flotilla.Client.Tests;
 
 /// <summary>
-/// Nodes stop in good order while clients write without a pause. A node gives its clients a quarter of a second to leave, so this needs
-/// a machine that is not overloaded. <see cref="Retry_rules"/> has the client's half, and the server's <c>HostingTests</c> the node's.
+/// Nodes stop gracefully while clients write without a pause. A node gives its clients a quarter of a second to leave, so this needs a
+/// machine that is not overloaded. <see cref="Retry_rules"/> has the client's half, and the server's <c>HostingTests</c> the node's.
 /// </summary>
 public sealed class Leaving_nodes
 {
     private const int Writers = 8;
 
     [Fact]
-    public async Task No_write_of_a_busy_client_is_in_doubt_when_a_node_stops_in_good_order()
+    public async Task No_write_of_a_busy_client_is_in_doubt_when_a_node_stops_gracefully()
     {
         Assert.SkipUnless(Soak.IsOn, Soak.Why);
         await using var cluster = await RealCluster.StartAsync(nodes: 3, shards: 3);

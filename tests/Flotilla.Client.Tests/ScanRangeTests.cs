@@ -11,7 +11,7 @@ public sealed class ScanRangeTests
     [InlineData("user/3", "\0", "user/", "user/")]
     [InlineData("a", "z", "user/", "user/")]
     [InlineData("", "user/7", "user/", "user/")]
-    public void A_range_needs_the_right_only_for_what_its_keys_share(string from, string to, string prefix, string requested)
+    public void A_range_needs_the_permission_only_for_what_its_keys_share(string from, string to, string prefix, string requested)
     {
         var range = new ScanRange(from, to, limit: 0, prefix);
         Assert.False(range.IsEmpty);

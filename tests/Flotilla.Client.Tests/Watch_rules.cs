@@ -45,7 +45,7 @@ public sealed class Watch_rules : ClientTest
     }
 
     [Fact]
-    public void A_node_that_is_cut_off_from_the_leaders_is_left_if_another_one_serves()
+    public void A_node_that_is_partitioned_from_the_leaders_is_left_if_another_one_serves()
     {
         var retryPolicy = new WatchRetryPolicy(Three);
         retryPolicy.Heard(Seconds(0), isLed: false);

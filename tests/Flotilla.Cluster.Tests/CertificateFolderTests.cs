@@ -7,8 +7,8 @@ using Flotilla.Contracts.Http;
 namespace Flotilla.Cluster.Tests;
 
 /// <summary>
-/// The folder of certificates can't be read for a while. Nodes and routers keep the certificates that they have, and say so. Root may
-/// read every file, so the processes run without that right.
+/// The folder of certificates can't be read for a while. Nodes and routers keep the certificates that they have, and say so. Root may read
+/// every file, so the processes run without that capability.
 /// </summary>
 [UnsupportedOSPlatform("windows")]
 [Slow]

@@ -20,7 +20,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
 
     private static readonly string? From = Environment.GetEnvironmentVariable("FLOTILLA_UPGRADE_FROM");
 
-    /// <summary>Between two scripts or transactions of a client. The usual run shares its processors with other tests.</summary>
+    /// <summary>The pause between two scripts or transactions of a client. The usual run shares its cores with other tests.</summary>
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(From is null && !Soak.IsOn ? 200 : 50);
 
     private CollectionLoad? _collections;

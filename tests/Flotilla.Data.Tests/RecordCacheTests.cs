@@ -70,7 +70,7 @@ public sealed class RecordCacheTests
     }
 
     [Fact]
-    public void A_cache_without_room_still_gives_a_caller_all_that_it_needs_together()
+    public void A_cache_without_space_still_gives_a_caller_all_that_it_needs_together()
     {
         var records = Filled(100, maxBytes: 0);
         while (RecordLines.Of(records.Cache, [], []) is null)
@@ -128,7 +128,7 @@ public sealed class RecordCacheTests
     }
 
     [Fact]
-    public void An_empty_cache_with_little_room_does_not_warm_up_without_end()
+    public void An_empty_cache_with_little_space_does_not_warm_up_without_end()
     {
         for (var maxBytes = 0; maxBytes < 100; maxBytes++)
         {

@@ -10,7 +10,7 @@ using ZiggyCreatures.Caching.Fusion;
 
 namespace Flotilla.Extensions.Tests;
 
-/// <summary>Caches whose process is cut off. Their time limits expire only when the test says so.</summary>
+/// <summary>Caches whose process is partitioned from the cluster. Their time limits expire only when the test says so.</summary>
 public sealed class CacheOutageTests : IDisposable
 {
     private readonly string _own = SharedCluster.NewPrefix();
@@ -18,13 +18,13 @@ public sealed class CacheOutageTests : IDisposable
     private readonly MemoryCache _memory = new(new MemoryCacheOptions());
     private readonly LogLines _log = new();
     private readonly Balancer _balancer;
-    private readonly ServiceProvider _cutOff;
+    private readonly ServiceProvider _isolated;
     private readonly ServiceProvider _other;
 
     public CacheOutageTests(SharedCluster shared)
     {
         _balancer = new Balancer(shared.Cluster.Nodes[0].Address);
-        _cutOff = shared.App(
+        _isolated = shared.App(
             flotilla => flotilla.WithOutputCache(_own).WithHybridCache(
                 fusion => Lasting(fusion.WithMemoryCache(_memory).WithOptions(static options => options.AutoRecoveryMaxItems = 5)), _own)
                 .Services.AddSingleton<ILoggerProvider>(_log),
@@ -33,12 +33,12 @@ public sealed class CacheOutageTests : IDisposable
         _other = shared.App(flotilla => flotilla.WithHybridCache(Lasting, _own));
     }
 
-    private IFusionCache Cache => _cutOff.GetRequiredService<IFusionCache>();
+    private IFusionCache Cache => _isolated.GetRequiredService<IFusionCache>();
 
     private IFusionCache Other => _other.GetRequiredService<IFusionCache>();
 
     public void Dispose() =>
-        Array.ForEach<IDisposable>([_cutOff, _other, _balancer, _memory, _log], static part => part.Dispose());
+        Array.ForEach<IDisposable>([_isolated, _other, _balancer, _memory, _log], static part => part.Dispose());
 
     [Fact]
     public async Task After_a_second_of_silence_no_read_waits_and_fail_safe_has_the_last_value()
@@ -93,7 +93,7 @@ public sealed class CacheOutageTests : IDisposable
         await PartitionAsync(_balancer.Close);
         foreach (var key in keys)
         {
-            await _cutOff.GetRequiredService<HybridCache>().GetOrCreateAsync(key, static _ => ValueTask.FromResult("made"));
+            await _isolated.GetRequiredService<HybridCache>().GetOrCreateAsync(key, static _ => ValueTask.FromResult("made"));
         }
 
         Assert.InRange(_log.All.Count, 1, 3);
@@ -149,7 +149,7 @@ public sealed class CacheOutageTests : IDisposable
     }
 
     [Theory, InlineData(false), InlineData(true)]
-    public async Task Without_room_for_a_key_or_a_tag_all_entries_go(bool isByTag)
+    public async Task Without_capacity_for_a_key_or_a_tag_all_entries_go(bool isByTag)
     {
         await Other.SetAsync("a", "old");
         await PartitionAsync(_balancer.Close);
@@ -164,7 +164,7 @@ public sealed class CacheOutageTests : IDisposable
     [Fact]
     public async Task The_output_cache_misses_after_a_second_then_at_once_and_comes_back()
     {
-        var pages = _cutOff.GetRequiredService<IOutputCacheStore>();
+        var pages = _isolated.GetRequiredService<IOutputCacheStore>();
         await pages.SetAsync("a", [1], null, TimeSpan.FromHours(1), default);
         _balancer.Close();
         var read = pages.GetAsync("a", default).AsTask();

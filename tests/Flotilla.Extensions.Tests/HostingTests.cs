@@ -158,8 +158,8 @@ public sealed class HostingTests(SharedCluster shared)
         await using var app = shared.App(static flotilla => flotilla.WithLocks(), $"{balancer.Address}");
         await SaysAsync(app, HealthStatus.Healthy, "1 nodes");
         balancer.Close();
-        await using var cutOff = shared.App(static _ => { }, $"{balancer.Address},timeout=1s", new ManualClock(Pauses.Skipped));
-        await SaysAsync(cutOff, HealthStatus.Unhealthy, "unreachable");
+        await using var isolated = shared.App(static _ => { }, $"{balancer.Address},timeout=1s", new ManualClock(Pauses.Skipped));
+        await SaysAsync(isolated, HealthStatus.Unhealthy, "unreachable");
     }
 
     [Fact]

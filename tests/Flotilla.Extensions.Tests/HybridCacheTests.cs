@@ -134,7 +134,7 @@ public sealed class HybridCacheTests(SharedCluster shared)
         await Eventually.IsTrueAsync(
             () =>
             {
-                clock.Advance(EndlessWatch.LongestSilence); // Again if a last heartbeat was on its way.
+                clock.Advance(EndlessWatch.LongestSilence); // Advances the clock again, in case a last heartbeat was still in flight.
                 return !cache.TryGet<string>("a", Local).HasValue;
             },
             "the copy is gone");

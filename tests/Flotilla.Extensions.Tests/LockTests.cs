@@ -77,11 +77,11 @@ public sealed class LockTests(SharedCluster shared)
     }
 
     [Fact]
-    public async Task A_holder_that_is_cut_off_knows_it_a_tenth_of_the_lease_before_the_node_ends_it()
+    public async Task A_holder_that_is_partitioned_knows_it_a_tenth_of_the_lease_before_the_node_ends_it()
     {
         using var balancer = new Balancer(shared.Cluster.Nodes[0].Address);
-        using var cutOff = SharedCluster.Connect($"{balancer.Address},directRouting=false");
-        using var locks = Locks(cutOff);
+        using var isolated = SharedCluster.Connect($"{balancer.Address},directRouting=false");
+        using var locks = Locks(isolated);
         var before = DateTimeOffset.UtcNow;
         var handle = await locks.AcquireAsync("a");
         var lost = handle.HandleLostToken;

@@ -29,6 +29,6 @@ internal sealed class LogLines : ILoggerProvider, ILogger
 
     public void Dispose()
     {
-        // The test reads the lines after the application has ended.
+        // The test reads the lines after the application has exited.
     }
 }

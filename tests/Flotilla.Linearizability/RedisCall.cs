@@ -74,7 +74,9 @@ public sealed record RedisCall(string[] Words, OperationKind Kind, string? Value
         };
     }
 
-    /// <summary>The same for the reply to an EXEC of only this command. A null says that nothing was done, and not why.</summary>
+    /// <summary>
+    /// Like <c>Tell</c>, for the reply to an EXEC of only this command. A null reply says that nothing was executed, but not why.
+    /// </summary>
     public Operation[] TellTransaction(string client, long startUs, long endUs, string? reply) => reply == Null ? []
         : Tell(client, startUs, endUs, reply is ['*', '[', .. var only, ']'] ? only : reply);
 }

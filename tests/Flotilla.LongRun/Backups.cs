@@ -31,7 +31,7 @@ internal sealed class Backups(Fleet fleet, Records records, Plan plan, Journal j
     private Task BackUpAsync() => journal.DuringAsync(HappeningKind.Work, "backup", async () =>
         Tell(await fleet.AsUserAsync("backup", "backup", fleet.Backups, "--incremental")));
 
-    // Without the lines of progress.
+    // Leaves out the progress lines.
     private void Tell(string said) => journal.Say(string.Join(
         '\n', said.Split('\n').Where(static line => !line.StartsWith('[') && !line.StartsWith("checking:", StringComparison.Ordinal))));
 

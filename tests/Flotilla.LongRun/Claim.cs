@@ -13,9 +13,9 @@ internal static class Claim
         }
     }
 
-    /// <summary>Looks once a second until a condition holds.</summary>
+    /// <summary>Polls once a second until a condition holds.</summary>
     /// <param name="timeout">When to fail.</param>
-    /// <param name="obstacle">Returns what is still in the way, or null.</param>
+    /// <param name="obstacle">Returns why the condition does not hold yet, or null.</param>
     public static async Task WithinAsync(TimeSpan timeout, Func<Task<string?>> obstacle)
     {
         var began = TimeProvider.System.GetTimestamp();

@@ -12,7 +12,7 @@ using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>The document of users and rights in whole clusters.</summary>
+/// <summary>The document of users and permissions in whole clusters.</summary>
 public sealed class AccessTests
 {
     /// <summary>Seconds. News goes to all at once, so it takes a few messages.</summary>
@@ -202,7 +202,7 @@ public sealed class AccessTests
         Assert.Equal(ChangeCode.Done, (await cluster[2].Access.ReplaceAsync(0, Bytes("v1"), Timeout)).Code);
     }
 
-    /// <summary>Those of all nodes, and of a new router that knows only the last node at first.</summary>
+    /// <summary>Returns the <c>IAccess</c> of every running node, and of a new router that knows only the last node at first.</summary>
     private static async Task<IAccess[]> AllAsync(SimulatedCluster cluster)
     {
         var (process, router) = await cluster.StartRouterAsync(static options => options with { Nodes = [options.Nodes[^1]] });

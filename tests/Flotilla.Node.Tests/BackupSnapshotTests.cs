@@ -21,7 +21,7 @@ public sealed class BackupSnapshotTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task Views_are_whole_while_a_shard_comes_and_goes()
+    public async Task Backup_snapshots_are_whole_while_a_shard_comes_and_goes()
     {
         var cluster = await StartAsync();
         using var http = cluster.HttpTo(1);
@@ -46,7 +46,7 @@ public sealed class BackupSnapshotTests
 
     // The router reaches only followers, so its holds have no effect.
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "84")]
-    public async Task A_view_is_whole_or_refused_if_transactions_do_not_pause()
+    public async Task A_backup_snapshot_is_whole_or_refused_if_transactions_do_not_pause()
     {
         var cluster = await StartAsync();
         foreach (var shard in cluster[0].Gateway.Status.Shards)
@@ -67,7 +67,7 @@ public sealed class BackupSnapshotTests
     }
 
     [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Quorum), InlineData(ShardMode.Async)]
-    public async Task A_view_has_the_writes_of_a_register_epoch(ShardMode mode)
+    public async Task A_backup_snapshot_has_the_writes_of_a_register_epoch(ShardMode mode)
     {
         var cluster = await StartAsync();
         await cluster[0].SwitchAsync(mode, seconds: 3);
@@ -77,7 +77,7 @@ public sealed class BackupSnapshotTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Views_are_few_and_live_while_they_are_read_or_renewed_at_any_node()
+    public async Task Backup_snapshots_are_few_and_live_while_they_are_read_or_renewed_at_any_node()
     {
         var cluster = await StartAsync();
         using var http = cluster.HttpTo(0);
@@ -95,7 +95,7 @@ public sealed class BackupSnapshotTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_shard_without_a_view_has_the_acknowledged_transfers_and_its_node_warns()
+    public async Task A_shard_without_a_backup_snapshot_has_the_acknowledged_transfers_and_its_node_warns()
     {
         var cluster = await StartAsync();
         await Claim.PassAsync(0.2);
@@ -106,7 +106,7 @@ public sealed class BackupSnapshotTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_view_needs_no_log_entry()
+    public async Task A_backup_snapshot_needs_no_log_entry()
     {
         var cluster = await StartAsync();
         await Claim.PassAsync(3);

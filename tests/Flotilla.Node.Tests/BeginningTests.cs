@@ -112,7 +112,7 @@ public sealed class BeginningTests
         // The node comes back without its disk, and is told where to join.
         await workers[2].LoseDiskAsync();
         var late = await FormAsync();
-        await Claim.ThroughoutAsync(3, () => !late.IsCompleted, "the master looks out for the worker");
+        await Claim.ThroughoutAsync(3, () => !late.IsCompleted, "the master waits for the worker");
         await Task.WhenAll(workers[2].StartAsync(), late).Within(TimeSpan.FromSeconds(0.5));
         Assert.Equal(workers[0].Gateway.Status.ClusterId, workers[2].Gateway.Status.ClusterId);
 

@@ -3,14 +3,14 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>Stopping a node in good order costs its cluster nothing.</summary>
+/// <summary>Stopping a node gracefully costs its cluster nothing.</summary>
 [Trait("Hazard", "7")]
 public sealed class CleanStopTests
 {
     private static readonly ShardId Shard = new(1);
 
     [SimulatedFact, Slow]
-    public async Task Stopping_each_node_in_good_order_under_load_makes_no_call_fail()
+    public async Task Stopping_each_node_gracefully_under_load_makes_no_call_fail()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         for (var stopped = 0; stopped < 3; stopped++)

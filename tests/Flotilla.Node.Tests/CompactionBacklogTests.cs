@@ -5,7 +5,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>Whole nodes whose clients write faster than the files of the records are merged (docs/internals/storage.md).</summary>
+/// <summary>Whole nodes whose clients write faster than compaction can keep up with (docs/internals/storage.md).</summary>
 public sealed class CompactionBacklogTests
 {
     private const string Lag = "the checkpoints of node n1 lag";
@@ -13,7 +13,7 @@ public sealed class CompactionBacklogTests
     private static readonly string Long = new('v', 200_000);
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task A_merge_that_outlasts_the_deadlines_slows_writes_down_and_refuses_none()
+    public async Task A_compaction_that_outlasts_the_deadlines_slows_writes_down_and_refuses_none()
     {
         var node = await StartAsync(shards: 1, heapMiB: 512);
         node.Host.Records!.Backlog = CompactionBacklog.Full;
@@ -29,7 +29,7 @@ public sealed class CompactionBacklogTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task Shards_that_are_slowed_down_for_merges_add_no_files_to_them()
+    public async Task Shards_that_are_slowed_down_for_compactions_add_no_files_to_them()
     {
         // A short log would ask for checkpoints too, to free its segments.
         var node = await StartAsync(shards: 8, heapMiB: 512, segmentKiB: 16 << 10);
@@ -81,18 +81,18 @@ public sealed class CompactionBacklogTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_checkpoint_that_was_queued_for_long_does_not_go_ahead_of_merges_that_hang()
+    public async Task A_checkpoint_that_was_queued_for_long_does_not_go_ahead_of_compactions_that_hang()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 2);
         var node = cluster[0];
         using var http = cluster.HttpTo(0);
         var backup = await QueueBackupBetweenCheckpointsAsync(node, http);
-        node.Host.Disk.Observer = (operation, name) => node.Host.Records!.MergesHang |= AddsFile(operation, name);
+        node.Host.Disk.Observer = (operation, name) => node.Host.Records!.CompactionsHang |= AddsFile(operation, name);
         await backup;
         await Claim.ThroughoutAsync(5, () => WaitingCheckpoints(node) == 1, "the second one waits");
 
-        node.Host.Records!.MergesHang = false;
-        await Claim.WithinAsync(1.1, () => WaitingCheckpoints(node) == 0, "it is written once the merges go on");
+        node.Host.Records!.CompactionsHang = false;
+        await Claim.WithinAsync(1.1, () => WaitingCheckpoints(node) == 0, "it is written once compaction resumes");
         node.Host.Records.Backlog = CompactionBacklog.Usual;
     }
 
@@ -124,7 +124,7 @@ public sealed class CompactionBacklogTests
         var replica = node.Replicas.Single();
         Assert.True(replica.Saves.WritesCheckpoint);
 
-        // The disk reserves room for the changes, and the same again to merge them.
+        // The disk reserves space for the changes, and as much again for their compaction.
         node.Host.Disk.FreeBytes = node.Options.DiskReserveBytes + (2 * replica.Cache!.UnwrittenBytes) + 100_000;
         await Claim.ThroughoutAsync(10, () => replica.Saves.WritesCheckpoint && !node.Warns("nearly full"), "the checkpoint waits");
         Assert.True(node.Warns($"{Lag}, so writes wait for them. Free space"));

@@ -7,7 +7,9 @@ using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>Transactions that want the same keys wait in line. A deadlock would show as a wait of one patience, a second.</summary>
+/// <summary>
+/// Transactions that need the same keys wait in a queue. A deadlock would show as a wait of one timeout, which is a second.
+/// </summary>
 public sealed class ContendedTransactionTests
 {
     private static readonly string[] Keys = [.. Enumerable.Range(0, 10).Select(static i => $"m{i}")];
@@ -49,7 +51,7 @@ public sealed class ContendedTransactionTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task A_line_that_takes_longer_than_an_attempts_patience_keeps_moving()
+    public async Task A_queue_that_takes_longer_than_the_timeout_of_an_attempt_keeps_moving()
     {
         var cluster = await StartAsync();
         cluster.World.Network.Latency = TimeSpan.FromMilliseconds(20);

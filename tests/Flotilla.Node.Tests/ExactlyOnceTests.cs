@@ -13,7 +13,7 @@ public sealed class ExactlyOnceTests
     private const string Retries = "flotilla_write_retries_total";
 
     [SimulatedFact, Slow, Trait("Hazard", "34"), Trait("Hazard", "36")]
-    public async Task Increments_are_counted_once_each_while_leaders_are_killed_and_streams_are_cut()
+    public async Task Increments_are_counted_once_each_while_leaders_are_killed_and_streams_break()
     {
         using var measured = new Measured(Retries);
         var cluster = await SimulatedCluster.StartAsync(3);

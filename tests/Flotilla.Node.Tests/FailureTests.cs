@@ -45,7 +45,7 @@ public sealed class FailureTests
     }
 
     [SimulatedFact, Trait("Hazard", "31")]
-    public async Task A_node_that_is_cut_off_answers_a_get_by_HTTP_only_if_it_may_be_stale()
+    public async Task A_node_that_is_partitioned_answers_a_get_by_HTTP_only_if_it_may_be_stale()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         await cluster[0].Gateway.WriteAsync("k", "v");

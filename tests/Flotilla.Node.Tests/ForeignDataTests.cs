@@ -19,7 +19,7 @@ public sealed class ForeignDataTests
         Assert.Equal(("one", "one"), (await node.Gateway.ReadAsync("who"), await node.Gateway.ReadAsync("who", Stale)));
         await Claim.WithinAsync(2, () => cluster.Log.Has(2108, "Node n2 is not running on the data directory"), "the others say so");
 
-        // It looks ten times, once a second.
+        // The node checks ten times, once a second.
         Assert.IsType<NodeRebuildsException>(await node.Failed.Within(TimeSpan.FromSeconds(12)));
         Assert.True(cluster.Log.Has(2600, "belongs to another cluster: it knows n1 and n3"));
         await node.KillAsync();

@@ -7,8 +7,8 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Node.Tests;
 
 /// <summary>
-/// A full disk does not stop a node. With segments of 256 KiB a disk is low below 1 MiB, and full below half of that. A node looks at
-/// it once a second, and every 100 ms while there is little room.
+/// A full disk does not stop a node. With segments of 256 KiB a disk is low below 1 MiB, and full below half of that. A node checks its
+/// disk once a second, and every 100 ms while free space is low.
 /// </summary>
 [Trait("Hazard", "16")]
 public sealed class FullDiskTests
@@ -48,7 +48,7 @@ public sealed class FullDiskTests
     [InlineData(Low, "SET", "k", "v")]
     [InlineData(Full, "SET", "k", "v")]
     [InlineData(Low, "EVAL", "return redis.call('set', KEYS[1], 'v')", "1", "k")]
-    public async Task No_write_is_refused_while_the_only_node_without_room_hands_over(long leftBytes, params string[] write)
+    public async Task No_write_is_refused_while_the_only_node_without_space_hands_over(long leftBytes, params string[] write)
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         var leader = cluster.LeaderOf(Shard);
@@ -171,7 +171,7 @@ public sealed class FullDiskTests
     }
 
     [SimulatedFact]
-    public async Task A_quota_of_which_the_free_space_says_nothing_refuses_writes_until_there_is_room()
+    public async Task A_quota_of_which_the_free_space_says_nothing_refuses_writes_until_there_is_space()
     {
         var node = (await SimulatedCluster.StartAsync(1, shards: 1))[0];
         node.Host.Disk.MaxFileBytes = 0;
@@ -230,7 +230,7 @@ public sealed class FullDiskTests
     }
 
     [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Quorum), InlineData(ShardMode.Async)]
-    public async Task With_room_on_one_disk_of_three_every_voter_reads_and_async_writes_go_on(ShardMode mode)
+    public async Task With_space_on_one_disk_of_three_every_voter_reads_and_async_writes_go_on(ShardMode mode)
     {
         var cluster = await StartWithKeysAsync(mode);
         var (leader, second, third) = cluster.Roles();

@@ -37,7 +37,7 @@ public sealed class FullMemoryTests
     }
 
     [SimulatedTheory(Seeds = "1"), InlineData(ShardMode.Raft), InlineData(ShardMode.Chain), InlineData(ShardMode.Quorum)]
-    public async Task One_full_voter_is_named_at_every_door_while_reads_and_deletes_go_on_until_it_has_room_or_is_gone(ShardMode mode)
+    public async Task One_full_voter_is_named_at_every_door_while_reads_and_deletes_go_on_until_it_has_space_or_is_gone(ShardMode mode)
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: options => options with { Mode = mode });
         var (leader, full, _) = cluster.Roles();

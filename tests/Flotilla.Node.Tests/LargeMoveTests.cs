@@ -49,7 +49,7 @@ public sealed class LargeMoveTests
 
     [SimulatedTheory(Seeds = "1")]
     [InlineData(false, 0.9, 1.1), InlineData(true, 0.01, 0.3)]
-    public async Task An_idle_source_follows_the_pace_of_a_target_that_has_clients(bool hasClients, double least, double most)
+    public async Task An_idle_source_follows_the_rate_of_a_target_that_has_clients(bool hasClients, double least, double most)
     {
         using var measured = new Measured(Moved);
         var cluster = await StartWithLargeShardAsync();

@@ -7,7 +7,7 @@ using static Flotilla.Simulation.WholeNodes.SimulatedCluster;
 namespace Flotilla.Node.Tests;
 
 /// <summary>
-/// Nodes keep their leaders together, and spread them by load or by a flag. A node looks once a second, and hands a shard over after it
+/// Nodes keep their leaders together, and spread them by load or by a flag. A node checks once a second, and hands a shard over after it
 /// has wanted that for ten seconds.
 /// </summary>
 public sealed class LeaderTests
@@ -60,7 +60,7 @@ public sealed class LeaderTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task A_node_that_comes_back_leads_again_what_it_is_meant_to_lead_first_and_not_before_its_disk_has_room()
+    public async Task A_node_that_comes_back_leads_again_what_it_should_lead_first_and_not_before_its_disk_has_space()
     {
         var cluster = await StartAsync(3);
         var (disk, firsts) = (cluster[0].Host.Disk, cluster[0].Gateway.Status.Shards.Select(static shard => shard.Voters[0]).ToList());
@@ -72,8 +72,8 @@ public sealed class LeaderTests
         disk.CapacityBytes = 100L << 30;
         await MovesInDueTimeAsync(cluster, Shard, 0);
         await Claim.WithinAsync(
-            0.01, () =>
-                cluster[0].Gateway.Status.Shards.Select(static shard => shard.Leader).SequenceEqual(firsts), "the first voters lead");
+            0.01, () => cluster[0].Gateway.Status.Shards.Select(static shard => shard.Leader).SequenceEqual(firsts),
+            "the first voters lead");
         Assert.Equal("v", await cluster[0].Gateway.ReadAsync("k"));
     }
 

@@ -6,7 +6,7 @@ namespace Flotilla.Node.Tests;
 public sealed class LeaseTests
 {
     [SimulatedFact, Trait("Hazard", "33")]
-    public async Task A_steady_reader_never_waits_for_other_nodes_until_its_leader_is_cut_off_for_longer_than_the_lease()
+    public async Task A_steady_reader_never_waits_for_other_nodes_until_its_leader_is_partitioned_for_longer_than_the_lease()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1, change: static options => options with
         {

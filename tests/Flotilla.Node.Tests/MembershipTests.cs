@@ -109,7 +109,8 @@ public sealed class MembershipTests
         await cluster[0].RemoveAsync(gone).IsDoneAsync();
         await load.GoesOnAsync(2);
 
-        // A node that was frozen still takes itself for a voter and a leader. It is told when it asks for pre-votes, at the latest.
+        // A node that was frozen still takes itself for a voter and a leader. It learns of its removal when it asks for pre-votes, at the
+        // latest.
         var (terms, candidacies) = (Terms(), Candidacies());
         gone.Process.IsFrozen = false;
         await Claim.WithinAsync(isFrozen ? 0.7 : 0, KnowsIt, "it knows that it was removed");

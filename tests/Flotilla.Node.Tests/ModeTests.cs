@@ -94,7 +94,7 @@ public sealed class ModeTests
 
     [SimulatedTheory(Seeds = "1"), Slow, InlineData(ShardMode.Raft), InlineData(ShardMode.Sync), InlineData(ShardMode.Chain)]
     [InlineData(ShardMode.Quorum), Trait("Hazard", "48"), Trait("Hazard", "50")]
-    public async Task Whichever_node_is_stopped_or_cut_off_the_others_write_on_and_it_never_reads_an_old_value(ShardMode mode)
+    public async Task Whichever_node_is_stopped_or_partitioned_the_others_write_on_and_it_never_reads_an_old_value(ShardMode mode)
     {
         var cluster = await StartAsync(mode);
         foreach (var (node, isPartitioned) in cluster.Running.SelectMany(static node => new[] { (node, false), (node, true) }))

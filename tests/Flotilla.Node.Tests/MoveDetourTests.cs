@@ -10,7 +10,7 @@ public sealed class MoveDetourTests
     private const string PassedOn = "flotilla_handoff_passed_on_total";
 
     [SimulatedFact(Seeds = "1,6"), Slow]
-    public async Task Slots_move_by_way_of_a_third_node_while_the_link_between_the_two_leaders_is_cut()
+    public async Task Slots_move_by_way_of_a_third_node_while_the_link_between_the_two_leaders_is_partitioned()
     {
         using var measured = new Measured(PassedOn);
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
@@ -28,7 +28,7 @@ public sealed class MoveDetourTests
 
         await third.RemoveShardAsync(2);
 
-        // Three pieces of news each wait for an exchange of gossip: the source leaves, the target has the new ring, the source is retired.
+        // Three updates each wait for an exchange of gossip: the source leaves, the target has the new ring, the source is retired.
         await cluster.HaveSharesAsync(SlotShares.Shrinking + 3, 1);
         Assert.True(measured.SumOf(PassedOn) > 0, "nothing was passed on");
         Assert.DoesNotContain(cluster.Log.Lines[lines..], static line => line.Text.Contains("is Leader", StringComparison.Ordinal));

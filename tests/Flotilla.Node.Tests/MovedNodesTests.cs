@@ -36,7 +36,7 @@ public sealed class MovedNodesTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task An_address_that_is_another_nodes_by_now_or_was_misspelt_cuts_nobody_off()
+    public async Task An_address_that_is_another_nodes_by_now_or_was_misspelt_disconnects_nobody()
     {
         await BeginAsync();
         await _cluster.InTurnAsync(static node => node.StopAsync());

@@ -5,7 +5,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>A shard is added while a node is cut off.</summary>
+/// <summary>A shard is added while a node is partitioned.</summary>
 public sealed class NewShardTests
 {
     [SimulatedFact]
@@ -24,7 +24,7 @@ public sealed class NewShardTests
     }
 
     [SimulatedFact]
-    public async Task A_node_that_was_just_cut_off_adds_no_shard()
+    public async Task A_node_that_was_just_partitioned_adds_no_shard()
     {
         var cluster = await SimulatedCluster.StartAsync(nodes: 3, shards: 1);
         cluster.Isolate(0);

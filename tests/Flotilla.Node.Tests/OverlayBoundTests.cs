@@ -15,7 +15,7 @@ public sealed class OverlayBoundTests
     {
         var cluster = await StartAsync(ShardMode.Quorum);
 
-        // The writes take three times the bound in total, but each shard stays below it. A node looks at least once a second.
+        // The writes take three times the bound in total, but each shard stays below it. A node checks at least once a second.
         for (var key = 0; key < 300; key++)
         {
             await cluster[key % 3].Gateway.WriteAsync($"k{key}", Value);

@@ -50,7 +50,7 @@ public sealed class PauseTests
     }
 
     [SimulatedFact, Slow]
-    public async Task Where_all_nodes_are_late_a_leader_outlasts_a_pause_of_several_times_that_lateness()
+    public async Task Where_all_nodes_are_late_a_leader_outlasts_a_pause_of_several_times_that_lag()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         var leader = cluster[cluster.LeaderOf(Shard)];

@@ -50,7 +50,7 @@ public sealed class PeerProtocolTests
 
         stream = await PeerStream.OpenAsync(cluster[0], "router", isRouter: true);
         await stream.SendAsync(static frame => frame.ClusterId++);
-        await Claim.WithinAsync(0.01, () => cluster.Log.Has(2101, "a frame of cluster"), "the stream is cut");
+        await Claim.WithinAsync(0.01, () => cluster.Log.Has(2101, "a frame of cluster"), "the stream is closed");
     }
 
     [SimulatedFact]
@@ -66,7 +66,7 @@ public sealed class PeerProtocolTests
         Assert.Equal(ResultCode.Ok, (await stream.ReplyAsync(7))?.Code);
         var group = Shards.Genesis.GroupOf(cluster[0].Gateway.Status.ClusterId, Shard);
         await stream.SendAsync(frame => frame.Registers.Add(new RegisterEnvelope(group, new byte[] { 0xff })));
-        await Claim.WithinAsync(0.01, () => cluster.Log.Has(2101, "a message of a register can't be read"), "the stream is cut");
+        await Claim.WithinAsync(0.01, () => cluster.Log.Has(2101, "a message of a register can't be read"), "the stream is closed");
     }
 
     [SimulatedTheory(Seeds = "1"), Trait("Hazard", "17")]

@@ -23,8 +23,8 @@ public sealed class ProgressTests
     public enum Fault
     {
         CheckpointsFail,
-        MergesFail,
-        MergesHang,
+        CompactionsFail,
+        CompactionsHang,
         ReadsFail,
         ReadsFindNoMemory,
         LogHangs,
@@ -33,8 +33,8 @@ public sealed class ProgressTests
 
     [SimulatedTheory(Seeds = "1"), Slow]
     [InlineData(Fault.CheckpointsFail, 4, "writing a checkpoint of shard 1 fails: a disk quota is used up")]
-    [InlineData(Fault.MergesFail, 4, "the compaction of the records fails: Input/output error")]
-    [InlineData(Fault.MergesHang, 13, "the compaction of the records hangs")]
+    [InlineData(Fault.CompactionsFail, 4, "the compaction of the records fails: Input/output error")]
+    [InlineData(Fault.CompactionsHang, 13, "the compaction of the records hangs")]
     [InlineData(Fault.ReadsFail, 4, "reading records from the disk fails: Input/output error")]
     [InlineData(Fault.ReadsFindNoMemory, 4, "Restart the node with --memory")]
     [InlineData(Fault.LogHangs, 6, "writing the log hangs")]
@@ -60,7 +60,7 @@ public sealed class ProgressTests
     }
 
     [SimulatedTheory(Seeds = "1"), Slow]
-    [InlineData(Fault.CheckpointsFail, "a disk quota"), InlineData(Fault.MergesFail, "Input/output error")]
+    [InlineData(Fault.CheckpointsFail, "a disk quota"), InlineData(Fault.CompactionsFail, "Input/output error")]
     [InlineData(Fault.ReadsFail, "Input/output error"), InlineData(Fault.LogCannotGrow, "permissions")]
     public async Task Without_another_node_writes_are_refused_with_the_cause_and_not_as_out_of_memory(Fault fault, string cause)
     {
@@ -116,7 +116,7 @@ public sealed class ProgressTests
     }
 
     [SimulatedTheory(Seeds = "1"), Slow, InlineData(true), InlineData(false)]
-    public async Task Slow_merges_and_a_full_disk_are_no_stall(bool isFull)
+    public async Task Slow_compactions_and_a_full_disk_are_no_stall(bool isFull)
     {
         var node = (await StartAsync(1))[0];
         node.Host.Records!.Backlog = isFull ? CompactionBacklog.Usual : CompactionBacklog.Full;
@@ -130,9 +130,9 @@ public sealed class ProgressTests
     private static void Inject(WholeNode node, Fault fault)
     {
         var records = node.Host.Records!;
-        records.Backlog = fault is Fault.MergesFail or Fault.MergesHang ? CompactionBacklog.High : CompactionBacklog.Usual;
-        records.MergesHang = fault == Fault.MergesHang;
-        records.CompactionFailure = fault == Fault.MergesFail ? new IOException("Input/output error") : null;
+        records.Backlog = fault is Fault.CompactionsFail or Fault.CompactionsHang ? CompactionBacklog.High : CompactionBacklog.Usual;
+        records.CompactionsHang = fault == Fault.CompactionsHang;
+        records.CompactionFailure = fault == Fault.CompactionsFail ? new IOException("Input/output error") : null;
         node.Host.Disk.IsDenied = fault == Fault.LogCannotGrow;
         node.Host.DiskHangs = fault == Fault.LogHangs;
         records.OnRead = fault switch

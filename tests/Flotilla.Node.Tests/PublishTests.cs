@@ -90,13 +90,13 @@ public sealed class PublishTests
     }
 
     [SimulatedFact]
-    public async Task Subscribers_are_disconnected_if_messages_were_published_while_the_stream_was_cut()
+    public async Task Subscribers_are_disconnected_if_messages_were_published_while_the_stream_was_broken()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
-        using var cutOff = await cluster.RedisToAsync(0);
+        using var isolated = await cluster.RedisToAsync(0);
         using var near = await cluster.RedisToAsync(2);
         using var publisher = await cluster.RedisToAsync(1);
-        await cutOff.CallAsync("SUBSCRIBE", "news");
+        await isolated.CallAsync("SUBSCRIBE", "news");
         await near.CallAsync("SUBSCRIBE", "news");
 
         cluster.World.Network.Partition(cluster[0].Host, cluster[1].Host);
@@ -104,7 +104,7 @@ public sealed class PublishTests
         await publisher.CallAsync("PUBLISH", "news", "1");
         cluster.World.Network.HealAll();
         await Claim.WithinAsync(1.1, () => cluster.Log.Has(1031, "node n2"), "the loss is logged");
-        Assert.Null(await cutOff.ReadAsync().Within(TimeSpan.FromSeconds(0.01)));
+        Assert.Null(await isolated.ReadAsync().Within(TimeSpan.FromSeconds(0.01)));
         Assert.Equal("*[$message $news $1]", await near.ReadAsync());
     }
 
@@ -148,7 +148,7 @@ public sealed class PublishTests
     }
 
     [SimulatedFact, Slow]
-    public async Task Subscribers_stay_while_another_node_restarts_in_good_order_and_not_after_a_crash()
+    public async Task Subscribers_stay_while_another_node_restarts_gracefully_and_not_after_a_crash()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         using var subscriber = await cluster.RedisToAsync(0);

@@ -23,7 +23,7 @@ public sealed class QuietTests
     }
 
     [SimulatedTheory, Slow, InlineData(false), InlineData(true)]
-    public async Task Quiet_groups_whose_leading_process_dies_or_stands_still_serve_again_and_it_finds_its_way_back(bool isFrozen)
+    public async Task Quiet_groups_whose_leading_process_dies_or_pauses_serve_again_and_it_finds_its_way_back(bool isFrozen)
     {
         var cluster = await StartAsync();
         for (var round = 0; round < 2; round++)
@@ -45,7 +45,7 @@ public sealed class QuietTests
     }
 
     [SimulatedTheory, Slow, InlineData(true), InlineData(false)]
-    public async Task At_a_stop_in_good_order_successors_lead_at_once(bool isQuiet)
+    public async Task At_a_graceful_stop_successors_lead_at_once(bool isQuiet)
     {
         var cluster = await StartAsync();
         var (stopped, other, _) = cluster.Roles();

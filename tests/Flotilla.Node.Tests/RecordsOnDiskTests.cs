@@ -206,18 +206,18 @@ public sealed class RecordsOnDiskTests
         await node.Gateway.WriteKeysAsync(20, Long, "long");
         await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         using var http = cluster.HttpTo(0);
-        _ = await http.CreateSnapshotAsync(); // A view that nobody reads ends after 30 s.
+        _ = await http.CreateSnapshotAsync(); // A backup snapshot that nobody reads expires after 30 s.
         Command[] deletes = [.. Enumerable.Range(0, 20).Select(static key => Command.Delete(GatewayText.Bytes($"long{key}")))];
         _ = await node.Gateway.ExecuteManyAsync(deletes, CallOptions.Default);
         await node.Changes.SnapshotAsync(ShardChoice.All, Timeout).IsDoneAsync();
         var freed = node.Host.Records!.Bytes - (19L * Long.Length);
-        await Claim.ThroughoutAsync(28, () => node.Host.Records.Bytes > freed, "the older view keeps the records");
+        await Claim.ThroughoutAsync(28, () => node.Host.Records.Bytes > freed, "the older snapshot keeps the records");
         _ = await http.CreateSnapshotAsync();
-        await Claim.WithinAsync(10, () => node.Host.Records.Bytes < freed, "the space is free, although a newer view is open");
+        await Claim.WithinAsync(10, () => node.Host.Records.Bytes < freed, "the space is free, although a newer snapshot is open");
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_node_gets_a_replica_only_if_its_disk_has_the_room_and_no_snapshot_stays()
+    public async Task A_node_gets_a_replica_only_if_its_disk_has_the_space_and_no_snapshot_stays()
     {
         var cluster = await FilledAsync(1);
         await WriteLongAsync(cluster[0], 10);
@@ -306,7 +306,7 @@ public sealed class RecordsOnDiskTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow, Trait("Hazard", "16")]
-    public async Task An_import_that_runs_out_of_room_is_given_up_and_repeated_and_does_not_prevent_a_start()
+    public async Task An_import_that_runs_out_of_space_is_given_up_and_repeated_and_does_not_prevent_a_start()
     {
         var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
         var (leader, away, _) = cluster.Roles();
@@ -347,14 +347,14 @@ public sealed class RecordsOnDiskTests
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
-    public async Task A_start_after_half_an_import_needs_no_room_for_it_twice()
+    public async Task A_start_after_half_an_import_needs_no_space_for_it_twice()
     {
         var cluster = await FilledAsync(3, FormatLevel.Streams - 1);
         var (leader, away, _) = cluster.Roles();
         (away.Host.HeapBytes, away.Host.OtherBytes) = (32 << 20, 0);
         await LeaveBehindAsync(cluster, away);
 
-        // After its second part of three, the import waits for merges.
+        // After its second part of three, the import waits for compaction.
         var records = away.Host.Records!;
         away.Host.Disk.Observer = (_, _) =>
             records.Backlog = records.Bytes > 6 * Long.Length ? CompactionBacklog.Full : CompactionBacklog.Usual;

@@ -97,7 +97,7 @@ public sealed class RegisterModeTests
     }
 
     [SimulatedFact, Trait("Hazard", "51")]
-    public async Task In_async_every_side_of_a_cut_serves_and_all_agree_when_it_is_healed_and_nobody_leaves_the_mode_before()
+    public async Task In_async_every_side_of_a_partition_serves_and_all_agree_when_it_is_healed_and_nobody_leaves_the_mode_before()
     {
         var cluster = await StartAsync(ShardMode.Async);
         await cluster[0].Gateway.WriteAsync("deleted", "v");
@@ -119,7 +119,7 @@ public sealed class RegisterModeTests
         await Task.WhenAll(new[] { ("only0", "v"), ("only1", "v"), ("only2", "v"), ("by all", "2"), ("deleted", null) }
             .Select(record => AllReadAsync(cluster, 2, record.Item1, record.Item2)));
 
-        // A switch waits for a replica that is cut off, names it, and leaves the shard open. A forced switch continues without it.
+        // A switch waits for a replica that is partitioned, names it, and leaves the shard open. A forced switch continues without it.
         await Claim.WithinAsync(2, cluster.HasLeaders, "the shard has a leader again");
         var (leader, lost, _) = cluster.Roles();
         cluster.Isolate(Array.IndexOf(cluster.Nodes(), lost));

@@ -4,7 +4,7 @@ using Flotilla.Wire.Peers.Reports;
 
 namespace Flotilla.Node.Tests;
 
-/// <summary>The reports that nodes exchange for the console, also when the lab cuts a node off.</summary>
+/// <summary>The reports that nodes exchange for the console, also when the lab partitions a node.</summary>
 public sealed class ReportTests
 {
     [SimulatedFact]
@@ -39,9 +39,9 @@ public sealed class ReportTests
     {
         var cluster = await SimulatedCluster.StartAsync(2, shards: 1, replicas: 2);
         await Claim.WithinAsync(
-            6.5, // The size is measured every five seconds, and told every second.
-            () => Request(
-                cluster[0].Reports).FirstOrDefault(static one => one.Name == SimulatedCluster.Id(1))?.Report.Latest is { } reported
+            6.5, // The size is measured every five seconds, and reported every second.
+            () => Request(cluster[0].Reports)
+                .FirstOrDefault(static one => one.Name == SimulatedCluster.Id(1))?.Report.Latest is { } reported
                 && reported.MemoryResident > 0 && Math.Abs(reported.DiskUsed - cluster[1].Host.Disk.UsedBytes) < 64 << 10,
             "it counts the preallocated log too");
     }
@@ -78,7 +78,7 @@ public sealed class ReportTests
     }
 
     [SimulatedFact]
-    public async Task A_node_that_is_cut_off_for_a_trial_meets_nobody_until_that_ends()
+    public async Task A_node_that_is_partitioned_for_a_trial_meets_nobody_until_that_ends()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         var lab = cluster[0].Options.Lab;

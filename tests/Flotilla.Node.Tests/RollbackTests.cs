@@ -71,7 +71,7 @@ public sealed class RollbackTests
         var others = await RollBackOthersAsync(cluster, witness: 2);
         await cluster[2].StopAsync();
 
-        // The first one finds nobody, and must look again when the second one appears.
+        // The first one finds nobody, and must check again when the second one appears.
         await cluster[first].StartAsync();
         await Claim.WithinAsync(0.1, () => cluster[first].Gateway.Status.Local is [{ AwaitedWitnesses: [] }], "both ports have refused");
         cluster[2].Host.DiskHangs = true;
@@ -117,7 +117,7 @@ public sealed class RollbackTests
         var others = await RollBackOthersAsync(cluster, witness: 2);
         await Task.WhenAll(others.Select(static node => node.StartAsync()));
 
-        // A node looks each second, and then tries for five to have itself removed.
+        // A node checks once a second, and then tries for five seconds to have itself removed.
         await Claim.WithinAsync(6.5, () => others.All(AsksOperator) && cluster.LeaderOf(Shard) == -1, "both say what to do");
         await Claim.ThroughoutAsync(10, () => cluster.LeaderOf(Shard) == -1, "nobody leads");
 

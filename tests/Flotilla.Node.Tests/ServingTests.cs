@@ -92,7 +92,7 @@ public sealed class ServingTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task The_view_tells_nodes_shards_and_replicas()
+    public async Task The_status_reports_nodes_shards_and_replicas()
     {
         var cluster = await SimulatedCluster.StartAsync(3);
         var status = cluster[0].Gateway.Status;

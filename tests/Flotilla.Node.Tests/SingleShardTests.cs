@@ -39,7 +39,7 @@ public sealed class SingleShardTests
         MakeFirst(2);
         var (first, second) = (_cluster[0], _cluster[1]);
 
-        // The first process ended after it had made its data directory, and before it began the cluster.
+        // The first process exited after it had made its data directory, and before it bootstrapped the cluster.
         var whole = first.Options;
         first.Options = whole with { InitialCluster = [], Single = whole.Single! with { Peers = [] } };
         await _cluster.WaitsAsync(first.StartAsync(), 3002, "Node 1-1 belongs to no cluster yet");
@@ -47,7 +47,7 @@ public sealed class SingleShardTests
         first.Options = whole;
         await first.StartAsync();
 
-        // The other process ended after it had joined the cluster, and before its shard was created.
+        // The other process exited after it had joined the cluster, and before its shard was created.
         whole = second.Options;
         second.Options = whole with { Single = null, Join = first.Rpc };
         await second.StartAsync();

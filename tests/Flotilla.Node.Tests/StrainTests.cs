@@ -33,7 +33,7 @@ public sealed class StrainTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Disks_that_are_all_slow_are_named_as_the_cause_and_not_the_processors()
+    public async Task Disks_that_are_all_slow_are_named_as_the_cause_and_not_the_CPUs()
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
         for (var node = 0; node < 3; node++)

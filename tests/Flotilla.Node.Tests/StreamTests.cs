@@ -23,7 +23,7 @@ public sealed class StreamTests
     private long SentBytes => SentToAwayBy(_leader);
 
     [SimulatedFact(Seeds = "1,5"), Slow]
-    public async Task The_sender_needs_no_room_and_the_receiver_only_that_of_the_records()
+    public async Task The_sender_needs_no_space_and_the_receiver_only_that_of_the_records()
     {
         await LeaveBehindAsync();
         _away.Host.Disk.FreeBytes = _away.Options.DiskReserveBytes + (ShardBytes * 5 / 4);
@@ -54,7 +54,7 @@ public sealed class StreamTests
     public async Task An_import_that_hangs_gets_no_chunk_twice_and_does_not_keep_the_view_for_ever()
     {
         await StopHalfwayAsync();
-        await Claim.ThroughoutAsync(60, () => _leader.Replica().RunsTransfer, "the leader is patient");
+        await Claim.ThroughoutAsync(60, () => _leader.Replica().RunsTransfer, "the leader keeps waiting");
         Assert.InRange(SentBytes, 0, ShardBytes);
         Assert.False(_away.Warns("writes wait"));
         await Claim.WithinAsync(65, () => !_leader.Replica().RunsTransfer, "the stream is given up");
@@ -63,7 +63,7 @@ public sealed class StreamTests
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
-    public async Task A_whole_stream_whose_head_finds_no_room_is_installed_later()
+    public async Task A_whole_stream_whose_head_finds_no_space_is_installed_later()
     {
         await StopHalfwayAsync();
         Continue();
@@ -112,7 +112,7 @@ public sealed class StreamTests
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
-    public async Task The_room_of_a_stream_that_a_crash_has_ended_serves_the_next_one()
+    public async Task The_space_of_a_stream_that_a_crash_has_ended_serves_the_next_one()
     {
         await StopHalfwayAsync();
         await _away.KillAsync(losesPower: true);
@@ -164,7 +164,7 @@ public sealed class StreamTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task Writers_do_not_wait_for_a_stream_that_stands_still_and_it_keeps_little_log()
+    public async Task Writers_do_not_wait_for_a_stream_that_stalls_and_it_keeps_little_log()
     {
         await StopHalfwayAsync();
         var first = _leader.Replica().LastLogIndex;
@@ -238,7 +238,7 @@ public sealed class StreamTests
         await WriteAsync(Keys);
     }
 
-    /// <summary>The import waits for merges in its middle.</summary>
+    /// <summary>Makes the import wait for compaction halfway through.</summary>
     private async Task StopHalfwayAsync()
     {
         await LeaveBehindAsync();

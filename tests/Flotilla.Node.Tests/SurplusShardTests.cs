@@ -41,7 +41,7 @@ public sealed class SurplusShardTests
         await cluster.HaveSharesAsync(0, 1);
     }
 
-    /// <summary>A node is cut off after it has asked the others, and before it creates shard 2.</summary>
+    /// <summary>A node is partitioned after it has asked the others, and before it creates shard 2.</summary>
     private static async Task AddAndIsolateAsync(SimulatedCluster cluster, int node)
     {
         await Claim.PassAsync(1);

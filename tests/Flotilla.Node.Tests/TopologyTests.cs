@@ -46,8 +46,8 @@ public sealed class TopologyTests
         // The peer changes its descriptor, and tells nobody. In the same exchange the node sends what the peer lacks: its own record.
         peer.Describe(static shard => shard with { Version = new DescriptorVersion(9, 40), Leader = "n2", State = ShardState.Leaving });
         await Claim.WithinAsync(
-            1.5, () =>
-                cluster[0].Gateway.Status.Shards is [{ State: "leaving", Version: "9.40", Leader.Value: "n2" }], "the node pulls it");
+            1.5, () => cluster[0].Gateway.Status.Shards is [{ State: "leaving", Version: "9.40", Leader.Value: "n2" }],
+            "the node pulls it");
         var pushed = peer.Heard.OfType<GossipMessage.News>().SelectMany(static news => news.Items);
         await Claim.WithinAsync(0.01, () => pushed.Any(static item => item is NodeItem { Record.Node: "n1" }), "the node pushes its own");
     }

@@ -141,7 +141,7 @@ public sealed class WatchTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_reader_that_falls_behind_what_is_kept_is_cut_off_and_costs_nothing_meanwhile()
+    public async Task A_reader_that_falls_behind_what_is_kept_is_disconnected_and_costs_nothing_meanwhile()
     {
         var cluster = await SimulatedCluster.StartAsync(
             1, shards: 1, replicas: 1, change: o => o with { Replica = o.Replica with { EventBytes = 256 << 10 } });

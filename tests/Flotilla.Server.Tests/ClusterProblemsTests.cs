@@ -129,7 +129,7 @@ public sealed class ClusterProblemsTests
     }
 
     [Fact]
-    public void Nodes_that_lost_sight_of_each_other_are_a_problem_though_this_process_hears_both()
+    public void Nodes_that_lost_contact_with_each_other_are_a_problem_though_this_process_hears_both()
     {
         var status = Statuses.Of("n1 n2 n3 n4 -n5", "raft n1:n1n2n3");
         var cut = ClusterDocuments.Problems(status, unheard: [("n3", "n2"), ("n2", "n3"), ("n2", "n5"), ("n5", "n2")])

@@ -134,7 +134,7 @@ public sealed class AgreedTimeTests
     }
 
     [Fact]
-    public void A_follower_whose_monotonic_clock_stood_still_catches_up_when_no_leader_corrects_the_step()
+    public void A_follower_whose_monotonic_clock_was_stopped_catches_up_when_no_leader_corrects_the_step()
     {
         var clock = new LogClock(default);
         var follower = new LogPosition(OffsetMs: 0, Leads: false, KnowsOffset: true, RunsEpoch: false);

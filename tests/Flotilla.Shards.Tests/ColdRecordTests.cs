@@ -151,7 +151,7 @@ public sealed class ColdRecordTests
         fleet.Run(500);
     }
 
-    // Three replicas with the records a, b and c on disk, and no room in their caches.
+    // Three replicas with the records a, b and c on disk, and no space in their caches.
     private Fleet Cold(ShardMode mode)
     {
         var fleet = new Fleet(3);

@@ -150,7 +150,7 @@ public sealed class CommandCodecTests
     }
 
     [Fact]
-    public void A_payload_cut_anywhere_is_refused()
+    public void A_payload_truncated_anywhere_is_refused()
     {
         var payload = CommandCodec.Encode(99, [.. OneOfEach, .. OneOfEachOnce, Batch]);
         for (var length = 0; length < payload.Length; length++)
@@ -203,7 +203,7 @@ public sealed class CommandCodecTests
     [InlineData("02 0000000000000000 01 07 016B 01 01 01", "a session opened under an unlikely idle time")]
     [InlineData("02 0000000000000000 01 07 00 01 01 01", "a session that expires at once")]
     [InlineData("02 0000000000000000 01 07 01 818040 01 01", "a window beyond the largest")]
-    [InlineData("02 0000000000000000 01 07 01 01 00 01", "a table without room")]
+    [InlineData("02 0000000000000000 01 07 01 01 00 01", "a table without capacity")]
     [InlineData("02 0000000000000000 01 87 01 00 00 00 01 01 01 01", "an opening in a session")]
     [InlineData("02 0000000000000000 01 28 01 00", "a closing that is a retry")]
     [InlineData("02 0000000000000000 01 09 016B", "a kind from the future")]
@@ -223,7 +223,7 @@ public sealed class CommandCodecTests
     [InlineData("01 0000000000000000 01 00 016B", "kind 0")]
     [InlineData("01 0000000000000000 01 07 016B", "a kind from the future")]
     [InlineData("01 0000000000000000 01 02 00 00", "an empty key")]
-    [InlineData("01 0000000000000000 01 02 056B", "a key that is cut")]
+    [InlineData("01 0000000000000000 01 02 056B", "a key that is truncated")]
     [InlineData("01 0000000000000000 01 01 016B 00 FFFFFFFF07", "a value beyond all memory")]
     [InlineData("01 0000000000000000 01 01 016B FFFFFFFFFFFFFFFFFF01 00", "a life of 2^64 ms")]
     [InlineData("01 0000000000000000 01 06 016B FFFFFFFF1F 00 00 00", "a slot epoch over 32 bits")]

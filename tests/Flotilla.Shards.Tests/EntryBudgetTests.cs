@@ -40,7 +40,7 @@ public sealed class EntryBudgetTests
     }
 
     [Fact]
-    public void A_transaction_is_never_cut_and_a_piece_ends_between_its_commands()
+    public void A_transaction_is_never_split_and_a_sub_batch_ends_between_its_commands()
     {
         string[] copies = [.. Enumerable.Range(0, 6).Select(static i => $"COPY {{a}}list {{a}}{i} REPLACE")];
         Assert.Equal(":2 :1 :1 :1 :1 :1 :1", Replies(_replicas.Apply(Multi([Fill, .. copies]))[0]));

@@ -97,7 +97,7 @@ public sealed class ExpiredReadTests
     }
 
     [Fact]
-    public void A_leader_whose_log_has_no_room_for_the_time_refuses_only_that_read()
+    public void A_leader_whose_log_has_no_space_for_the_time_refuses_only_that_read()
     {
         var fleet = Written(1);
         var leader = fleet.Leader;

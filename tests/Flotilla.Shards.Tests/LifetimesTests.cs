@@ -109,7 +109,7 @@ public sealed class LifetimesTests
         var first = fleet.Result(fleet.Execute(leader, increment));
         foreach (var node in fleet.Nodes)
         {
-            node.WallOffsetMs = Day; // The monotonic clocks stood still.
+            node.WallOffsetMs = Day; // The monotonic clocks did not advance.
         }
 
         fleet.Result(fleet.Execute(leader, Command.Put(B("other"), B("1"))));

@@ -57,7 +57,7 @@ public sealed class ReplicaReadTests
 
     [Fact]
     [Trait("Hazard", "31")]
-    public void A_leader_cut_off_never_answers_a_linearizable_read()
+    public void A_partitioned_leader_never_answers_a_linearizable_read()
     {
         var fleet = Fleet.Led(3);
         fleet.Result(fleet.Execute(fleet.Leader, Command.Put(B("a"), B("old"))));

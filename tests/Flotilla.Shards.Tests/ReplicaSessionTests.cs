@@ -57,7 +57,8 @@ public sealed class ReplicaSessionTests
     [Trait("Hazard", "36")]
     public void A_retry_that_overtakes_its_first_attempt_lets_it_do_nothing(bool firstArrives)
     {
-        // The leader appends the first attempt and is cut off. The retry goes to the new leader, which may or may not have the first entry.
+        // The leader appends the first attempt and is partitioned. The retry goes to the new leader, which may or may not have the first
+        // entry.
         var fleet = Fleet.Led(3);
         var old = fleet.Leader;
         var session = Open(fleet, old);

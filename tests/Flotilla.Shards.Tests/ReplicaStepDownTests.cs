@@ -48,7 +48,7 @@ public sealed class ReplicaStepDownTests
         var fleet = Fleet.Led(3);
         var old = fleet.Leader;
 
-        // The entry reaches a follower, but the leader is cut off before it gets the acknowledgement.
+        // The entry reaches a follower, but the leader is partitioned before it gets the acknowledgement.
         var id = fleet.Execute(old, Command.Increment(B("n"), 41));
         fleet.Run(1.05);
         Fleet.Isolate(old);
@@ -119,7 +119,7 @@ public sealed class ReplicaStepDownTests
         Fleet.Isolate(a);
         RequestId[] older = [fleet.Execute(a, Command.Put(B("x"), B("a")), 20_000), fleet.Execute(a, Command.Put(B("y"), B("a")), 20_000)];
 
-        // The next leader is cut off as it is elected. Only its own log has its no-op and one write.
+        // The next leader is partitioned as it is elected. Only its own log has its no-op and one write.
         fleet.Until(() => fleet.Nodes.Any(n => n != a && n.Replica!.Raft.Role == Role.Leader));
         var b = fleet.Nodes.Single(n => n != a && n.Replica!.Raft.Role == Role.Leader);
         Fleet.Isolate(b);

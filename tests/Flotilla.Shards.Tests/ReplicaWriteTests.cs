@@ -135,7 +135,7 @@ public sealed class ReplicaWriteTests
 
     [Fact]
     [Trait("Hazard", "7")]
-    public void No_more_wait_than_the_limit_and_every_answer_makes_room()
+    public void No_more_wait_than_the_limit_and_every_answer_frees_capacity()
     {
         var fleet = Fleet.Led(3, new ReplicaOptions { MaxWaiting = 10 });
         var leader = fleet.Leader;

@@ -212,7 +212,7 @@ public sealed class SessionTests
     }
 
     [Fact]
-    public void A_closed_session_makes_room_and_its_writes_are_refused()
+    public void A_closed_session_frees_capacity_and_its_writes_are_refused()
     {
         var sessions = Enumerable.Range(0, 3).Select(_ => _log.Open(0, Terms)).ToArray();
         _log.Apply(0, Command.Put(B("a"), B("1")).In(sessions[1], 1));
@@ -236,7 +236,7 @@ public sealed class SessionTests
             Enumerable.Range(0, 4), i => Assert.Equal(ResultCode.Ok, _log.One(0, Command.Put(B("a"), B("1")).In(second, (ulong)i)).Code));
         Assert.Equal(ResultCode.Overloaded, _log.One(0, Command.Put(B("full"), B("1")).In(second, 4)).Code);
 
-        // Recorded results are still returned, and a higher mark makes room.
+        // Recorded results are still returned, and a higher watermark frees capacity.
         Assert.Equal(ResultCode.Ok, _log.One(0, Command.Put(B("a"), B("1")).In(second, 0, isRetry: true)).Code);
         Assert.Equal(ResultCode.Ok, _log.One(0, Command.Put(B("a"), B("1")).In(first, 8, mark: 7)).Code);
         Assert.Equal(ResultCode.Ok, _log.One(0, Command.Put(B("a"), B("1")).In(second, 4)).Code);

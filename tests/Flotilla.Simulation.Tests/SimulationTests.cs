@@ -54,7 +54,7 @@ public sealed class SimulationTests
             "accepted move", "unfrozen move", "step Cancel", "step Abort", "step Purge",
             "slot moving", "not owner", "write in doubt follows its slot", "flipped bit in gossip", "installed snapshot",
             "wrong map", "session opened ahead", "page", "page of several rounds", "rushed write", "replica taken away",
-            "source left in the dark", "ring upgraded",
+            "source left uninformed", "ring upgraded",
         ];
         var wanted = Coverage.Of(events).And(100, "accepted move");
         SeedBlock.Of(SeedWithMoves, quick: 3, full: 12, soak: 24).Pass(wanted);
@@ -297,13 +297,13 @@ public sealed class SimulationTests
         [
             "power loss", "kill", "torn batch", "wipe", "fetch", "damage", "damage refused",
             "snapshot", "torn snapshot", "installed snapshot", "change of mind", "add", "remove", "wiped node is whole again",
-            "struck changes", "session", "session expired", "write without room for a session",
+            "struck changes", "session", "session expired", "write without capacity for a session",
             "retry in a session", "retry under a key", "answered after a retry", "answered after retries",
             "quiet", "woken", "leader silent", "quorum silent",
         ];
         string[] lasting =
         [
-            "one-way cut", "cut link", "mute", "deaf", "bridge", "flapping", "stalled disk", "stopped", "overloaded", "dead",
+            "one-way partition", "broken link", "mute", "deaf", "bridge", "flapping", "stalled disk", "stopped", "overloaded", "dead",
             "left behind", "removal", "promotion", "loss",
         ];
         return Coverage.Of(lasting.Select(static trouble => $"lasting {trouble}")).And(5, events).And(1500, "asked in lasting trouble");

@@ -6,7 +6,7 @@ namespace Flotilla.Simulation;
 /// </summary>
 internal static class Prescription
 {
-    /// <summary>These seeds are regression tests for schedules that chance alone has made. A prescribed fault would shift them.</summary>
+    /// <summary>Seeds that are regression tests for schedules that chance alone has made. A prescribed fault would shift them.</summary>
     private static readonly HashSet<ulong> Exempt =
     [
         21, 24, 61, 82, 10_067, 2_000_575, 3_000_004, 3_000_043, 4_800_132, 4_800_174,

@@ -1,6 +1,6 @@
 namespace Flotilla.Simulation;
 
-/// <summary>Runs many seeds, as many at a time as there are processors. Each run uses one thread.</summary>
+/// <summary>Runs many seeds, as many at a time as there are cores. Each run uses one thread.</summary>
 public static class Seeds
 {
     /// <summary>A seed and the seed that is so much higher have the same kind of run, but different random numbers.</summary>
@@ -16,7 +16,7 @@ public static class Seeds
         var runs = new Queue<Task<SimulationResult>>();
         for (var next = first; next <= last || runs.Count > 0;)
         {
-            // Enough runs wait so that a long one leaves no processor idle.
+            // Enough runs wait so that a long one leaves no core idle.
             while (next <= last && runs.Count < 8 * Environment.ProcessorCount)
             {
                 var seed = next++;

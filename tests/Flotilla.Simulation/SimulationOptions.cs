@@ -39,7 +39,7 @@ public sealed record SimulationOptions
     /// <summary>From this seed on followers often need streams, in several kinds of runs in turn.</summary>
     public const ulong FirstWithStreams = 4_600_001;
 
-    /// <summary>From this seed on monotonic clocks crawl, race and stand still, in several kinds of runs in turn.</summary>
+    /// <summary>From this seed on monotonic clocks crawl, race and stop, in several kinds of runs in turn.</summary>
     public const ulong FirstWithBrokenClocks = 4_700_001;
 
     /// <summary>From this seed on leaders serve reads by leases, in the same kinds of runs.</summary>
@@ -144,7 +144,7 @@ public sealed record SimulationOptions
     /// <summary>The modes that shards switch between include quorum.</summary>
     public bool Registers { get; init; }
 
-    /// <summary>These modes also include async: then histories are not linearizable.</summary>
+    /// <summary>The modes that shards switch between also include async. Histories are then not linearizable.</summary>
     public bool Async { get; init; }
 
     /// <summary>Some switches out of async are forced.</summary>
@@ -229,8 +229,8 @@ public sealed record SimulationOptions
             FullMemory = new Chance(seed ^ 0x3E304F11).Hit(0.3),
             Replica = new ReplicaOptions
             {
-                // Sometimes sessions expire early, or there is little room for them. Keys must outlive any jump of a clock,
-                // except those that nobody checks.
+                // Sometimes sessions expire early, or there is little capacity for them. Keys must outlive any jump of a clock, except
+                // those that nobody checks.
                 Sessions = new SessionTerms(
                     once.Hit(0.5) ? once.Between(300, 8_000) : SessionTerms.Default.IdleMs,
                     once.Hit(0.5) ? 1 + once.Below(8) : SessionTerms.Default.Window,

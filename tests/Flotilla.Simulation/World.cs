@@ -126,7 +126,7 @@ public sealed class World
     /// <summary>Chooses the release of each node; null if all run the same one.</summary>
     public Faults.Releases? Releases { get; }
 
-    /// <summary>Changes users and rights; null in runs without moves, quorum and async.</summary>
+    /// <summary>Changes users and permissions; null in runs without moves, quorum and async.</summary>
     public AccessChanges? Users { get; }
 
     /// <summary>The settings of the run.</summary>
@@ -264,7 +264,7 @@ public sealed class World
             .MaxBy(r => r.Replica.Raft.Term.Value);
 
     /// <summary>
-    /// The highest term of a shard at any running node. This includes nodes that are cut off, whose term would depose the leader later.
+    /// The highest term of a shard at any running node. This includes nodes that are partitioned, whose term would depose the leader later.
     /// </summary>
     public Term NewestTerm(ShardId shard) => Nodes.Where(n => n.Up).Select(n => ReplicaOn(n, shard)!.Replica.Raft.Term).Max();
 

@@ -15,7 +15,7 @@ public sealed class RecordCodecTests
         Assert.Equal(expected, Crc32C.Compute(0, Encoding.ASCII.GetBytes(text)));
 
     [Fact]
-    public void A_checksum_continues_where_it_was_cut()
+    public void A_checksum_continues_where_it_was_split()
     {
         var bytes = Encoding.ASCII.GetBytes("a batch's checksum is seeded with the one before it");
         for (var cut = 0; cut <= bytes.Length; cut++)

@@ -20,7 +20,7 @@ internal sealed class SmallLog
     public string Final => States[^1];
 
     /// <param name="batches">The number of batches. About eight fit into a segment.</param>
-    /// <param name="close">Whether to close the log in good order.</param>
+    /// <param name="close">Whether to close the log gracefully.</param>
     /// <param name="release">Whether to release entries meanwhile, so that segments are reused.</param>
     public static SmallLog Make(int batches, bool close, bool release = false)
     {

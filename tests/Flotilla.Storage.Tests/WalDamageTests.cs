@@ -50,7 +50,7 @@ public sealed class WalDamageTests
     [Theory]
     [InlineData(7)]
     [InlineData(20)]
-    public void A_file_cut_short_anywhere_is_refused(int batches)
+    public void A_file_truncated_anywhere_is_refused(int batches)
     {
         var log = SmallLog.Make(batches, close: false);
         foreach (var name in log.Disk.List())
@@ -60,7 +60,7 @@ public sealed class WalDamageTests
             {
                 var disk = log.Disk.Copy();
                 disk.SetContent(name, content.AsSpan(0, length));
-                Assert.Null(log.Open(disk, $"{name} cut at {length}"));
+                Assert.Null(log.Open(disk, $"{name} truncated at {length}"));
             }
         }
     }
@@ -162,7 +162,7 @@ public sealed class WalDamageTests
     }
 
     [Fact]
-    public void A_flipped_bit_in_a_segment_just_begun_after_a_cut_is_refused_or_does_no_harm()
+    public void A_flipped_bit_in_a_segment_just_begun_after_a_truncation_is_refused_or_does_no_harm()
     {
         var log = SmallLog.Make(7, close: false);
         var torn = log.Disk.Content(log.CurrentFile);

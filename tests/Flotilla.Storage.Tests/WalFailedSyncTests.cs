@@ -3,7 +3,7 @@ using Flotilla.Testing;
 
 namespace Flotilla.Storage.Tests;
 
-/// <summary>A sync fails, so the process ends, and starts again on the same machine (fsyncgate).</summary>
+/// <summary>A sync fails, so the process exits, and starts again on the same machine (fsyncgate).</summary>
 [Trait("Hazard", "9")]
 public sealed class WalFailedSyncTests
 {

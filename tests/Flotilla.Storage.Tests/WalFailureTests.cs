@@ -183,7 +183,7 @@ public sealed class WalFailureTests
             Assert.Equal(last, (ulong)WalModel.ReadAll(wal, G).Count);
             wal.Dispose();
 
-            // The log opens while the disk is still full: the current segment has room, so no new one is needed.
+            // The log opens while the disk is still full: the current segment has free space, so no new one is needed.
             using (var full = Wal.Open(disk, Small))
             {
                 Assert.Equal(last, (ulong)WalModel.ReadAll(full, G).Count);
@@ -199,7 +199,7 @@ public sealed class WalFailureTests
 
     [Fact]
     [Trait("Hazard", "16")]
-    public void A_new_log_without_room_for_its_first_segment_does_not_open_until_there_is_room()
+    public void A_new_log_without_space_for_its_first_segment_does_not_open_until_there_is_space()
     {
         var disk = new SimulatedDisk { CapacityBytes = 100 };
         Assert.ThrowsAny<IOException>(() => Wal.Open(disk, Small));
@@ -213,7 +213,7 @@ public sealed class WalFailureTests
 
     [Fact]
     [Trait("Hazard", "16")]
-    public void A_spare_that_finds_no_room_fails_alone_and_gives_its_room_back()
+    public void A_spare_that_finds_no_space_fails_alone_and_gives_its_space_back()
     {
         var disk = new SimulatedDisk { CapacityBytes = 6 << 10 };
         using var wal = Wal.Open(disk, Small);

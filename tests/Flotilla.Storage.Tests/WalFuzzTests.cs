@@ -23,7 +23,7 @@ public sealed class WalFuzzTests
     }
 
     [Fact]
-    public void Random_bytes_behind_a_sound_header_are_refused_or_cut()
+    public void Random_bytes_behind_a_sound_header_are_refused_or_truncated()
     {
         var random = new SplitMix64(12);
         var log = SmallLog.Make(6, close: false);

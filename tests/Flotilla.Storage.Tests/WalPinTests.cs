@@ -73,7 +73,7 @@ public sealed class WalPinTests
     }
 
     [Fact]
-    public void Many_entries_are_written_again_in_small_pieces_beside_the_log_whose_thread_writes_only_heads()
+    public void Many_entries_are_written_again_in_small_chunks_beside_the_log_whose_thread_writes_only_heads()
     {
         const int mib = 1 << 20;
         var options = new WalOptions { SegmentBytes = 4 * mib, GenerationSeed = 7 };

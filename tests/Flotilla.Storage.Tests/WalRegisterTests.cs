@@ -236,7 +236,7 @@ public sealed class WalRegisterTests
 
     [Fact]
     [Trait("Hazard", "10")]
-    public void A_register_record_torn_anywhere_at_the_end_is_cut_and_the_log_goes_on()
+    public void A_register_record_torn_anywhere_at_the_end_is_truncated_and_the_log_goes_on()
     {
         for (var lost = 1; lost < 32; lost++)
         {

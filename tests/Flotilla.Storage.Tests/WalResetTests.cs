@@ -56,7 +56,7 @@ public sealed class WalResetTests
     }
 
     [Fact]
-    public void A_reset_and_what_comes_with_it_are_there_in_one_piece_or_not_at_all()
+    public void A_reset_and_what_comes_with_it_are_there_completely_or_not_at_all()
     {
         for (var operations = 0; ; operations++)
         {

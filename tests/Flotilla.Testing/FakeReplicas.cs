@@ -18,7 +18,7 @@ public enum Fate
     /// <summary>The shard applies and answers it.</summary>
     Answered,
 
-    /// <summary>It was never sent, and the gateway knows that.</summary>
+    /// <summary>The attempt was never sent, and the gateway knows that.</summary>
     NotSent,
 
     /// <summary>The request is lost: never applied, no answer.</summary>

@@ -3,18 +3,18 @@ namespace Flotilla.Testing;
 /// <summary>What a <see cref="ManualClock"/> does with a pause, which is a <c>Task.Delay</c>.</summary>
 public enum Pauses
 {
-    /// <summary>It ends when the test has moved the clock that far.</summary>
+    /// <summary>The pause ends when the test has moved the clock that far.</summary>
     Held,
 
-    /// <summary>The clock jumps to its end at once. For simulated nodes, which need no real time.</summary>
+    /// <summary>The clock jumps to the end of the pause at once. For simulated nodes, which need no real time.</summary>
     Skipped,
 
-    /// <summary>It takes its real time, and then the clock jumps to its end. For real servers. The date is the real one.</summary>
+    /// <summary>The pause takes its real time, and then the clock jumps to its end. For real servers. The date is the real one.</summary>
     Slept,
 }
 
 /// <summary>
-/// A clock for clients that use real sockets. It stands still while they work, and a time limit expires only in <see cref="Advance"/>.
+/// A clock for clients that use real sockets. It does not advance while they work, and a time limit expires only in <see cref="Advance"/>.
 /// So no test depends on how busy the machine is. Thread-safe.
 /// </summary>
 public class ManualClock(Pauses pauses = Pauses.Held) : TimeProvider

@@ -37,7 +37,7 @@ public static class Needs
     public static void Strace()
     {
         Program("strace", "strace");
-        Probe("strace -o /dev/null true", "the right to trace", "give the container SYS_PTRACE");
+        Probe("strace -o /dev/null true", "the permission to trace", "give the container SYS_PTRACE");
     }
 
     /// <summary><c>strace</c>, for a process that runs already.</summary>
@@ -45,11 +45,11 @@ public static class Needs
     {
         Strace();
 
-        // To open a process's memory takes the same right.
-        Probe("head -c 0 /proc/$$/mem || exit", "the right to trace other processes", "sysctl kernel.yama.ptrace_scope=0");
+        // Opening a process's memory needs the same permission as tracing it.
+        Probe("head -c 0 /proc/$$/mem || exit", "the permission to trace other processes", "sysctl kernel.yama.ptrace_scope=0");
     }
 
-    /// <summary>The right to mount a file system that no other process sees.</summary>
+    /// <summary>The permission to mount a file system that no other process sees.</summary>
     public static void MountNamespace() => Probe(
         $"unshare {string.Join(' ', SmallDisk.Namespaces)} mount -t tmpfs tmpfs /tmp",
         "namespaces",

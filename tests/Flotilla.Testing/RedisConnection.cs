@@ -94,7 +94,7 @@ public sealed class RedisConnection : IDisposable
             }
             catch (IOException)
             {
-                return null; // The other side has cut it.
+                return null; // The other side has closed the connection.
             }
             finally
             {

@@ -33,7 +33,7 @@ public sealed class SilentAddress : IDisposable
         while (last.Poll(TimeSpan.FromMilliseconds(50), SelectMode.SelectWrite));
     }
 
-    /// <summary>Its port.</summary>
+    /// <summary>The port of the address.</summary>
     public int Port { get; }
 
     /// <inheritdoc/>

@@ -3,9 +3,8 @@ using System.Diagnostics;
 namespace Flotilla.Testing;
 
 /// <summary>
-/// A tmpfs of limited size over one directory, in its own mount namespace. Other processes don't see it, and it needs no rights
-/// beyond those that users have in their own namespaces. A sleeping process keeps the namespace alive, so the data outlives the
-/// node.
+/// A tmpfs of limited size over one directory, in its own mount namespace. Other processes don't see it, and it needs no privileges beyond
+/// those that users have in their own namespaces. A sleeping process keeps the namespace alive, so the data outlives the node.
 /// </summary>
 public sealed class SmallDisk : IDisposable
 {

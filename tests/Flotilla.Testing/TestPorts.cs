@@ -9,7 +9,7 @@ namespace Flotilla.Testing;
 /// </summary>
 public static class TestPorts
 {
-    // A UDP socket with the same number reserves a port until this process ends.
+    // A UDP socket with the same number reserves a port until this process exits.
     private static readonly List<Socket> Reserved = [];
 
     /// <summary>The first of so many free ports in a row, on 127.0.0.1.</summary>

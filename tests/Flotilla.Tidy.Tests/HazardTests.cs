@@ -84,10 +84,10 @@ public sealed partial class HazardTests
             """
             # Hazards
 
-            Bugs that systems like this one really had. [Tests](../../tests/hazards.md) keep them out.
+            This page lists bugs that have occurred in similar systems. [Tests](../../tests/hazards.md) guard against them.
 
-            **S**: the simulator can catch it; **R**: it needs real processes; **SR**: both; **F**: fuzzing or a unit test. The arrow
-            leads from how it happens to what triggers it; the sources follow (`owner#n` is an issue or pull request: etcd is
+            **S**: the simulator can catch it; **R**: it needs real processes; **SR**: both; **F**: fuzzing or a unit test. Each row
+            gives the bug, an arrow, the trigger that exposes it, and the sources (`owner#n` is an issue or pull request: etcd is
             etcd-io/etcd, raft etcd-io/raft, hc hashicorp/raft, rr RedisLabs/redisraft, vk valkey-io/valkey, gar microsoft/garnet,
             dn dotnet/dotNext, crdb cockroachdb/cockroach, scy scylladb/scylladb; `J:x` is Jepsen's analysis of x).
 
@@ -118,7 +118,7 @@ public sealed partial class HazardTests
             """);
         foreach (var hazard in Listed())
         {
-            page.Append($"\n**{hazard.Number}**{(covering.Contains(hazard.Number) ? "" : " owed")}\n");
+            page.Append($"\n**{hazard.Number}**{(covering.Contains(hazard.Number) ? "" : " has no test yet")}\n");
             foreach (var (_, name, path) in covering[hazard.Number])
             {
                 page.Append($"- [{name}]({path["tests/".Length..]})\n");
@@ -150,7 +150,7 @@ public sealed partial class HazardTests
 
             Assert.True(
                 Repository.Find(page)?.Text == rendered,
-                $"{page} is not what the hazards and their tests say. Write it anew and commit it: {Update}");
+                $"{page} is not what the hazards and their tests say. Regenerate it and commit it: {Update}");
         }
     }
 }

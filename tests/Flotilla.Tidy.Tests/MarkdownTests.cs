@@ -55,7 +55,7 @@ public sealed partial class MarkdownTests
         Findings.None(
             Pages().SelectMany(page =>
                 LinksOf(page).Where(l => !Path.Exists(Path.Combine(Repository.Root, l.Target))).Select(l => $"{page.Path}: {l.Link}")),
-            "Mend or remove these links:");
+            "Fix or remove these links:");
 
     [Fact]
     public void Every_anchor_names_a_heading()

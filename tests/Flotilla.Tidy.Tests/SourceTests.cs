@@ -140,5 +140,5 @@ public sealed partial class SourceTests
         Findings.None(
             Repository.CSharp.SelectMany(f => Repository.Matches(f, PragmaDisable()))
                 .Where(line => !Regex.IsMatch(line, @"#pragma warning disable [^/]*//\s*\S+")),
-            "Mend the cause; if the warning is truly wrong here, add \"// reason\" on the #pragma line:");
+            "Fix the cause; if the warning is truly wrong here, add \"// reason\" on the #pragma line:");
 }

@@ -23,8 +23,7 @@ public sealed class RingFigureTests(ITestOutputHelper output)
         }
 
         var table = string.Join('\n',
-            "| shards | slots of the smallest and the largest, of the fair share | "
-                + "most ranges of a shard | moved when the last one joined, of its share: mean, worst |",
+            "| shards | smallest and largest shard | most ranges in one shard | slots moved by adding a shard: mean, worst |",
             "|---|---|---|---|",
             Row("2 to 10", figures[1..10]), Row("11 to 30", figures[10..30]),
             Row("31 to 60", figures[30..60]), Row("61 to 100", figures[60..]),

@@ -110,7 +110,7 @@ public sealed class Backing_up
     }
 
     [Fact]
-    public async Task A_damaged_or_cut_file_is_refused_with_its_place_and_nothing_is_written()
+    public async Task A_damaged_or_truncated_file_is_refused_with_its_place_and_nothing_is_written()
     {
         await using var server = await NodeProxy.StartAsync();
         var env = server.Env;

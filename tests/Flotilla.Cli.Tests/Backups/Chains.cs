@@ -87,7 +87,7 @@ public sealed class Chains : IAsyncLifetime
     }
 
     [Fact, Slow]
-    public async Task Every_changed_byte_and_every_cut_is_noticed()
+    public async Task Every_changed_byte_and_every_truncation_is_noticed()
     {
         await RunAsync(0, "backup", _folder + "b");
         var bytes = await File.ReadAllBytesAsync(_folder + "b", Token);

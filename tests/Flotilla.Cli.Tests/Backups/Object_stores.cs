@@ -41,7 +41,7 @@ public sealed class Object_stores : IAsyncLifetime
     }
 
     [Fact]
-    public async Task A_cut_listing_is_continued_or_is_an_error()
+    public async Task A_truncated_listing_is_continued_or_is_an_error()
     {
         await BackUpAsync(0);
         await BackUpAsync(0);

@@ -2,13 +2,13 @@ using Flotilla.Cli.Backup.Stores;
 
 namespace Flotilla.Cli.Tests.Backups;
 
-/// <summary>Several pieces of an object are requested at once.</summary>
+/// <summary>Several chunks of an object are requested at once.</summary>
 public sealed class Reading_ahead
 {
     private static CancellationToken Token => TestContext.Current.CancellationToken;
 
     [Fact]
-    public async Task Pieces_that_arrive_in_any_order_are_read_in_theirs()
+    public async Task Chunks_that_arrive_in_any_order_are_read_in_theirs()
     {
         using var file = new SlowFile();
         await using var stream = new RangeStream(file, 5, file.Bytes) { ReadsAhead = true };

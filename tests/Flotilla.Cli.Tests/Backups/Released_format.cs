@@ -58,7 +58,7 @@ public sealed class Released_format
     }
 
     [Fact]
-    public async Task A_cut_file_is_noticed_wherever_it_is_cut_and_so_is_a_longer_one()
+    public async Task A_truncated_file_is_noticed_wherever_it_ends_and_so_is_a_longer_one()
     {
         var bytes = await File.ReadAllBytesAsync(Samples.Write(1000, [Samples.Put("a", "1")], []), TestContext.Current.CancellationToken);
         for (var length = 0; length < bytes.Length; length++)

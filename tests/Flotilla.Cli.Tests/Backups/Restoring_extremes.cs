@@ -85,7 +85,7 @@ public sealed class Restoring_extremes : IAsyncDisposable
     }
 
     [Fact]
-    public async Task Missing_rights_and_a_low_format_level_are_named_before_anything_is_written()
+    public async Task Missing_permissions_and_a_low_format_level_are_named_before_anything_is_written()
     {
         await StartAsync();
         await DoAsync("MSET mine/a 1 other 1", "RPUSH mine/list a");

@@ -11,7 +11,7 @@ namespace Flotilla.Cli.Tests.Backups;
 public sealed class Statuses
 {
     [Fact]
-    public async Task A_backup_whose_view_is_lost_begins_again_and_keeps_nothing_of_it()
+    public async Task A_backup_whose_snapshot_is_lost_begins_again_and_keeps_nothing_of_it()
     {
         await using var server = await ScriptedServer.StartAsync();
         var low = SlotSet.Where(static slot => slot.Value < 8192);

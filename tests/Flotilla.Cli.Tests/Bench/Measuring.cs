@@ -87,7 +87,7 @@ public sealed class Measuring
     [InlineData(100, 16, "bench:0000000042")]
     [InlineData(100, 8, "bench:42")]
     [InlineData(1000, 5, "be042")]
-    public void Keys_have_one_prefix_as_far_as_there_is_room(int keys, int bytes, string expected)
+    public void Keys_have_one_prefix_as_far_as_there_is_space(int keys, int bytes, string expected)
     {
         var chooser = new KeyChooser(keys, bytes, Popularity.Uniform);
         Assert.Equal(expected, Encoding.ASCII.GetString(chooser.KeyOf(42)));

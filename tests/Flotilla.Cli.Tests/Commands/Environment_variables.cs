@@ -10,20 +10,20 @@ public sealed class Environment_variables
     [Theory]
     [InlineData("FLOTILLA_INITAL_CLUSTER", "n1=127.0.0.1:50051,n2=127.0.0.1:50052", "FLOTILLA_INITIAL_CLUSTER")]
     [InlineData("FLOTILLA_JION", "127.0.0.1:50052", "FLOTILLA_JOIN")]
-    public async Task A_node_without_data_refuses_a_misspelt_variable(string name, string value, string meant)
+    public async Task A_node_without_data_refuses_a_misspelt_variable(string name, string value, string suggestion)
     {
         var data = Terminal.TempDir();
         string[] arguments = [.. Node, "--data-dir", data];
         var refused = await Terminal.RunAsync(arguments, new Env { [name] = value });
         Assert.Equal((2, null), (refused.Exit, refused.Node));
-        Assert.Contains($"there is no setting {name}; did you mean '{meant}'?", refused.Err, StringComparison.Ordinal);
+        Assert.Contains($"there is no setting {name}; did you mean '{suggestion}'?", refused.Err, StringComparison.Ordinal);
 
         // An earlier release has started here with the same variable.
         await File.WriteAllTextAsync(Path.Combine(data, "identity.json"), "{}", TestContext.Current.CancellationToken);
         var reported = await Terminal.RunAsync(arguments, new Env { [name] = value });
         Assert.NotNull(reported.Node);
         Assert.Contains(
-            $"{name} has no effect, since there is no such setting; did you mean '{meant}'?", reported.Err, StringComparison.Ordinal);
+            $"{name} has no effect, since there is no such setting; did you mean '{suggestion}'?", reported.Err, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -12,7 +12,7 @@ public sealed class Hopeless_settings : IDisposable
     public void Dispose() => Directory.Delete(_data, recursive: true);
 
     [Fact]
-    public async Task Rights_without_certificates_begin_no_cluster_and_are_a_warning_where_there_may_be_tokens()
+    public async Task Permissions_without_certificates_begin_no_cluster_and_are_a_warning_where_there_may_be_tokens()
     {
         Directory.CreateDirectory(Path.Combine(_data, "lost+found"));
         var refused = await Terminal.RunAsync([.. Node, "--auth", "on"]);
@@ -30,7 +30,7 @@ public sealed class Hopeless_settings : IDisposable
     [Theory]
     [InlineData("--audit-log", "audit.log")]
     [InlineData("--rights-max-age", "10s")]
-    public Task A_flag_that_needs_rights_to_be_checked_is_not_ignored_in_silence(string flag, string value) =>
+    public Task A_flag_that_needs_permissions_to_be_checked_is_not_ignored_in_silence(string flag, string value) =>
         WarnsAsync($"{flag} has no effect without --auth log or --auth on", [.. Node, flag, value]);
 
     [Fact, Slow]

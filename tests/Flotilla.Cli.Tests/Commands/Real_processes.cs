@@ -107,7 +107,7 @@ public sealed class Real_processes
     }
 
     [Fact, Slow]
-    public async Task A_packed_file_that_was_cut_off_is_refused_as_a_whole()
+    public async Task A_packed_file_that_was_truncated_is_refused_as_a_whole()
     {
         Needs.Linux();
         await using var server = await NodeProxy.StartAsync();

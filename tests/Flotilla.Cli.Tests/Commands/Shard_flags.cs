@@ -4,7 +4,7 @@ using Flotilla.Shards;
 
 namespace Flotilla.Cli.Tests.Commands;
 
-/// <summary>The flags of <c>shard</c>, which come from an earlier program, and which values are refused.</summary>
+/// <summary>The flags of <c>shard</c>, which is a compatibility command, and which values are refused.</summary>
 public sealed class Shard_flags
 {
     [Theory]

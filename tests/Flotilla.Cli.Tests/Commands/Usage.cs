@@ -27,12 +27,12 @@ public sealed class Usage
     [InlineData("delete", "del")]
     [InlineData("ls", "scan")]
     [InlineData("frobnicate", null)]
-    public async Task An_unknown_command_is_a_usage_error_with_a_suggestion(string word, string? meant)
+    public async Task An_unknown_command_is_a_usage_error_with_a_suggestion(string word, string? suggested)
     {
         var result = await Terminal.RunAsync(word, "x");
         Assert.Equal(2, result.Exit);
         Assert.Contains($"no command '{word}'", result.Err, StringComparison.Ordinal);
-        Assert.Equal(meant is not null, result.Err.Contains($"did you mean '{meant ?? "nothing"}'", StringComparison.Ordinal));
+        Assert.Equal(suggested is not null, result.Err.Contains($"did you mean '{suggested ?? "nothing"}'", StringComparison.Ordinal));
     }
 
     [Theory]

@@ -51,7 +51,7 @@ public sealed class Running : IDisposable
         // Only a real time limit ends the question to the dead node.
         Assert.Matches("\tno( answer)?\t", (await Terminal.RunAsync(["status"], Env.With(TimeProvider.System))).Out);
 
-        // A node that was started by hand belongs to the cluster, so it ends with it.
+        // A node that was started by hand belongs to the cluster, so it exits when the cluster stops.
         var byHand = await StartByHandAsync(dev, "n3");
         await LabKnowsNodeStartedByHandAsync(Router);
         Assert.Equal(0, (await Terminal.RunAsync(["remove-node", "n3"], Env)).Exit);

@@ -11,7 +11,7 @@ public sealed class The_lab
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task It_wants_its_key_where_the_nodes_check_rights(bool isSecure)
+    public async Task It_wants_its_key_where_the_nodes_check_permissions(bool isSecure)
     {
         var options = new FlotillaClientOptions { Endpoints = [Loopback.Closed] };
         using var cluster = new DevCluster([], "", TextWriter.Null, options);

@@ -23,7 +23,7 @@ internal sealed class ScriptedServer : NodeProxy
 
     public RaftStatusDocument? Raft { get; set; }
 
-    /// <summary>The state of a shard for a backup without a view.</summary>
+    /// <summary>The state of a shard for a backup without a backup snapshot.</summary>
     public Func<int, byte[]>? Backup { get; set; }
 
     /// <summary>Answers the method and query of each request for <c>/backup</c>. A null from it is 404.</summary>

@@ -2,7 +2,7 @@ namespace Flotilla.Cli.Tests.Fakes;
 
 /// <summary>
 /// A clock for benchmarks, on which 0.1 ms pass each time that it is read. So a run has the same number of operations on any machine.
-/// Pauses end early, and the benchmark then looks at the clock again.
+/// Pauses end early, and the benchmark then reads the clock again.
 /// </summary>
 internal sealed class WorkClock : TimeProvider
 {

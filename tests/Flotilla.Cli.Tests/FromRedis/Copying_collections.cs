@@ -170,7 +170,7 @@ public sealed class Copying_collections : CopyTest
     }
 
     [Fact]
-    public void A_partial_key_has_the_slot_and_the_rights_of_its_key() => Assert.All(["a", "{a", "{}a", "a}{", "{redis:1}a"], static text =>
+    public void A_partial_key_has_the_slot_and_the_prefix_of_its_key() => Assert.All(["a", "{a", "{}a", "a}{", "{redis:1}a"], static text =>
     {
         var key = Encoding.ASCII.GetBytes(text);
         var partial = BuildPlan.PartialKeyOf(key, 4096);

@@ -29,7 +29,7 @@ public sealed class Copying_keys : CopyTest
     }
 
     [Fact, Slow]
-    public async Task An_expiry_that_the_mode_cuts_is_reported_and_does_not_stop_the_copy()
+    public async Task An_expiry_that_the_mode_shortens_is_reported_and_does_not_stop_the_copy()
     {
         await Redis.DoAsync("SET far 1 PXAT 9000000000000000000");
         Assert.Equal(0, (await FlotillaAsync("mode quorum")).Exit);

@@ -77,7 +77,7 @@ internal sealed class Relay : IAsyncDisposable
         await Task.WhenAny(PassAsync(near, far, isCommands: true), PassAsync(far, near, isCommands: false));
     }
 
-    // A SCAN is sent alone, so it arrives in one piece.
+    // A SCAN is sent alone, so it arrives in a single read.
     private async Task PassAsync(Stream from, Stream to, bool isCommands)
     {
         var buffer = new byte[64 << 10];

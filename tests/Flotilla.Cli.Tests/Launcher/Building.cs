@@ -10,7 +10,7 @@ public sealed class Building : IDisposable
     private readonly string _root = Terminal.TempDir();
 
     [Fact, Slow]
-    public async Task The_build_is_machine_code_wherever_NuGet_keeps_packages_and_what_is_published_runs_on_any_processor()
+    public async Task The_build_is_machine_code_wherever_NuGet_keeps_packages_and_what_is_published_runs_on_any_CPU()
     {
         Needs.Linux();
         var cancel = TestContext.Current.CancellationToken;
@@ -25,7 +25,7 @@ public sealed class Building : IDisposable
 
         // An earlier publication has left a file that looks newer.
         var published = Path.Combine(Directory.CreateDirectory(Path.Combine(_root, "out")).FullName, "p.dll");
-        await File.WriteAllTextAsync(published, "for another processor", cancel);
+        await File.WriteAllTextAsync(published, "for another CPU", cancel);
         File.SetLastWriteTimeUtc(published, DateTime.UtcNow.AddDays(1));
 
         // The packages are in fallback folders. No folder's name ends with a slash.

@@ -3,7 +3,7 @@ using Flotilla.Cli.Tests.Fakes;
 
 namespace Flotilla.Cli.Tests.Load;
 
-/// <summary>What other stores and programs export loads as it is meant, or is refused with the cause.</summary>
+/// <summary>Exports of other stores and programs load as intended, or are refused with the reason.</summary>
 public sealed class Exports
 {
     private readonly string _dir = Terminal.TempDir();
@@ -63,7 +63,7 @@ public sealed class Exports
     }
 
     [Fact, Slow]
-    public async Task A_long_document_is_read_piece_by_piece()
+    public async Task A_long_document_is_read_in_chunks()
     {
         await using var server = await NodeProxy.StartAsync();
         var records = Enumerable.Range(0, 3000).Select(static i => $"{{\"key\":\"k{i}\",\"value\":\"{new string('x', i)}\"}}");

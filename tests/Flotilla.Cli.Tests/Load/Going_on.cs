@@ -30,15 +30,15 @@ public sealed class Going_on
     }
 
     [Fact]
-    public async Task Behind_that_place_a_file_may_be_mended()
+    public async Task Behind_that_place_a_file_may_be_repaired()
     {
         await using var server = await NodeProxy.StartAsync();
         await InterruptAsync(server);
-        var repaired = Text().Replace($"value {Done:d210}\n", "mended\n", StringComparison.Ordinal);
+        var repaired = Text().Replace($"value {Done:d210}\n", "repaired\n", StringComparison.Ordinal);
         await File.WriteAllTextAsync(_file, repaired, TestContext.Current.CancellationToken);
         var result = await LoadAsync(server);
         Assert.Contains($"resuming after line {Done} ", result.Err, StringComparison.Ordinal);
-        Assert.Equal((0, Lines, "mended"), (result.Exit, server.Count, server.Get($"key{Done:d7}")));
+        Assert.Equal((0, Lines, "repaired"), (result.Exit, server.Count, server.Get($"key{Done:d7}")));
     }
 
     [Fact]

@@ -207,7 +207,7 @@ public sealed class Loading
     }
 
     [Fact, Slow]
-    public async Task Long_values_go_as_they_are_and_wait_for_room()
+    public async Task Long_values_go_as_they_are_and_wait_for_space()
     {
         await using var server = await NodeProxy.StartAsync();
         var text = string.Concat(Enumerable.Range(0, 40).Select(static i => $"k{i}\t{new string('v', i % 2 == 0 ? 900_000 : 9)}\n"));

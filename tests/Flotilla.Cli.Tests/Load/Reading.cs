@@ -137,7 +137,7 @@ public sealed class Reading
     }
 
     [Fact]
-    public async Task What_may_be_meant_as_it_stands_is_stored_so_and_told()
+    public async Task What_may_be_intended_literally_is_stored_as_it_is_and_reported()
     {
         await using var server = await NodeProxy.StartAsync();
         var quotes = await LoadAsync(server, Write("a.txt", "a\t\"1\"\nb\t5\" pipe\nc\t\"open\n"));
@@ -185,7 +185,7 @@ public sealed class Reading
     }
 
     [Fact]
-    public async Task A_text_cut_inside_an_emoji_is_a_bad_line()
+    public async Task A_text_truncated_inside_an_emoji_is_a_bad_line()
     {
         await using var server = await NodeProxy.StartAsync();
         const string cut = "{\"key\":\"t\",\"value\":\"so nice \\ud83d\"}";

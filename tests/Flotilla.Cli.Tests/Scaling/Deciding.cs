@@ -29,11 +29,11 @@ public sealed class Deciding
     }
 
     [Theory]
-    [InlineData(3100, 5)] // Four nodes could carry the load, but without room to spare.
+    [InlineData(3100, 5)] // Four nodes could carry the load, but without spare capacity.
     [InlineData(2400, 4)]
     [InlineData(1800, 3)]
     [InlineData(0, 3)]
-    public void Fewer_requests_call_for_fewer_nodes_only_with_room_to_spare(double requests, int nodes) =>
+    public void Fewer_requests_call_for_fewer_nodes_only_with_spare_capacity(double requests, int nodes) =>
         Assert.Equal(nodes == 5 ? null : new ScaleWish(nodes, nodes), ScaleDecision.Of(Cluster(5, 5, requests), Rules).Wish);
 
     [Fact]

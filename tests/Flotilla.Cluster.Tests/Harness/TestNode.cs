@@ -86,7 +86,7 @@ internal sealed class TestNode(string id)
         await Process!.WaitForExitAsync();
     }
 
-    /// <summary>Waits until the process has ended by itself, and its output is complete.</summary>
+    /// <summary>Waits until the process has exited by itself, and its output is complete.</summary>
     public Task EndedAsync() => Process!.WaitForExitAsync();
 
     public void Pause() => Shell.Signal(Process!, "STOP");

@@ -11,13 +11,13 @@ internal enum NetworkFault
 {
     None,
 
-    /// <summary>Each piece arrives up to 100 ms late.</summary>
+    /// <summary>Each chunk arrives up to 100 ms late.</summary>
     Delay,
 
-    /// <summary>A third of the pieces vanish, and their connections stay silent for good.</summary>
+    /// <summary>A third of the chunks vanish, and their connections stay silent for good.</summary>
     Drop,
 
-    /// <summary>A third of the pieces are cut at a random byte, and their connections are reset.</summary>
+    /// <summary>A third of the chunks are truncated at a random byte, and their connections are reset.</summary>
     Reset,
 
     /// <summary>All connections are reset, also new ones.</summary>
@@ -108,34 +108,34 @@ internal sealed class FaultyProxy : IDisposable
     // Reading never waits for a fault, so the count of connections follows the client's at once.
     private async Task PumpAsync(Link link, Socket from, Socket to)
     {
-        var pieces = Channel.CreateUnbounded<byte[]>();
-        _ = RunAsync(link, () => DeliverAsync(link, pieces.Reader, to));
+        var chunks = Channel.CreateUnbounded<byte[]>();
+        _ = RunAsync(link, () => DeliverAsync(link, chunks.Reader, to));
         await RunAsync(link, async () =>
         {
             var buffer = new byte[8 << 10];
             while (await from.ReceiveAsync(buffer) is > 0 and var count)
             {
-                pieces.Writer.TryWrite(buffer[..count]);
+                chunks.Writer.TryWrite(buffer[..count]);
             }
         });
-        pieces.Writer.Complete();
+        chunks.Writer.Complete();
     }
 
-    private async Task DeliverAsync(Link link, ChannelReader<byte[]> pieces, Socket to)
+    private async Task DeliverAsync(Link link, ChannelReader<byte[]> chunks, Socket to)
     {
-        await foreach (var piece in pieces.ReadAllAsync())
+        await foreach (var chunk in chunks.ReadAllAsync())
         {
             await _changed.UntilAsync(() => _fault != NetworkFault.Hold, "the hold ends");
             var (fault, strikes) = (_fault, Next(3) == 0);
             if (fault == NetworkFault.Reset && strikes)
             {
-                await to.SendAsync(piece.AsMemory(0, Next(piece.Length)));
+                await to.SendAsync(chunk.AsMemory(0, Next(chunk.Length)));
                 return;
             }
 
             await Task.Delay(fault == NetworkFault.Delay ? Next(100) : 0);
             link.IsSilent |= fault == NetworkFault.Drop && strikes;
-            await (link.IsSilent ? Task.CompletedTask : to.SendAsync(piece));
+            await (link.IsSilent ? Task.CompletedTask : to.SendAsync(chunk));
         }
     }
 

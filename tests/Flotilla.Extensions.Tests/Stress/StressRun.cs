@@ -13,7 +13,7 @@ internal sealed class StressRun : IDisposable
 {
     private const int BurstSize = 200;
 
-    // Calls and their idle connections, the watches, the configuration's own client, and connections whose end is still on its way.
+    // Calls and their idle connections, the watches, the configuration's own client, and connections that are still closing.
     private const int MostConnections = 4 * StressedApp.MaxConnections;
 
     // A minute has 20 lines about locks, and a few about the cache, the watches and the settings.

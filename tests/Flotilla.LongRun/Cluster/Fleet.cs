@@ -4,11 +4,11 @@ using Flotilla.LongRun.Report;
 
 namespace Flotilla.LongRun.Cluster;
 
-/// <summary>Five nodes with TLS and rights, and a sixth one that joins later.</summary>
+/// <summary>Five nodes with TLS and access control, and a sixth one that joins later.</summary>
 /// <param name="program">The packaged program.</param>
 /// <param name="work">The folder for disks, certificates and backups.</param>
 /// <param name="results">The folder for the logs.</param>
-/// <param name="journal">Hears of a node that ends by itself.</param>
+/// <param name="journal">Records a node that exits unexpectedly.</param>
 internal sealed class Fleet(string program, string work, string results, Journal journal)
 {
     private const int FirstNodes = 5;

@@ -50,7 +50,7 @@ internal static class Bank
         return (await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupSnapshotDocument))!;
     }
 
-    /// <summary>Reads a view from the last node of each shard that runs, checks its total, and ends it.</summary>
+    /// <summary>Reads a backup snapshot from the last running node of each shard, checks its total, and releases the snapshot.</summary>
     public static async Task<Dictionary<string, long>> RestoreAsync(this SimulatedCluster cluster, BackupSnapshotDocument snapshot)
     {
         var balances = new List<KeyValuePair<string, long>>();

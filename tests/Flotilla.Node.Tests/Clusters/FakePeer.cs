@@ -40,13 +40,13 @@ internal sealed class FakePeer : IAsyncDisposable
     /// <summary>The calls that nodes forwarded to this one.</summary>
     public ChannelReader<CallRequest> Requests => _requests.Reader;
 
-    /// <summary>Whether it sends its news unasked.</summary>
+    /// <summary>Whether the peer sends its updates without being asked.</summary>
     public bool IsTalkative { get; set; } = true;
 
     /// <summary>The gossip that it received.</summary>
     public IEnumerable<GossipMessage> Heard => _heard;
 
-    /// <summary>Its answer to requests for a session.</summary>
+    /// <summary>The peer's response to requests to open a session.</summary>
     public CommandResult Opening { get; set; } = new(ResultCode.Ok, new Data.Version(0, 0, 5, 0), default);
 
     /// <summary>Answers a call.</summary>

@@ -10,10 +10,10 @@ namespace Flotilla.Node.Tests.Clusters;
 /// <summary>Steps and claims of the stories in which nodes come and go.</summary>
 internal static class MembershipSteps
 {
-    /// <summary>The seconds in which a free node becomes a missing voter of all shards. Their leaders look once a second.</summary>
+    /// <summary>The seconds in which a free node becomes a missing voter of all shards. Their leaders check once a second.</summary>
     public const double Placement = 4;
 
-    /// <summary>The time for an operator's command: an election, and the longest pause between two looks at the change.</summary>
+    /// <summary>The time for an operator's command: an election, and the longest pause between two polls of the change.</summary>
     public static readonly TimeSpan ChangeTimeout = TimeSpan.FromSeconds(2);
 
     /// <summary>Starts another node with <c>--join</c>.</summary>
@@ -73,7 +73,7 @@ internal static class MembershipSteps
     public static Task<ChangeAnswer> RemoveAsync(this WholeNode queried, WholeNode node) =>
         queried.Changes.RemoveNodeAsync(node.Options.NodeId, ShardChoice.All, ChangeTimeout);
 
-    /// <summary>The view of every running node soon meets a condition.</summary>
+    /// <summary>Waits until the status of every running node meets a condition.</summary>
     public static Task AllSeeAsync(this SimulatedCluster cluster, double seconds, Func<ClusterStatus, bool> condition, string what) =>
         Claim.WithinAsync(seconds, () => cluster.Running.All(node => condition(cluster[node].Gateway.Status)), what);
 

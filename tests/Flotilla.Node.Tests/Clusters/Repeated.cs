@@ -21,7 +21,7 @@ internal sealed class Repeated : IAsyncDisposable
 
     public int Steps { get; private set; }
 
-    /// <summary>So many more steps end within so many seconds.</summary>
+    /// <summary>Checks that the given number of further steps finish within the given number of seconds.</summary>
     public Task MoreAsync(int steps, double seconds)
     {
         var until = Steps + steps;

@@ -2,7 +2,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Node.Tests.Clusters;
 
-/// <summary>The check of owners finds what it is meant to find.</summary>
+/// <summary>The check of slot owners detects the violations that it should detect.</summary>
 public sealed class SlotOwnersTests
 {
     [Theory]

@@ -5,7 +5,7 @@ using static Flotilla.Simulation.WholeNodes.GatewayText;
 
 namespace Flotilla.Node.Tests.Clusters;
 
-/// <summary>Adds and removes shards, and looks at their slots and at records that move with them.</summary>
+/// <summary>Adds and removes shards, and checks their slots and the records that move with them.</summary>
 internal static class SlotShares
 {
     /// <summary>Seconds. A new shard gets a replica a second, and then its slots.</summary>

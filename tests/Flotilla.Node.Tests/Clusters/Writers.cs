@@ -40,7 +40,9 @@ internal sealed class Writers : IAsyncDisposable
     /// <summary>Writes that failed or have an unknown outcome, and when.</summary>
     public IReadOnlyCollection<(TimeSpan At, ResultCode Code, string? Detail)> Failures => _failures;
 
-    /// <summary>This many more writes succeed, at half their pace at least, after a stall of so many seconds at most.</summary>
+    /// <summary>
+    /// Checks that this many more writes succeed, at no less than half their usual rate, after a stall of at most <c>stall</c> seconds.
+    /// </summary>
     public Task MoreAsync(int writes, double stall = 0)
     {
         var until = Count + writes;

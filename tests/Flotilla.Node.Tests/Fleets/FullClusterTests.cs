@@ -4,7 +4,7 @@ using static Flotilla.Node.Tests.Fleets.FleetSteps;
 
 namespace Flotilla.Node.Tests.Fleets;
 
-/// <summary>The way out of a cluster whose disks are all full.</summary>
+/// <summary>How to recover a cluster whose disks are all full.</summary>
 [Trait("Hazard", "16")]
 [Slow]
 public sealed class FullClusterTests
@@ -48,12 +48,12 @@ public sealed class FullClusterTests
     public async Task A_small_node_in_a_zone_of_its_own_does_not_count_while_it_is_full_and_loses_its_replicas(string zones)
     {
         var cluster = await StartAsync(zones, shards: 4);
-        var lone = await cluster.JoinInAsync('z');
+        var newcomer = await cluster.JoinInAsync('z');
         await Claim.PassAsync(10);
-        Assert.Equal(zones == "aaa" ? 3 : 4, cluster[0].VotesOf(lone));
+        Assert.Equal(zones == "aaa" ? 3 : 4, cluster[0].VotesOf(newcomer));
         Assert.Equal(1, cluster[0].Placement().SurvivesNodes);
 
-        lone.Host.Disk.CapacityBytes = DiskBytes / 2;
+        newcomer.Host.Disk.CapacityBytes = DiskBytes / 2;
         for (var key = 0; cluster[0].Placement().SurvivesNodes > 0; key++)
         {
             Assert.True(key < 2000, "the full voter still counts");
@@ -61,7 +61,7 @@ public sealed class FullClusterTests
             await Claim.PassAsync(0.02);
         }
 
-        Assert.Equal(cluster[0].VotesOf(lone), cluster[0].Redundancy().UnderReplicated);
+        Assert.Equal(cluster[0].VotesOf(newcomer), cluster[0].Redundancy().UnderReplicated);
         await Claim.WithinAsync(30, () => cluster[0].Redundancy().UnderReplicated == 0, "each shard has three working voters again");
         await cluster[2].KillAsync();
         await Claim.WithinAsync(5, () => TakesWritesAsync(cluster[0]), "all shards take writes");
@@ -77,7 +77,7 @@ public sealed class FullClusterTests
     /// <summary>Writes until twelve shards have refused for some seconds. Returns how many keys they have taken.</summary>
     private static async Task<(SimulatedCluster Cluster, int Keys)> FillAsync(string zones)
     {
-        // As on a real disk, the records take most of the room, and the log and the events for watches little.
+        // As on a real disk, the records take most of the space, and the log and the events for watches little.
         var cluster = await StartAsync(zones, shards: 12, change: static options => options with
         {
             Replica = options.Replica with { SnapshotLogBytes = 64 << 10, EventBytes = 32 << 10 },

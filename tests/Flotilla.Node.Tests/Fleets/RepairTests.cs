@@ -36,7 +36,7 @@ public sealed class RepairTests
     [SimulatedTheory(Seeds = "1"), Slow, InlineData(1), InlineData(2)]
     public async Task A_voluntary_copy_under_way_yields_to_a_repair_of_its_own_shard_or_of_another(int degraded)
     {
-        // With the default --replace-after, a copy may stand still for a minute.
+        // With the default --replace-after, a copy may stall for a minute.
         var cluster = await SimulatedCluster.StartAsync(nodes: 3, shards: 2);
         var leader = cluster[0];
         await Claim.PassAsync(3);

@@ -80,7 +80,7 @@ public sealed class ZoneTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task A_node_that_stays_dead_after_a_power_cut_is_replaced_and_gets_nothing_back_once_it_is_removed()
+    public async Task A_node_that_stays_dead_after_a_power_failure_is_replaced_and_gets_nothing_back_once_it_is_removed()
     {
         var cluster = await StartAsync("aaaa", shards: 4);
         await cluster.RestsAsync(10);
@@ -189,7 +189,7 @@ public sealed class ZoneTests
     }
 
     [SimulatedTheory(Seeds = "1"), Slow, InlineData(0.0), InlineData(0.25), InlineData(0.5), InlineData(0.75)]
-    public async Task Nothing_is_copied_while_the_nodes_of_a_dark_zone_return_one_after_the_other(double delay)
+    public async Task Nothing_is_copied_while_the_nodes_of_a_zone_that_was_down_return_one_after_the_other(double delay)
     {
         var cluster = await StartAsync("abca", shards: 4);
         await cluster.RestsAsync(15);

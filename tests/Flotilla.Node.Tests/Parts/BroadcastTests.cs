@@ -4,7 +4,7 @@ using static Flotilla.Node.Tests.Parts.BroadcastWorld;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>The order and the counts of published messages, while nodes are slow, frozen and cut off.</summary>
+/// <summary>The order and the counts of published messages, while nodes are slow, frozen and partitioned.</summary>
 public sealed class BroadcastTests
 {
     private const int MiB = 1 << 20;

@@ -157,7 +157,7 @@ internal sealed class BroadcastWorld
 
         public Link Back { get; set; } = null!;
 
-        /// <summary>Publications stay on the way, although other frames arrive.</summary>
+        /// <summary>Publications stay in flight, although other frames arrive.</summary>
         public bool IsSlow { get; set; }
 
         public List<PublicationKind> Kinds { get; } = [];

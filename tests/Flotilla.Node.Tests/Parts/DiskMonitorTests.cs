@@ -61,7 +61,7 @@ public sealed class DiskMonitorTests
     }
 
     [SimulatedFact]
-    public async Task A_low_disk_objects_in_words_until_there_is_a_margin_of_room()
+    public async Task A_low_disk_objects_in_words_until_there_is_a_margin_of_free_space()
     {
         var free = 99L;
         await using var monitor = NewMonitor(() => free);
@@ -70,7 +70,7 @@ public sealed class DiskMonitorTests
         Assert.Contains("the disk of node n1 is nearly full", monitor.Refusal, StringComparison.Ordinal);
         Assert.Equal((StatusKinds.DiskNearlyFull, "n1"), (monitor.Problem?.Kind, monitor.Problem?.Node));
         free = 126;
-        await Claim.WithinAsync(0.11, () => !monitor.IsLow, "there is room again");
+        await Claim.WithinAsync(0.11, () => !monitor.IsLow, "there is free space again");
         Assert.Null(monitor.Refusal);
         Assert.Empty(_failures);
     }
@@ -97,7 +97,7 @@ public sealed class DiskMonitorTests
         Assert.True(monitor.IsLow);
         Assert.DoesNotContain("does not follow", monitor.Refusal, StringComparison.Ordinal);
         free = 126;
-        await Claim.WithinAsync(0.11, () => !monitor.IsLow, "there is room again");
+        await Claim.WithinAsync(0.11, () => !monitor.IsLow, "there is free space again");
         Assert.Equal([2005, 2008, 2009, 2006], _log.Lines.Select(l => l.Id.Id));
     }
 

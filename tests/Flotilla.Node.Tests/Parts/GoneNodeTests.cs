@@ -10,7 +10,7 @@ namespace Flotilla.Node.Tests.Parts;
 public sealed class GoneNodeTests
 {
     [Fact]
-    public async Task A_node_that_held_nothing_is_forgotten_once_it_has_stopped_in_good_order()
+    public async Task A_node_that_held_nothing_is_forgotten_once_it_has_stopped_gracefully()
     {
         var cluster = new ClusterState(new NodeId("n1"), static _ => false);
         foreach (var node in new[] { "n1", "n2", "n3" })

@@ -47,7 +47,7 @@ public sealed class HandoverScheduleTests
     }
 
     [Fact]
-    public void A_failed_attempt_holds_up_the_other_shards_for_no_longer_than_its_patience()
+    public void A_failed_attempt_holds_up_the_other_shards_for_no_longer_than_its_timeout()
     {
         Seconds(10, (1, true), (2, true));
         Assert.Equal(1, Second((1, true), (2, true)));

@@ -38,7 +38,7 @@ public sealed class InboxTests
     }
 
     [Fact]
-    public void Calls_that_fill_their_bound_take_no_room_from_messages_nor_messages_from_calls()
+    public void Calls_that_fill_their_bound_take_no_capacity_from_messages_nor_messages_from_calls()
     {
         var inbox = new Inbox(new InboxBound(2, 100), new InboxBound(3, 1000), new InboxBound(1, 10), static () => { });
         Assert.Equal(Posted.Taken, inbox.TryPostRegister(Input(0), 20));

@@ -61,7 +61,7 @@ public sealed class InsightBoundsTests
     }
 
     [Fact]
-    public void Long_keys_are_cut_between_characters_and_still_differ()
+    public void Long_keys_are_truncated_between_characters_and_still_differ()
     {
         var cut = "ab".Select(static last => Shown.Text(Shown.Cut(Encoding.UTF8.GetBytes(new string('€', 1000) + last)))).ToList();
         Assert.All(cut, static key => Assert.Matches("^€{66}…[0-9a-f]{8}$", key));

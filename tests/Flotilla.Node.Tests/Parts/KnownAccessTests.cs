@@ -5,7 +5,7 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>What a process makes of the users and rights that it hears of.</summary>
+/// <summary>How a process handles the users and permissions that it receives.</summary>
 public sealed class KnownAccessTests
 {
     private readonly KnownAccess _known = new();

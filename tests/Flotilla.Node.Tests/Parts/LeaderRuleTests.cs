@@ -106,13 +106,14 @@ public sealed class LeaderRuleTests
     [InlineData("on the same machine")]
     [InlineData("busy")]
     [InlineData("dead")]
-    [InlineData("reluctant")]
+    [InlineData("avoiding leadership")]
     [InlineData("lagging")]
     public void A_busy_node_gives_nothing_to_a_node_that_is(string what)
     {
         _world[2].Machine = what == "on the same machine" ? 1 : 2;
         _world[2].OtherLoad = what == "busy" ? 0.5 : 0;
-        (_world[2].IsAlive, _world[2].AvoidsLeadership, _world[2].Lags) = (what != "dead", what == "reluctant", what == "lagging");
+        (_world[2].IsAlive, _world[2].AvoidsLeadership, _world[2].Lags) =
+            (what != "dead", what == "avoiding leadership", what == "lagging");
         _world.Run(Hour, 1.3);
         Assert.Equal(("1 1 3", 1), (_world.Leaders, _world.Moves.Count));
     }
@@ -120,7 +121,7 @@ public sealed class LeaderRuleTests
     [Theory]
     [InlineData(true, false)]
     [InlineData(false, true)]
-    public void No_leader_is_gathered_at_a_reluctant_or_lagging_node(bool avoidsLeadership, bool lags)
+    public void No_leader_is_gathered_at_a_node_that_avoids_leadership_or_lags(bool avoidsLeadership, bool lags)
     {
         _world.Run(Minute, 0);
         (_world[1].AvoidsLeadership, _world[1].Lags) = (avoidsLeadership, lags);

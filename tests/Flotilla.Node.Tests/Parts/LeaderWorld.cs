@@ -93,8 +93,8 @@ internal sealed class LeaderWorld
     private LeadershipInfo InfoOf(Member self) => new(
         [.. _shards.Zip(_heard, (present, heard) => present.Leader == self.Id || heard.Leader == self.Id ? present : heard)],
         Nodes.Where(node => node != self).ToDictionary(
-            static node => node.Id, node =>
-                new PeerInfo(node.Published, node.IsAlive, node.AvoidsLeadership, node.Machine != self.Machine)),
+            static node => node.Id,
+            node => new PeerInfo(node.Published, node.IsAlive, node.AvoidsLeadership, node.Machine != self.Machine)),
         (_, voter) => !Nodes.Single(node => node.Id == voter).Lags);
 
     internal sealed class Member

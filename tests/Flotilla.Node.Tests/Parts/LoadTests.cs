@@ -6,7 +6,7 @@ using Flotilla.Topology.Gossip;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>What the rule for leaders is told: the load, the processors, and which nodes share a machine.</summary>
+/// <summary>The inputs of the leader placement rule: the load, the cores, and which nodes share a machine.</summary>
 public sealed class LoadTests
 {
     private const int Day = 24 * 3600;

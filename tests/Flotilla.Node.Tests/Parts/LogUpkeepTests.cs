@@ -54,7 +54,7 @@ public sealed class LogUpkeepTests
     }
 
     [Fact]
-    public void On_a_small_disk_the_log_leaves_most_of_the_room_free()
+    public void On_a_small_disk_the_log_leaves_most_of_the_space_free()
     {
         long TargetWith(long free) => new LogUpkeep(Segment, Share, static () => 100L << 30, () => free).TargetBytes(300);
         Assert.Equal(50L << 30, TargetWith(1000L << 30));

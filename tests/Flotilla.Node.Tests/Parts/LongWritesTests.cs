@@ -30,7 +30,7 @@ public sealed class LongWritesTests
                 turns.Return(bytes);
             }
 
-            // The next write has a turn exactly if there is room.
+            // The next write is admitted if and only if there is capacity for it.
             while (requested.TryPeek(out var next) && (taken.Count == 0 || taken.Sum() + next.Bytes <= most))
             {
                 Assert.True(await next.Turn);

@@ -11,7 +11,7 @@ public sealed class OutboundQueueTests
     private readonly OutboundQueue _queue = new(maxBytes: 64 << 20);
 
     [Fact]
-    public void A_flood_of_publications_leaves_room_for_other_messages_in_each_frame()
+    public void A_flood_of_publications_leaves_space_for_other_messages_in_each_frame()
     {
         Publish(1, 40);
         _queue.AddGossip(new byte[10]);

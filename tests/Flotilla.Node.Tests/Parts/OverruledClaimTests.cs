@@ -26,8 +26,9 @@ public sealed class OverruledClaimTests
         new Cluster.Topology(cluster).Rebuild(GossipTable.Empty.Merge(claims, out _), clusterId: 7);
         using var gateway = new FakeGateway(new FakeShards());
         var scan = new MergedScan(
-            cluster, request =>
-                ValueTask.FromResult(Page(request.Shard.Value == 1 ? SlotSet.All : half, $"of {request.Shard}")), gateway.Runner);
+            cluster,
+            request => ValueTask.FromResult(Page(request.Shard.Value == 1 ? SlotSet.All : half, $"of {request.Shard}")),
+            gateway.Runner);
         var answer = await scan.RunAsync(new ScanRequest(default, default, 100, 1 << 20), CallOptions.Default, NodeClock.Now.PlusMs(5000));
         Assert.Equal(ResultCode.Ok, answer.Code);
         Assert.Equal(50, answer.Records.Count);

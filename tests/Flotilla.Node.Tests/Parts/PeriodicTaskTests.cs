@@ -78,9 +78,9 @@ public sealed class PeriodicTaskTests
             return 1e9;
         });
         task.Start(_obstacles, _failures.Add);
-        await Claim.WithinAsync(0.001, () => checks == 1, "the first look");
+        await Claim.WithinAsync(0.001, () => checks == 1, "the first check");
         task.Wake();
-        await Claim.WithinAsync(0.001, () => checks == 2, "the second look");
+        await Claim.WithinAsync(0.001, () => checks == 2, "the second check");
         await task.DisposeAsync().AsTask().Within(TimeSpan.FromMilliseconds(1));
         Assert.Equal(2, checks);
     }

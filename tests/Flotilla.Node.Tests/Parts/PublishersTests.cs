@@ -86,7 +86,7 @@ public sealed class PublishersTests
     }
 
     [Fact]
-    public void After_a_stop_in_good_order_nothing_is_missing()
+    public void After_a_graceful_stop_nothing_is_missing()
     {
         _publishers.Up(N2);
         Take(N2, 1);

@@ -8,7 +8,7 @@ using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>Two groups have the same shard number: which one retires, and what operators are told.</summary>
+/// <summary>Two groups have the same shard number: which one retires, and what is reported to operators.</summary>
 public sealed class SurplusShardsTests
 {
     [Fact]

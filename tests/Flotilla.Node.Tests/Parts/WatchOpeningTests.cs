@@ -9,7 +9,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Node.Tests.Parts;
 
-/// <summary>What a watch is told that continues from a cursor.</summary>
+/// <summary>What a watch receives when it resumes from a cursor.</summary>
 public sealed class WatchOpeningTests
 {
     private static readonly ShardId One = new(1);

@@ -179,21 +179,21 @@ public sealed class WatchOrderTests
         Assert.Equal((One, EventPosition.Over), positions[0]);
 
         shards.Replace(One, SlotSet.All);
-        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "it is cut off");
+        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "the watch is ended");
     }
 
     [SimulatedFact]
-    public async Task A_watch_is_cut_off_when_another_group_than_the_one_that_it_follows_owns_the_slots()
+    public async Task A_watch_is_ended_when_another_group_than_the_one_that_it_follows_owns_the_slots()
     {
         var shards = new FakeLogs();
         await using var stream = shards.Watch();
         shards.Replace(One, SlotSet.All);
-        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "it is cut off");
+        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "the watch is ended");
     }
 
     /// <summary>Under the number 1 the watch has followed another group to its end.</summary>
     [SimulatedTheory, InlineData(1), InlineData(3)]
-    public async Task Slots_that_come_from_a_shard_of_which_nothing_was_heard_cut_the_watch_off(int source)
+    public async Task Slots_that_come_from_a_shard_of_which_nothing_was_heard_end_the_watch(int source)
     {
         var shards = new FakeLogs();
         shards.Add(One, ShardEventKind.Ended);
@@ -203,7 +203,7 @@ public sealed class WatchOrderTests
         shards.Put(Two, "k", 3, 3);
         await using var stream = shards.Watch();
         await TakesAsync(stream, "1.0.2.0");
-        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "it is cut off");
+        await Claim.WithinAsync(Soon, () => stream.End == WatchEnd.Slow, "the watch is ended");
         Assert.Null(stream.TryTake());
     }
 

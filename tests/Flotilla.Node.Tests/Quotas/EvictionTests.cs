@@ -162,7 +162,7 @@ public sealed class EvictionTests
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
-    public async Task The_last_room_of_a_disk_is_not_for_caches_whose_writes_wait_for_more()
+    public async Task The_last_free_space_of_a_disk_is_not_for_caches_whose_writes_wait_for_more()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1);
         var node = cluster[0];

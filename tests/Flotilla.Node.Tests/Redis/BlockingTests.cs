@@ -106,7 +106,8 @@ public sealed class BlockingTests
     }
 
     [Slow]
-    [SimulatedTheory(Seeds = "1"), InlineData("kill"), InlineData("cut"), InlineData("outage"), InlineData("move"), InlineData("chain")]
+    [SimulatedTheory(Seeds = "1")]
+    [InlineData("kill"), InlineData("partition"), InlineData("outage"), InlineData("move"), InlineData("chain")]
     public async Task Waiters_keep_their_order_and_get_no_error_while_the_shard_changes(string change)
     {
         await StartAsync();
@@ -121,7 +122,7 @@ public sealed class BlockingTests
     }
 
     [SimulatedFact(Seeds = "1")]
-    public async Task A_leader_that_is_cut_off_does_not_say_that_a_queue_is_empty()
+    public async Task A_leader_that_is_partitioned_does_not_say_that_a_queue_is_empty()
     {
         await StartAsync();
         var (early, late) = (await BlockAsync(0, "BLPOP q 0"), await ConnectAsync(0));
@@ -207,7 +208,7 @@ public sealed class BlockingTests
 
     /// <summary>Tokens need TLS or the loopback address, so the node has real sockets.</summary>
     [Fact]
-    public async Task A_waiter_whose_rights_have_ended_gets_no_element()
+    public async Task A_waiter_whose_permissions_have_ended_gets_no_element()
     {
         var folder = Directory.CreateTempSubdirectory("flotilla-blocking-");
         try
@@ -279,7 +280,7 @@ public sealed class BlockingTests
             case "kill":
                 await Node(0).KillAsync();
                 break;
-            case "cut":
+            case "partition":
                 _cluster.Isolate(_leader);
                 break;
             case "outage":

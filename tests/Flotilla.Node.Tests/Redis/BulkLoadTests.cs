@@ -19,7 +19,7 @@ public sealed class BulkLoadTests
     public Task Short_values_of_a_database_share_entries() => FillsEntriesAsync(database: 1, count: 4000, valueBytes: 100, maxEntries: 8);
 
     [SimulatedFact(Seeds = "1")]
-    public async Task Commands_with_more_arguments_than_a_piece_may_have_still_share_entries()
+    public async Task Commands_with_more_arguments_than_a_sub_batch_may_have_still_share_entries()
     {
         var cluster = await SimulatedCluster.StartAsync(1, shards: 1, replicas: 1);
         using var client = await cluster.RedisToAsync(0);
@@ -31,7 +31,7 @@ public sealed class BulkLoadTests
     }
 
     [SimulatedFact(Seeds = "1"), Slow]
-    public async Task A_piece_whose_records_do_not_fit_a_small_node_is_halved()
+    public async Task A_sub_batch_whose_records_do_not_fit_a_small_node_is_halved()
     {
         var cluster = SimulatedCluster.Make(1, shards: 1, replicas: 1);
         cluster[0].Host.HeapBytes = 64 << 20;

@@ -23,7 +23,7 @@ public sealed class LowDiskTests
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
-    public async Task A_script_finishes_unless_its_first_write_needs_room()
+    public async Task A_script_finishes_unless_its_first_write_needs_space()
     {
         using var client = await OnLowDiskAsync();
         Assert.Matches("^-OOM the disk of node n1 is nearly full", await client.CallAsync("EVAL", Grow, "0"));
@@ -41,7 +41,7 @@ public sealed class LowDiskTests
     }
 
     [SimulatedFact(Seeds = "1"), Trait("Hazard", "16")]
-    public async Task Scripts_leave_the_last_room_to_deletes()
+    public async Task Scripts_leave_the_last_free_space_to_deletes()
     {
         using var client = await OnLowDiskAsync(percentOfReserve: 65);
         Assert.Equal(

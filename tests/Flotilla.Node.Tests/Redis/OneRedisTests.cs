@@ -168,7 +168,7 @@ public sealed class OneRedisTests
         return await client.CallAsync("EXEC");
     }
 
-    // Sends commands together. Errors are cut behind their first word.
+    // Sends commands as one pipeline. Errors are truncated after their first word.
     internal static async Task<string> CallAsync(RedisConnection client, params string[] commands)
     {
         await client.WriteAsync(string.Concat(commands.Select(static command => RedisConnection.Encode(command.Split(' ')))));

@@ -5,13 +5,15 @@ using Flotilla.Testing;
 
 namespace Flotilla.Node.Tests.Redis;
 
-/// <summary>What Redis clients with few rights may do. Tokens need TLS or the loopback address, so the node has real sockets.</summary>
+/// <summary>
+/// What Redis clients with few permissions may do. Tokens need TLS or the loopback address, so the node has real sockets.
+/// </summary>
 public sealed class PermissionsTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(1);
 
     [Fact]
-    public Task The_right_to_read_a_source_is_enough() => WithUserAsync(["read {t}shared", "write {t}own", "write far"], async (ann, all) =>
+    public Task A_source_needs_only_read_permission() => WithUserAsync(["read {t}shared", "write {t}own", "write far"], async (ann, all) =>
     {
         Assert.Equal(":2 +OK :1", await CallAsync(all, "SADD {t}shared 1 2, SET {t}shared-text a, ZADD {t}shared-z 1 a"));
         (string Command, string Reply)[] allowed =
@@ -41,7 +43,7 @@ public sealed class PermissionsTests
     });
 
     [Fact]
-    public Task A_user_without_rights_runs_no_command_for_records_and_stores_no_script() => WithUserAsync([], async (ann, all) =>
+    public Task A_user_without_permissions_runs_no_command_for_records_and_stores_no_script() => WithUserAsync([], async (ann, all) =>
     {
         var sha = Scripts.Script.ShaOf("return"u8);
         var lines = DataCommand.All.Where(static row => row is { MayBlock: false, Name: not ("object" or "memory") })
@@ -68,7 +70,7 @@ public sealed class PermissionsTests
     });
 
     [Fact]
-    public Task One_missing_right_refuses_the_whole() => WithUserAsync(["write own"], async (ann, all) =>
+    public Task One_missing_permission_refuses_the_whole() => WithUserAsync(["write own"], async (ann, all) =>
     {
         // So many keys would be written one by one.
         var pairs = string.Join(' ', Enumerable.Range(0, 1001).Select(static number => $"own{number} v"));
@@ -119,7 +121,7 @@ public sealed class PermissionsTests
         }
     }
 
-    /// <summary>Runs a test with two clients: one with these rights, and one that may write all keys.</summary>
+    /// <summary>Runs a test with two clients: one with these permissions, and one that may write all keys.</summary>
     private static async Task WithUserAsync(string[] permissions, Func<RedisConnection, RedisConnection, Task> test)
     {
         var folder = Directory.CreateTempSubdirectory("flotilla-rights-");

@@ -111,8 +111,8 @@ internal sealed class ScenarioWorld : StoryWorld
             case "run":
                 RunUntilQuiet();
                 break;
-            case "cut" or "heal":
-                Partition(words[1..], words[0] == "cut");
+            case "partition" or "heal":
+                Partition(words[1..], words[0] == "partition");
                 break;
             case "propose":
                 Propose(At(words[1]), words[2]);
@@ -233,7 +233,7 @@ internal sealed class ScenarioWorld : StoryWorld
             case "emptied":
                 At(words[1]).Raft!.HasNoSpace = false;
                 break;
-            case "reluctant":
+            case "avoid-leadership":
                 At(words[1]).Raft!.AvoidsLeadership = true;
                 break;
             case "unreadable":

@@ -20,9 +20,9 @@ internal static class Text
                 + $"round={m.Round}{(m.Leader.IsNone ? "" : $" of {m.Leader}")}{(
                     m.Route.Count > 0 ? $" then {string.Join(' ', m.Route)}" : "")}",
         AppendEntriesReply { Success: true } m =>
-            $"AppendEntriesReply {m.Term} match={m.MatchIndex} round={m.Round}{(m.NoSpace ? " no room" : "")}",
+            $"AppendEntriesReply {m.Term} match={m.MatchIndex} round={m.Round}{(m.NoSpace ? " no space" : "")}",
         AppendEntriesReply m => $"AppendEntriesReply {m.Term} refused={m.RejectedIndex} "
-            + $"try={m.ConflictIndex}/{m.ConflictTerm} round={m.Round}{(m.NoSpace ? " no room" : "")}",
+            + $"try={m.ConflictIndex}/{m.ConflictTerm} round={m.Round}{(m.NoSpace ? " no space" : "")}",
         InstallSnapshot m => $"InstallSnapshot {m.Term} {m.Snapshot} bytes {m.Offset}+{m.Data.Length} of {m.Snapshot.Bytes}",
         InstallSnapshotReply m => $"InstallSnapshotReply {m.Term} next={m.NextOffset} match={m.MatchIndex}",
         NotMember m => $"NotMember {m.Term} as of {m.ConfigurationIndex}",

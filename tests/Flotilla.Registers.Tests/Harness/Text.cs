@@ -46,7 +46,7 @@ internal static class Text
     public static string Of(RegisterMessage message) => $"{message.GetType().Name} {message.Epoch} " + (message switch
     {
         Query m => $"{m.Question} {Of(m.Key)}{(m.WantsItem ? $" above {Of(m.Above)}" : "")}",
-        QueryReply m => $"{m.Question} {Of(m.Stamp)}{(m.Item is { } item ? $" {Of(item)}" : "")}{(m.NoSpace ? " no room" : "")}",
+        QueryReply m => $"{m.Question} {Of(m.Stamp)}{(m.Item is { } item ? $" {Of(item)}" : "")}{(m.NoSpace ? " no space" : "")}",
         Store m => $"{m.Question} {Of(m.Item)}{(m.ForRead ? " for a read" : "")}",
         Stored m => $"{m.Question}",
         Spread m => $"{m.Question} {Of(m.Items)}",

@@ -4,14 +4,14 @@ using Flotilla.Topology;
 
 namespace Flotilla.Registers.Tests.Parts;
 
-/// <summary>What an async replica sends to a peer that was cut off.</summary>
+/// <summary>What an async replica sends to a peer that was partitioned.</summary>
 public sealed class OutboxTests
 {
     private const int Keys = 200;
     private const int Large = 1 << 20;
 
     [Fact]
-    public void A_batch_whose_values_have_grown_since_it_was_made_is_sent_in_pieces_that_a_peer_takes_and_all_of_it_arrives()
+    public void A_batch_whose_values_have_grown_since_it_was_made_is_sent_in_chunks_that_a_peer_takes_and_all_of_it_arrives()
     {
         var options = new RegisterOptions();
         var (near, far) = (Opened(options, 0), Opened(options, 1));

@@ -118,7 +118,7 @@ internal sealed class Client(Simulation world, int number)
         }
     }
 
-    /// <summary>A process ended, and with it the client's request there.</summary>
+    /// <summary>Called when a process has exited, which ends the client's request to that process.</summary>
     public void Lost(Host host)
     {
         if (_request is not { } response || response.Host != host)

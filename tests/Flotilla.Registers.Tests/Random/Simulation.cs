@@ -22,7 +22,7 @@ internal sealed class Simulation
     private readonly double _slowDisk;
     private readonly long _calmUs;
     private readonly PriorityQueue<Action, (long AtUs, long Place)> _events = new();
-    private readonly HashSet<(Voter From, Voter To)> _cut = [];
+    private readonly HashSet<(Voter From, Voter To)> _partitioned = [];
     private readonly long[] _skewMs;
     private readonly List<LogEntry> _log = [];
     private readonly ShardState _truth;
@@ -133,7 +133,7 @@ internal sealed class Simulation
         {
             for (var copies = IsHealed || !Hit(0.05) ? 1 : 2; copies > 0; copies--)
             {
-                if (!_cut.Contains((host.Id, to)) && (IsHealed || !Hit(_loss)))
+                if (!_partitioned.Contains((host.Id, to)) && (IsHealed || !Hit(_loss)))
                 {
                     After(100 + Below(Hit(_slow) && !IsHealed ? 40_000 : 2000), () => Deliver(host.Id, Hosts[to.Number], message));
                 }
@@ -168,7 +168,7 @@ internal sealed class Simulation
 
     private void Deliver(Voter from, Host to, RegisterMessage message)
     {
-        if (to.Replica is not null && !_cut.Contains((from, to.Id)))
+        if (to.Replica is not null && !_partitioned.Contains((from, to.Id)))
         {
             Step(to, new RegisterInput.Received(from, message));
         }
@@ -184,7 +184,7 @@ internal sealed class Simulation
         After(2000, () => Tick(host));
     }
 
-    // Each replica applies the log at its own pace, sometimes with long pauses.
+    // Each replica applies the log at its own speed, sometimes with long pauses.
     private void Apply(Host host)
     {
         if (host.Replica is not null)
@@ -279,7 +279,7 @@ internal sealed class Simulation
     {
         if (IsHealed)
         {
-            _cut.Clear();
+            _partitioned.Clear();
             Array.ForEach(Hosts, h => Restart(h));
             return;
         }
@@ -288,18 +288,18 @@ internal sealed class Simulation
         switch (Below(7))
         {
             case 0:
-                _cut.Clear();
+                _partitioned.Clear();
                 break;
             case 1:
                 foreach (var other in Hosts)
                 {
-                    _ = _cut.Add((host.Id, other.Id));
-                    _ = _cut.Add((other.Id, host.Id));
+                    _ = _partitioned.Add((host.Id, other.Id));
+                    _ = _partitioned.Add((other.Id, host.Id));
                 }
 
                 break;
             case 2:
-                _ = _cut.Add((host.Id, Hosts[Below(Hosts.Length)].Id));
+                _ = _partitioned.Add((host.Id, Hosts[Below(Hosts.Length)].Id));
                 break;
             case 3 or 4:
                 Crash(host);

@@ -13,7 +13,7 @@ internal sealed class ScenarioWorld : StoryWorld
 {
     private readonly List<LogEntry> _log = [];
     private readonly List<(Voter From, Voter To, RegisterMessage Message)> _messages = [];
-    private readonly HashSet<(Voter From, Voter To)> _cut = [];
+    private readonly HashSet<(Voter From, Voter To)> _partitioned = [];
     private readonly HashSet<Voter> _late = [];
     private readonly Dictionary<CallId, RegisterInput> _calls = [];
     private readonly Dictionary<CallId, RegisterName> _names = [];
@@ -83,8 +83,8 @@ internal sealed class ScenarioWorld : StoryWorld
                 }
 
                 break;
-            case "cut" or "heal":
-                Partition(verb == "cut", words);
+            case "partition" or "heal":
+                Partition(verb == "partition", words);
                 break;
             case "hold":
                 Of(words[0]).IsDiskHeld = true;
@@ -108,7 +108,7 @@ internal sealed class ScenarioWorld : StoryWorld
                 var overfull = words.Aggregate(0UL, (all, word) => all | (1UL << Of(word).Id.Number));
                 Array.ForEach(_hosts, host => host.Replica!.Overfull = overfull);
                 break;
-            case "full" or "room":
+            case "full" or "space":
                 Of(words[0]).Replica!.HasNoSpace = verb == "full";
                 break;
             case "checkpoint":
@@ -148,7 +148,7 @@ internal sealed class ScenarioWorld : StoryWorld
             host.Persisting = persist => Say($"{host.Id} persist {persist.Number} [{string.Join(", ", persist.Records.Select(Words.Of))}]");
             host.Sending = (to, message) =>
             {
-                var lost = _cut.Contains((host.Id, to)) || _hosts[to.Number].Replica is null;
+                var lost = _partitioned.Contains((host.Id, to)) || _hosts[to.Number].Replica is null;
                 Say($"{host.Id} -> {to} {Words.Of(message)}{(lost ? " (lost)" : "")}");
                 if (!lost)
                 {
@@ -269,7 +269,7 @@ internal sealed class ScenarioWorld : StoryWorld
         }
     }
 
-    private void Partition(bool cut, string[] words)
+    private void Partition(bool isPartitioned, string[] words)
     {
         foreach (var a in _hosts)
         {
@@ -277,7 +277,7 @@ internal sealed class ScenarioWorld : StoryWorld
             {
                 if (a != b && (words.Length == 0 || words.Any(w => w == $"{a.Id}->{b.Id}" || w == $"{a.Id}" || w == $"{b.Id}")))
                 {
-                    _ = cut ? _cut.Add((a.Id, b.Id)) : _cut.Remove((a.Id, b.Id));
+                    _ = isPartitioned ? _partitioned.Add((a.Id, b.Id)) : _partitioned.Remove((a.Id, b.Id));
                 }
             }
         }

@@ -88,7 +88,7 @@ public sealed class ConsoleRouteTests
     }
 
     [Fact]
-    public async Task The_page_is_told_who_is_signed_in_and_whether_the_right_to_change_the_cluster_is_missing()
+    public async Task The_page_is_told_who_is_authenticated_and_whether_the_permission_to_change_the_cluster_is_missing()
     {
         var access = new FakeAccess();
         var token = await access.AddAsync("ann", "read");
@@ -138,6 +138,6 @@ public sealed class ConsoleRouteTests
 
         public void Tell(Incident incident) => Assert.Fail("nobody has told anything");
 
-        public void Refuse() => Assert.Fail("there is room for all requests");
+        public void Refuse() => Assert.Fail("there is capacity for all requests");
     }
 }

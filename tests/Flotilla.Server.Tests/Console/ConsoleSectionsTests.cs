@@ -89,7 +89,7 @@ public sealed class ConsoleSectionsTests
     }
 
     [Fact]
-    public void A_node_that_was_cut_off_is_missing_and_not_those_whom_it_missed()
+    public void A_node_that_was_partitioned_is_missing_and_not_those_whom_it_missed()
     {
         var timeline = ConsoleSections.Timeline([With("n1", Down("n2"), Down("n3")), With("n2", Down("n1")), With("n3", Down("n1"))]);
         Assert.Equal("n1", Assert.Single(timeline).Node);

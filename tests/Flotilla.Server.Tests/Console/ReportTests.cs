@@ -9,7 +9,7 @@ using Flotilla.Wire.Peers.Reports;
 
 namespace Flotilla.Server.Tests.Console;
 
-/// <summary>What programs are told at <c>/console/report</c>, and tell at <c>/console/scale</c>.</summary>
+/// <summary>What programs receive from <c>/console/report</c>, and what they send to <c>/console/scale</c>.</summary>
 public sealed class ReportTests
 {
     [Fact]
@@ -68,7 +68,7 @@ public sealed class ReportTests
         return HttpFixture.StartAsync(gateway: gateway, reports: reports);
     }
 
-    /// <summary>Two nodes, of which the second answers at the third look.</summary>
+    /// <summary>Two nodes, of which the second answers at the third poll.</summary>
     private sealed class FakeReports : IReports
     {
         private int _checks;

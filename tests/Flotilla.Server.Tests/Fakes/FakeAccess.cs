@@ -32,7 +32,7 @@ internal sealed class FakeAccess : IAccess
 
     public UserChanges Users => new(this, Clock);
 
-    /// <summary>A gate for these users, which writes its audit log into a file or nowhere.</summary>
+    /// <summary>An authorizer for these users, which writes its audit log into a file or nowhere.</summary>
     public Authorizer Authorizer(AuthMode mode = AuthMode.On, TimeSpan? maxAge = null, string? auditLog = null) =>
         new(new AuthOptions(mode, maxAge), this, new AuditLog(auditLog, NullLogger.Instance), Clock);
 

@@ -29,7 +29,7 @@ internal sealed class FakeGateway : IGateway
     /// <summary>Replaces the answer to a scan, unless it returns null.</summary>
     public Func<ScanRequest, ScanAnswer?>? OnScan { get; set; }
 
-    /// <summary>It answers as a store does, and nothing else.</summary>
+    /// <summary>Whether the gateway answers like a plain store, because the test has set no handler.</summary>
     public bool IsStore => OnExecute is null && OnGet is null && OnScan is null;
 
     /// <summary>All writes so far.</summary>

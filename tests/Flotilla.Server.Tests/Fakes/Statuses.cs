@@ -4,7 +4,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Tests.Fakes;
 
-/// <summary>Views of a small cluster.</summary>
+/// <summary>Status records of a small cluster.</summary>
 internal static class Statuses
 {
     private static readonly NodeId[] All = [new("n1"), new("n2"), new("n3")];

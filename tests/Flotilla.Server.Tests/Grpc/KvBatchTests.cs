@@ -75,7 +75,7 @@ public sealed class KvBatchTests
     }
 
     [Fact]
-    public async Task Values_that_the_answer_has_no_room_for_are_to_be_read_again()
+    public async Task Values_that_the_answer_has_no_space_for_are_to_be_read_again()
     {
         await using var kv = await StartAsync();
         await kv.PutAsync(new PutRequest { Key = Bytes("a"), Value = Bytes(new string('a', 1 << 20)) });

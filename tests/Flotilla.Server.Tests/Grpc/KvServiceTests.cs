@@ -34,7 +34,7 @@ public sealed class KvServiceTests
     }
 
     [Fact]
-    public async Task Every_kind_of_command_reaches_the_gateway_as_it_was_meant()
+    public async Task Every_kind_of_command_reaches_the_gateway_as_it_was_sent()
     {
         await using var kv = await StartAsync();
         var version = new Version(1, 2, 3, 4);

@@ -16,7 +16,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;
 
-/// <summary>Who may do what over HTTP when rights are checked.</summary>
+/// <summary>Who may do what over HTTP when permissions are checked.</summary>
 public sealed class AccessTests : IDisposable
 {
     private readonly FakeAccess _access = new();
@@ -47,7 +47,7 @@ public sealed class AccessTests : IDisposable
     }
 
     [Fact]
-    public async Task The_right_backup_opens_one_route_and_the_hashes_in_a_backup_open_none()
+    public async Task The_backup_permission_opens_one_route_and_the_hashes_in_a_backup_open_none()
     {
         var (nightly, none) = (Bearer(await _access.AddAsync("nightly", "backup")), Bearer(await _access.AddAsync("none")));
         await using var door = await StartAsync();
@@ -195,7 +195,7 @@ public sealed class AccessTests : IDisposable
     }
 
     [Fact]
-    public async Task A_user_gets_a_Redis_database_after_the_upgrade_and_keeps_it_when_its_rights_change()
+    public async Task A_user_gets_a_Redis_database_after_the_upgrade_and_keeps_it_when_its_permissions_change()
     {
         var root = Bearer(await _access.AddAsync("root", "admin"));
         await using var door = await StartAsync();
@@ -272,7 +272,7 @@ public sealed class AccessTests : IDisposable
 
     [Fact]
     [Trait("Hazard", "65")]
-    public async Task Redis_commands_need_the_rights_for_each_of_their_keys()
+    public async Task Redis_commands_need_the_permissions_for_each_of_their_keys()
     {
         var token = await _access.AddAsync("ann", "read b/", "write a/");
         var (authorizer, store) = (_access.Authorizer(), new FakeGateway());

@@ -49,7 +49,7 @@ public sealed class BatchTests
     }
 
     [Fact]
-    public void Without_room_for_values_gets_are_refused_and_never_an_increment_which_was_carried_out()
+    public void Without_space_for_values_gets_are_refused_and_never_an_increment_which_was_carried_out()
     {
         Answer[] answers = [.. new[] { 100, long.MinValue.ToString().Length }.Select(
             static length =>
@@ -188,7 +188,7 @@ public sealed class BatchTests
     }
 
     [Fact]
-    public async Task Values_that_the_answer_has_no_room_for_are_to_be_read_again()
+    public async Task Values_that_the_answer_has_no_space_for_are_to_be_read_again()
     {
         await using var door = await HttpFixture.StartAsync(o => o with { Memory = new RequestMemory(40_000) });
         await door.PutAsync("/kv/a", new string('a', 9000));

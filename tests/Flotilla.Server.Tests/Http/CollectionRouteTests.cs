@@ -25,7 +25,7 @@ public sealed class CollectionRouteTests
     }
 
     [Fact]
-    public async Task Every_key_needs_its_right()
+    public async Task Every_key_needs_its_permission()
     {
         var access = new FakeAccess();
         var ann = ("Authorization", $"Bearer {await access.AddAsync("ann", "write a/", "read b/")}");

@@ -113,7 +113,7 @@ public sealed class FuzzTests
                 $"seed {seed}: {detail}");
             Assert.True(
                 problem == JsonBody.TryParse(new ReadOnlySequence<byte>(bytes), BodyKind.Json, 64, out _, out _),
-                $"seed {seed}: the cut matters");
+                $"seed {seed}: the split position matters");
             if (problem is null)
             {
                 accepted++;

@@ -113,7 +113,7 @@ public sealed class HostingTests
     }
 
     [Fact]
-    public async Task A_stop_without_patience_cuts_what_is_under_way()
+    public async Task A_stop_without_a_grace_period_aborts_what_is_in_flight()
     {
         var gateway = new FakeGateway { OnExecute = (_, _) => new(new TaskCompletionSource<Answer>().Task) };
         await using var door = await HttpFixture.StartAsync(gateway: gateway);

@@ -47,7 +47,7 @@ public sealed class LeavingTransportTests
     }
 
     [Fact]
-    public async Task Who_never_asks_is_not_waited_for_longer_than_the_patience_lasts()
+    public async Task Who_never_asks_is_not_waited_for_longer_than_the_timeout()
     {
         using var leaving = new CancellationTokenSource();
         await using var listener = await BindAsync(leaving.Token);

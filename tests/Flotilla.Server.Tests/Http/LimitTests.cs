@@ -119,7 +119,7 @@ public sealed class LimitTests
     [InlineData(null)]
     public async Task A_long_value_is_answered_whole_with_its_length_in_each_form(string? text)
     {
-        // Lengths below and above the limit for writing in pieces, and none a multiple of three or of a buffer.
+        // Lengths below and above the limit for writing in chunks, and none a multiple of three or of a buffer.
         foreach (var length in new[] { 32 << 10, (32 << 10) + 1, 500_003 })
         {
             var value = new byte[length];
@@ -151,7 +151,7 @@ public sealed class LimitTests
     }
 
     [SimulatedFact]
-    public async Task Long_answers_count_with_bodies_and_are_refused_when_there_is_no_room()
+    public async Task Long_answers_count_with_bodies_and_are_refused_when_there_is_no_space()
     {
         var answer = new Answer(new CommandResult(ResultCode.Ok, default, new byte[100_000]), new ShardId(1), default, null, null)
         {
@@ -186,11 +186,11 @@ public sealed class LimitTests
 
         answer.SetResult(FakeGateway.Answered(ResultCode.Ok));
         Assert.Equal(200, (await first).Status);
-        await Claim.WithinAsync(0.01, async () => (await door.GetAsync("/status")).Status == 200, "there is room again");
+        await Claim.WithinAsync(0.01, async () => (await door.GetAsync("/status")).Status == 200, "there is capacity again");
     }
 
     [Fact]
-    public async Task A_body_that_stalls_is_cut_off_and_writes_nothing()
+    public async Task A_body_that_stalls_is_aborted_and_writes_nothing()
     {
         await using var door = await HttpFixture.StartAsync(o => o with { SlowBodyGrace = TimeSpan.FromSeconds(1.2) });
         var answer = await door.RawAsync("PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100\r\n\r\n{\"value\":");
@@ -200,7 +200,7 @@ public sealed class LimitTests
     }
 
     [Fact]
-    public async Task A_body_in_many_pieces_is_put_together()
+    public async Task A_body_in_many_chunks_is_put_together()
     {
         await using var door = await HttpFixture.StartAsync();
         using var client = await door.ConnectAsync();

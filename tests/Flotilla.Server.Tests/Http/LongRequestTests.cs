@@ -12,7 +12,9 @@ using Flotilla.Topology;
 
 namespace Flotilla.Server.Tests.Http;
 
-/// <summary>Requests that last as long as their client likes: they keep no right that has ended, and no memory that others need.</summary>
+/// <summary>
+/// Requests that last as long as their client likes: they keep no permission that was revoked, and no memory that others need.
+/// </summary>
 public sealed class LongRequestTests
 {
     private static readonly TimeSpan Timeout = FakeAccess.Timeout;
@@ -46,7 +48,7 @@ public sealed class LongRequestTests
     [Theory]
     [InlineData("")]
     [InlineData("&node=n2")]
-    public async Task A_backup_ends_with_the_right_to_take_it(string relay)
+    public async Task A_backup_ends_with_the_permission_to_take_it(string relay)
     {
         var token = await _access.AddAsync("ann", "operate");
         var backups = new Backups(() => _access.AddAsync("ann", "read a"));

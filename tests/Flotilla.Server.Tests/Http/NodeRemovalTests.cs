@@ -41,7 +41,7 @@ public sealed class NodeRemovalTests
     [Theory]
     [InlineData(ChangeCode.WouldStop)]
     [InlineData(ChangeCode.UnderWay)]
-    public async Task A_node_without_which_a_shard_would_stop_keeps_its_rights_until_it_is_removed(ChangeCode code)
+    public async Task A_node_without_which_a_shard_would_stop_keeps_its_permissions_until_it_is_removed(ChangeCode code)
     {
         _changes.Answer = Answer(code);
         var answer = await RemoveAsync(Needed);

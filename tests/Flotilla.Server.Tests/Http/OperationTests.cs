@@ -73,7 +73,7 @@ public sealed class OperationTests
     }
 
     [Fact]
-    public async Task Once_it_was_ready_a_node_stays_in_service_without_a_leader_until_it_is_cut_off()
+    public async Task Once_it_was_ready_a_node_stays_in_service_without_a_leader_until_it_is_partitioned()
     {
         await using var door = await HttpFixture.StartAsync();
         Assert.Equal(200, (await door.GetAsync("/readyz")).Status);

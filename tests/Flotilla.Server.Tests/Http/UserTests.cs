@@ -8,7 +8,7 @@ using Flotilla.Wire.Peers;
 
 namespace Flotilla.Server.Tests.Http;
 
-/// <summary>The room for users, the end of tokens, revoked certificates, and users from a backup.</summary>
+/// <summary>The capacity for users, the expiry and revocation of tokens, revoked certificates, and users from a backup.</summary>
 public sealed class UserTests
 {
     private static readonly TimeSpan Timeout = FakeAccess.Timeout;
@@ -29,7 +29,7 @@ public sealed class UserTests
     }
 
     [Fact, Slow]
-    public async Task Five_thousand_users_have_room_with_two_tokens_each_and_a_change_writes_one_page()
+    public async Task Five_thousand_users_fit_with_two_tokens_each_and_a_change_writes_one_page()
     {
         for (var i = 0; i < 5000; i++)
         {
@@ -48,7 +48,7 @@ public sealed class UserTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task A_user_gets_a_second_token_when_there_is_no_room_for_anything_else(bool hasPages)
+    public async Task A_user_gets_a_second_token_when_there_is_no_space_for_anything_else(bool hasPages)
     {
         _access.HasPages = hasPages;
         await SetAsync("shop", "write a/");
@@ -69,7 +69,7 @@ public sealed class UserTests
             Assert.NotNull((await Users.AddTokenAsync(name, null, Timeout)).Token);
         }
 
-        // Whoever uses the new token now ends the earlier one, and so has room for the next.
+        // Whoever uses the new token now revokes the earlier one, and so has capacity for the next.
         Assert.Single((await Users.RevokeAsync("shop", exceptNewest: true, Timeout)).User!.Tokens);
         Assert.NotNull((await Users.AddTokenAsync("shop", null, Timeout)).Token);
     }

@@ -10,11 +10,11 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server.Tests.Redis;
 
-/// <summary>Redis clients where rights are checked.</summary>
+/// <summary>Redis clients where permissions are checked.</summary>
 public sealed class AuthenticationTests
 {
     [Fact, Trait("Hazard", "65")]
-    public async Task A_client_needs_a_token_and_then_the_rights_for_each_key()
+    public async Task A_client_needs_a_token_and_then_the_permissions_for_each_key()
     {
         var access = new FakeAccess();
         var token = await access.AddAsync("ann", "read b/", "write a/");

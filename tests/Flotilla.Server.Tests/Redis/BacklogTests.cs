@@ -12,7 +12,9 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server.Tests.Redis;
 
-/// <summary>Clients for which messages or replies wait: they keep no right that has ended, and cost no other its connection.</summary>
+/// <summary>
+/// Clients with pending messages or replies keep no permission that was revoked, and cost no other client its connection.
+/// </summary>
 public sealed class BacklogTests : IAsyncDisposable
 {
     private const int MiB = 1 << 20;
@@ -35,7 +37,7 @@ public sealed class BacklogTests : IAsyncDisposable
     [InlineData("removed")]
     [InlineData("revoked")]
     [InlineData("ended")]
-    public async Task A_subscriber_whose_rights_end_gets_no_message_that_waits_for_it(string how)
+    public async Task A_subscriber_whose_permissions_end_gets_no_message_that_waits_for_it(string how)
     {
         await StartAsync(128, hasUsers: true);
         await _access.AddAsync("ann", "read a");
@@ -68,7 +70,7 @@ public sealed class BacklogTests : IAsyncDisposable
     }
 
     [Fact]
-    public async Task A_transaction_is_checked_by_the_rights_at_its_end()
+    public async Task A_transaction_is_checked_by_the_permissions_at_its_end()
     {
         await StartAsync(128, hasUsers: true);
         var client = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "write a")}", "MULTI", "SET a 1");
@@ -78,7 +80,7 @@ public sealed class BacklogTests : IAsyncDisposable
     }
 
     [Fact]
-    public async Task A_long_reply_ends_with_the_right_to_read_its_keys()
+    public async Task A_long_reply_ends_with_the_permission_to_read_its_keys()
     {
         await StartAsync(128, hasUsers: true);
         var client = await ConnectAsync($"AUTH {await _access.AddAsync("ann", "write a")}", $"SET a {Long}");
@@ -132,7 +134,7 @@ public sealed class BacklogTests : IAsyncDisposable
     }
 
     [Fact]
-    public async Task A_client_with_many_subscriptions_leaves_room_for_those_of_others()
+    public async Task A_client_with_many_subscriptions_leaves_capacity_for_those_of_others()
     {
         await StartAsync(1);
         var (greedy, other) = (await ConnectAsync(), await ConnectAsync());

@@ -184,7 +184,7 @@ public sealed class ConnectionTests : IAsyncDisposable
     }
 
     [Fact]
-    public async Task Watched_keys_count_as_memory_and_a_long_name_is_cut()
+    public async Task Watched_keys_count_as_memory_and_a_long_name_is_truncated()
     {
         using var client = await RedisConnection.OpenAsync(await StartAsync());
         var text = new string('x', 4000);

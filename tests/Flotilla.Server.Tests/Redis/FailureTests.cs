@@ -9,7 +9,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 
 namespace Flotilla.Server.Tests.Redis;
 
-/// <summary>What Redis clients are told when the node can't serve them, and what their libraries make of it.</summary>
+/// <summary>The errors that Redis clients get when the node can't serve them, and how their libraries handle them.</summary>
 public sealed class FailureTests : RedisTest
 {
     [Theory]
@@ -85,7 +85,7 @@ public sealed class FailureTests : RedisTest
         Assert.Equal($"{first} :1 {alone}", await CallAsync(client, "SET a 1", "INCR n", "SET a 1"));
         Assert.Equal($"{first} :2", await CallAsync(client, "RENAME a {a}b", "INCR n"));
 
-        // The rest of these pipelines may still be on its way.
+        // The rest of these pipelines may still be in flight.
         Assert.Equal(first, await CallAsync(client, $"SET a {new string('x', 1400)}"));
         await client.WriteAsync("SET a 1\r\nINC");
         Assert.StartsWith(first, await client.ReadAsync(), StringComparison.Ordinal);
@@ -96,7 +96,7 @@ public sealed class FailureTests : RedisTest
     [InlineData(BusyCause.Scripts, "while scripts")]
     [InlineData(BusyCause.LargeWrites, "while large writes")]
     [InlineData(BusyCause.Checkpoint, "disk was behind")]
-    public async Task A_request_that_got_no_turn_is_told_why_and_not_that_room_is_lacking(BusyCause cause, string words)
+    public async Task A_request_that_got_no_turn_is_told_why_and_not_that_space_is_lacking(BusyCause cause, string words)
     {
         var client = await StartAsync();
         Store.OnExecute = (_, _) => new(FakeGateway.Answered(ResultCode.Overloaded, null) with { Result = CommandResult.Of(cause) });
@@ -172,7 +172,7 @@ public sealed class FailureTests : RedisTest
     }
 
     [SimulatedFact]
-    public async Task Nobody_passes_the_gate_while_the_node_loads_and_every_refusal_is_in_the_audit_log()
+    public async Task Nobody_passes_the_authorizer_while_the_node_loads_and_every_refusal_is_in_the_audit_log()
     {
         var access = new FakeAccess();
         var lines = SimulatedWorld.Current.Client.Logs["audit.log"] = [];

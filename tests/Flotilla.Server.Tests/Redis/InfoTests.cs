@@ -5,7 +5,7 @@ using Flotilla.Testing;
 
 namespace Flotilla.Server.Tests.Redis;
 
-/// <summary>What tools are told about the node and its clients.</summary>
+/// <summary>What the node reports to tools about itself and its clients.</summary>
 public sealed class InfoTests : RedisTest
 {
     [Fact]

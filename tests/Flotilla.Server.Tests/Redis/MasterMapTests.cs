@@ -35,7 +35,7 @@ public sealed class MasterMapTests
             new MasterMap(Status(3, static _ => true, hasLeaders: true)).All.Select(static master => master.Ranges));
 
     [Fact]
-    public void A_node_that_is_cut_off_claims_no_slots_of_others()
+    public void A_node_that_is_partitioned_claims_no_slots_of_others()
     {
         var map = new MasterMap(Status(0, static _ => false, hasLeaders: false));
         Assert.Equal([(0, 4999)], map.Self.Ranges);

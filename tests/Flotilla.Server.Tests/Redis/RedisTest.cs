@@ -32,7 +32,7 @@ public abstract class RedisTest : IAsyncDisposable
         GC.SuppressFinalize(this);
     }
 
-    /// <summary>Sends commands in one piece, and returns their replies with errors cut behind their first word.</summary>
+    /// <summary>Sends commands as one pipeline, and returns their replies. Errors are truncated after their first word.</summary>
     private protected static async Task<string> CallAsync(RedisConnection client, params string[] commands)
     {
         await client.WriteAsync(string.Concat(commands.Select(static command => $"{command}\r\n")));

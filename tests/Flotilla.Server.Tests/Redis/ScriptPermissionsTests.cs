@@ -10,7 +10,7 @@ namespace Flotilla.Server.Tests.Redis;
 public sealed class ScriptPermissionsTests : RedisTest
 {
     [Fact]
-    public async Task Declared_keys_are_checked_here_and_the_rights_for_others_travel_with_the_script()
+    public async Task Declared_keys_are_checked_here_and_the_permissions_for_others_travel_with_the_script()
     {
         var (access, heads) = (new FakeAccess(), new List<BatchHead>());
         var token = await access.AddAsync("ann", "read r");

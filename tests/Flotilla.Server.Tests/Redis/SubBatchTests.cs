@@ -5,13 +5,13 @@ using Flotilla.Shards.Requests.Batches;
 
 namespace Flotilla.Server.Tests.Redis;
 
-/// <summary>What becomes of a pipeline if its shard runs only a part of a piece, or refuses it.</summary>
+/// <summary>What becomes of a pipeline if its shard runs only a part of a sub-batch, or refuses it.</summary>
 public sealed class SubBatchTests : RedisTest
 {
     private readonly List<string> _subBatches = [];
 
     [Fact]
-    public async Task Each_slot_gets_one_piece_and_then_what_has_not_run()
+    public async Task Each_slot_gets_one_sub_batch_and_then_what_has_not_run()
     {
         Answer(static _ => null, most: 2);
         var replies = await CallAsync(await StartAsync(), "INCR a", "HLEN b", "STRLEN {a}1", "DECR a", "EXISTS a", "EXISTS b");
@@ -38,7 +38,7 @@ public sealed class SubBatchTests : RedisTest
     }
 
     [Fact]
-    public async Task A_piece_whose_outcome_is_unclear_is_never_sent_again()
+    public async Task A_sub_batch_whose_outcome_is_unclear_is_never_sent_again()
     {
         Answer(static _ => ResultCode.Indeterminate);
         Assert.Equal("-UNAVAILABLE -UNCERTAIN -CLUSTERDOWN", await CallAsync(await StartAsync(), "GET a", "INCR a", "GET a"));

@@ -17,8 +17,8 @@ using ScanRequest = Flotilla.Contracts.Protos.ScanRequest;
 namespace Flotilla.Server.Tests.Requests;
 
 /// <summary>
-/// What clients are told when something goes wrong, by both protocols, for each cause and each kind of request: <c>Answers.txt</c>.
-/// Released clients rely on codes and statuses.
+/// The responses that clients get when something goes wrong, by both protocols, for each cause and each kind of request:
+/// <c>Answers.txt</c>. Released clients rely on codes and statuses.
 /// </summary>
 public sealed class AnswersTests
 {
@@ -111,7 +111,7 @@ public sealed class AnswersTests
         }
     }
 
-    /// <summary>What somebody is told who may not do it.</summary>
+    /// <summary>Records the responses to callers who are not authenticated or lack the permission.</summary>
     private async Task RefusalsAsync()
     {
         var access = new FakeAccess();
@@ -119,7 +119,7 @@ public sealed class AnswersTests
         await using var door = await HttpFixture.StartAsync(authorizer: access.Authorizer());
         await using var kv = await StartAsync(authorizer: access.Authorizer());
         (string, string)[] callers =
-            [("nobody", ""), ("somebody with a wrong token", "Bearer ann.x"), ("somebody without the right", token)];
+            [("nobody", ""), ("somebody with a wrong token", "Bearer ann.x"), ("somebody without the permission", token)];
         foreach (var (who, header) in callers)
         {
             Begin($"{who} asks");
@@ -128,7 +128,7 @@ public sealed class AnswersTests
         }
 
         access.State = access.State with { IsKnown = false };
-        Begin("the rights are not known yet");
+        Begin("the permissions are not known yet");
         await HttpAsync(door, "PUT", "/kv/a", """{"value":"v"}""", ("Authorization", token));
         await GrpcAsync("Put", () => kv.PutAsync(new PutRequest { Key = Bytes("a") }, ("authorization", token)));
     }

@@ -21,7 +21,7 @@ public sealed class EndingTests
 
     [Fact]
     [Trait("Hazard", "52")]
-    public void While_an_epoch_runs_commands_have_no_effect_and_time_stands_still()
+    public void While_an_epoch_runs_commands_have_no_effect_and_time_does_not_advance()
     {
         _log.Apply(500, Command.Put(B("k"), B("1"), ttlMs: 1000), Command.Put(B("n"), B("5")));
         var session = _log.Open(1000);
@@ -270,7 +270,7 @@ public sealed class EndingTests
         _log.Ended(ShardMode.Raft, _log.Gone("gone", 6), _log.Value("k", "5", 5));
         Known();
 
-        // Log time stood still during the epoch, however long it was.
+        // Log time did not advance during the epoch, however long it was.
         string[] keys = ["k", "old", "new", "gone"];
         _log.Apply(9_000_000, [.. keys.Select(key => Command.Put(B(key), B("after")))]);
         Known();

@@ -108,7 +108,7 @@ public sealed class EpochStepCodecTests
     }
 
     [Fact]
-    public void What_is_cut_goes_on_or_breaks_a_rule_is_refused()
+    public void What_is_truncated_has_trailing_bytes_or_breaks_a_rule_is_refused()
     {
         foreach (var bytes in Steps().Select(s => EpochStepCodec.Encode(s, Configuration)))
         {

@@ -89,7 +89,7 @@ public sealed class OpeningTests
         Refused(new ShardLogEntry.Begin(Here, new ShardId(2), There, slots));
         var move = _log.Machine.Ownership.Outgoing.Single().Begin;
         Refused(new ShardLogEntry.Freeze(move));
-        Refused(new ShardLogEntry.Cede(move)); // The target must still be told, and records must be purged.
+        Refused(new ShardLogEntry.Cede(move)); // The target must still be notified, and records must be purged.
         Refused(new ShardLogEntry.Close(move));
         Assert.False(_log.Machine.Ownership.ToPurge.IsEmpty);
         Refused(new ShardLogEntry.Purge(1, default, B("a")));

@@ -390,7 +390,8 @@ internal sealed class RandomEpochs
                     && attempt is not null
                     && (result.Code != ResultCode.Indeterminate || result.Reason is Reason.Unclear))
                 {
-                    Request(node, requested.Key, requested.Write.Value, 20 + world._random.Below(400), requested.StartUs, attempt,
+                    Request(
+                        node, requested.Key, requested.Write.Value, 20 + world._random.Below(400), requested.StartUs, attempt,
                         requested.Tries + 1);
                     return;
                 }

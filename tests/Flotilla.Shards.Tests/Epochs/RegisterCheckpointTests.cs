@@ -45,7 +45,7 @@ public sealed class RegisterCheckpointTests
     }
 
     [Fact]
-    public void What_is_cut_or_comes_twice_or_out_of_order_is_refused()
+    public void What_is_truncated_or_comes_twice_or_out_of_order_is_refused()
     {
         var blocks = Blocks(Checkpoint([.. Enumerable.Range(0, 20).Select(Make)]), 64);
         for (var count = 0; count < blocks.Count; count++)

@@ -123,7 +123,7 @@ public sealed class RegisterCodecTests
     }
 
     [Fact]
-    public void What_is_cut_or_goes_on_is_refused()
+    public void What_is_truncated_or_has_trailing_bytes_is_refused()
     {
         foreach (var bytes in Messages().Select(RegisterMessageCodec.Encode))
         {

@@ -13,8 +13,9 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Shards.Tests.Harness;
 
 /// <summary>
-/// All replicas of one shard under virtual time. Messages take 1 ms, and links can be cut. Disks take 0.2 ms, and lose what they did not
-/// acknowledge. Each node has a wall clock. Checks that no request is answered twice, and that replicas with equal logs have equal states.
+/// All replicas of one shard under virtual time. Messages take 1 ms, and links can be partitioned. Disks take 0.2 ms, and lose what they
+/// did not acknowledge. Each node has a wall clock. Checks that no request is answered twice, and that replicas with equal logs have equal
+/// states.
 /// </summary>
 internal sealed class Fleet
 {
@@ -294,10 +295,10 @@ internal sealed class Fleet
                 node.Base = new LogBase(release.Through, node.Replica!.Raft.Log.TermAt(release.Through)!.Value);
                 break;
             case Effect.ReadSnapshot read:
-                var piece = _files[read.Snapshot.Id].Chunk(read.Offset, read.MaxBytes);
+                var chunkBytes = _files[read.Snapshot.Id].Chunk(read.Offset, read.MaxBytes);
                 Later(
                     node, SyncMicroseconds,
-                    (replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, piece, 0, clock.Now));
+                    (replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, chunkBytes, 0, clock.Now));
                 break;
             case Effect.StoreSnapshot store:
                 Receive(node, store);

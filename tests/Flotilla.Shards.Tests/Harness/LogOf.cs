@@ -24,11 +24,11 @@ internal static class Words
     public static Command Opening(SessionTerms? terms = null) =>
         Command.OpenSession() with { WriteIdentity = new WriteIdentity.Opening(terms ?? SessionTerms.Default) };
 
-    /// <summary>The same command as a write of a session.</summary>
+    /// <summary>Returns a copy of the command that is a write in the given session.</summary>
     public static Command In(this Command command, SessionId session, ulong sequence, ulong mark = 0, bool isRetry = false) =>
         command with { WriteIdentity = new WriteIdentity.InSession(session, sequence, mark, isRetry) };
 
-    /// <summary>The same command under an idempotency key.</summary>
+    /// <summary>Returns a copy of the command that has an idempotency key.</summary>
     public static Command Under(this Command command, string key, KeyTerms? terms = null) =>
         command with { WriteIdentity = new WriteIdentity.ByKey(B(key), terms ?? KeyTerms.Default) };
 

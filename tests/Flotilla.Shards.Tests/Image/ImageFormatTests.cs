@@ -242,7 +242,7 @@ public sealed class ImageFormatTests
     }
 
     [Fact]
-    public void A_block_cut_anywhere_is_refused_or_leaves_something_missing()
+    public void A_block_truncated_anywhere_is_refused_or_leaves_something_missing()
     {
         var blocks = Sample();
         for (var i = 0; i < blocks.Count; i++)

@@ -64,7 +64,7 @@ public sealed class ChainModeTests
 
     [Fact]
     [Trait("Hazard", "47")]
-    public void A_relay_that_is_cut_off_from_the_next_delays_a_write_and_fails_none()
+    public void A_relay_that_is_partitioned_from_the_next_delays_a_write_and_fails_none()
     {
         var fleet = InChain(4, Strict);
         var chain = fleet.Leader.Replica!.Modes.Chain;

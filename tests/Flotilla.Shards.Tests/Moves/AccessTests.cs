@@ -10,7 +10,7 @@ using static Flotilla.Shards.Tests.Harness.Words;
 
 namespace Flotilla.Shards.Tests.Moves;
 
-/// <summary>The document of users and rights in a shard's log.</summary>
+/// <summary>The document of users and permissions in a shard's log.</summary>
 public sealed class AccessTests
 {
     private readonly LogOf _log = new();
@@ -65,7 +65,7 @@ public sealed class AccessTests
     }
 
     [Fact]
-    public void It_changes_during_an_epoch_and_log_time_stands_still()
+    public void It_changes_during_an_epoch_and_log_time_does_not_advance()
     {
         _log.Apply(1000, Command.Put(B("k"), B("v"), ttlMs: 500));
         _log.Opened();

@@ -100,7 +100,7 @@ public sealed class BusyMoveTests
     }
 
     [Theory, InlineData(false, 1), InlineData(true, 3000)]
-    public void The_scan_waits_while_the_target_exceeds_its_pace(bool missesTheEnd, int msUntilItGoesOn)
+    public void The_scan_waits_while_the_target_exceeds_its_rate_limit(bool missesTheEnd, int msUntilItGoesOn)
     {
         var move = new BusyMove();
         move.Step(10);
@@ -128,7 +128,7 @@ public sealed class BusyMoveTests
         new BusyMove(FormatLevel.TargetThrottle - 1) { TargetAllowance = -1 << 20 }.ArrivesWithin(1000);
 
     [Fact]
-    public void A_new_leader_is_as_patient_with_a_large_move_as_the_last_one()
+    public void A_new_leader_waits_as_long_for_a_large_move_as_the_last_one()
     {
         var move = new BusyMove(valueBytes: 8000);
         move.Step(900);

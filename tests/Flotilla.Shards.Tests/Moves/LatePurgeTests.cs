@@ -43,7 +43,7 @@ public sealed class LatePurgeTests
     }
 
     [Fact]
-    public void A_purge_does_not_wait_if_its_room_is_needed()
+    public void A_purge_does_not_wait_if_its_space_is_needed()
     {
         _shard.Driver!.HasMemory = false;
         Assert.True(ProposesPurge());

@@ -49,7 +49,7 @@ public sealed class MoveMessageCodecTests
     }
 
     [Fact]
-    public void What_is_cut_or_goes_on_is_refused()
+    public void What_is_truncated_or_has_trailing_bytes_is_refused()
     {
         foreach (var message in Samples())
         {

@@ -85,7 +85,7 @@ public sealed class MovePlanTests
     }
 
     [Theory, InlineData(100_000, Slot.Count), InlineData(4000, 1000), InlineData(400, 300), InlineData(200, 200)]
-    public void A_move_takes_more_slots_only_within_its_share_of_the_room(int space, int slots)
+    public void A_move_takes_more_slots_only_within_its_share_of_the_space(int space, int slots)
     {
         var shard = new Shard(1, new MoveOptions(), Harness.Words.AllSlots);
         var limits = Limits with { FreeSpace = _ => space, ShareForMore = 0.25 };

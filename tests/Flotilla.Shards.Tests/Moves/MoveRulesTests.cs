@@ -173,7 +173,7 @@ public sealed class MoveRulesTests
     }
 
     [Fact]
-    public void What_is_left_is_purged_at_the_pace_of_the_copy_and_nothing_is_due_while_it_may_not()
+    public void What_is_left_is_purged_at_the_rate_of_the_copy_and_nothing_is_due_while_it_may_not()
     {
         var options = new MoveOptions { PurgeVisits = 2 };
         var source = new Shard(1, options, [A, B1]);

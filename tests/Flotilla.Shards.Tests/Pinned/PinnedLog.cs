@@ -10,9 +10,9 @@ namespace Flotilla.Shards.Tests.Pinned;
 
 /// <summary>A log entry, and what a release made of it.</summary>
 /// <param name="Payload">The entry's bytes.</param>
-/// <param name="Results">Its results as text. A long one is cut, and ends with a hash.</param>
+/// <param name="Results">The entry's results as text. A long one is truncated, and ends with a hash.</param>
 /// <param name="Checksum">The checksum after it. Below the level of checksums, a hash of all records.</param>
-/// <param name="Steps">The steps of its first command, if it begins with a piece. They decide where a limit is met.</param>
+/// <param name="Steps">The steps of its first command, if it begins with a sub-batch. They decide where a limit is met.</param>
 internal sealed record PinnedEntry(ReadOnlyMemory<byte> Payload, string Results, ulong Checksum, long Steps);
 
 /// <summary>The files <c>logs/LEVEL/NAME.br</c>. Each has the entries of one shard from its beginning, compressed with Brotli.</summary>

@@ -48,7 +48,7 @@ public sealed class PlacementRuleTests
     }
 
     [Fact]
-    public void A_node_gets_only_what_fits_and_relieves_a_crowded_one_only_with_room_to_spare()
+    public void A_node_gets_only_what_fits_and_relieves_a_crowded_one_only_with_spare_capacity()
     {
         var nodes = Nodes("a1 a2 a3 a4");
         Assert.Null(Next(Shard(1, "a1 a2") with { Bytes = 100 }, [.. nodes.Select(static node => node with { UsableSpace = 99 })]));

@@ -5,7 +5,7 @@ namespace Flotilla.Shards.Tests.Quotas;
 public sealed class CeilingTests
 {
     [Fact]
-    public void A_cache_reaches_a_lowered_limit_although_writers_take_all_the_room_that_they_get()
+    public void A_cache_reaches_a_lowered_limit_although_writers_take_all_the_space_that_they_get()
     {
         var ceiling = new Ceiling();
         var sizes = new List<long> { ceiling.Follow(limit: 1000, use: 1400) };

@@ -85,7 +85,7 @@ public sealed class PausedApplyTests
     }
 
     [Fact]
-    public void They_leave_room_for_other_requests()
+    public void They_leave_capacity_for_other_requests()
     {
         var fleet = Filled(1, Options with { MaxWaiting = 20 });
         Assert.Equal(ResultCode.Overloaded, fleet.Code(Gather(fleet, Enumerable.Repeat(Batch("APPEND {a}text x"), 40))[^1]));

@@ -55,7 +55,7 @@ public sealed class RedisBatchTests
     }
 
     [Fact]
-    public void Entries_of_release_1_7_are_still_cut_where_it_cut_them()
+    public void Entries_of_release_1_7_are_still_split_where_it_split_them()
     {
         var writes = Enumerable.Range(0, 1000).Select(static i => $"SETRANGE {{a}}{i} 1048575 x").ToArray();
         var answer = _log.One(0, Batch(writes) with { MaxValueBytes = 1 << 20 });

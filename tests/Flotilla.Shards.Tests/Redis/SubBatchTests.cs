@@ -11,7 +11,7 @@ using static Flotilla.Shards.Tests.Redis.Batches;
 
 namespace Flotilla.Shards.Tests.Redis;
 
-/// <summary>Pieces of pipelines, in a state machine and at replicas.</summary>
+/// <summary>Sub-batches of pipelines, in a state machine and at replicas.</summary>
 public sealed class SubBatchTests
 {
     private readonly LogOf _log = new();
@@ -19,7 +19,7 @@ public sealed class SubBatchTests
     public SubBatchTests() => _log.Machine.Level = FormatLevel.RedisDatabases;
 
     [Fact]
-    public void Watchers_see_every_write_of_a_piece_and_each_has_a_higher_version()
+    public void Watchers_see_every_write_of_a_sub_batch_and_each_has_a_higher_version()
     {
         _log.Machine.Events = new EventLog(1 << 20, default);
         _log.Apply(0, SubBatch("SET k 1", "INCR k", "GET k", "INCR k"), Command.Put(B("k"), B("4")), SubBatch("INCR k", "INCR k"));
@@ -30,7 +30,7 @@ public sealed class SubBatchTests
     }
 
     [Fact]
-    public void A_piece_ends_before_the_command_whose_reply_has_no_room()
+    public void A_sub_batch_ends_before_the_command_whose_reply_has_no_space()
     {
         var subBatch = SubBatch(replyBytes: 50, $"SET k {Long(50)}", "GETDEL k", "SET {k}2 v");
         Assert.Equal("+OK", Shown(_log.One(0, subBatch)));

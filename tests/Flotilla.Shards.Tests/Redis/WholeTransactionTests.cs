@@ -55,7 +55,7 @@ public sealed class WholeTransactionTests
 
     [Fact]
     [Trait("Hazard", "70")]
-    public void During_an_upgrade_the_leader_refuses_what_an_earlier_release_would_cut()
+    public void During_an_upgrade_the_leader_refuses_what_an_earlier_release_would_cut_short()
     {
         var fleet = Fleet.Led(3);
         fleet.Raise(FormatLevel.RedisCommands);
@@ -82,7 +82,7 @@ public sealed class WholeTransactionTests
     [InlineData("HINCRBYFLOAT {k}h f 1e300")]
     [InlineData("SET {k}2 v")]
     [InlineData("GET k")]
-    public void The_leader_foresees_exactly_those_that_are_cut(string command)
+    public void The_leader_foresees_exactly_those_that_would_be_cut_short(string command)
     {
         foreach (var count in new[] { 17, 18 })
         {

@@ -81,7 +81,7 @@ internal sealed class ScenarioWorld : StoryWorld
             case "crash": // the leader dies; of what waits so much is committed by the next
                 Crash(Of(words[0]), words.Length > 1 ? int.Parse(words[1]) : 0);
                 break;
-            case "cut": // the leader is replaced and does not know it
+            case "partition": // the leader is replaced and does not know it
                 var shard = Of(words[0]);
                 var known = shard.Fork();
                 _stale[shard.Id.Value] = (shard.Depose(0)!, known);

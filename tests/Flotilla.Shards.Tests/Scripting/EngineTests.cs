@@ -35,14 +35,14 @@ public sealed class EngineTests
     [InlineData("local function f() pcall(f) end f()", "stack overflow")]
     [InlineData("local t = {} t[1] = t return t", "stack overflow")]
     [InlineData("local s = ('x'):rep(1e5) for i = 1, 50 do redis.call('set', 'k', s) end", "limit of 4 MiB")]
-    public void The_error_names_the_limit_also_under_a_clock_that_stands_still(string script, string limit) => Assert.Contains(
+    public void The_error_names_the_limit_also_under_a_stopped_clock(string script, string limit) => Assert.Contains(
         limit, new ScriptedReplicas(new ScriptEngine { TimeLimitMs = 5, MemoryBytes = 24 << 20 }).Run(script), StringComparison.Ordinal);
 
     [Theory]
     [InlineData(0, 0, ":20000|")]
     [InlineData(9, 9, ":20000|")]
     [InlineData(9, 0, "limit of 100 ms")]
-    public void Waits_for_a_processor_or_the_garbage_collector_do_not_count(int runningMs, int collectingMs, string reply)
+    public void Waits_for_a_CPU_or_the_garbage_collector_do_not_count(int runningMs, int collectingMs, string reply)
     {
         var checks = 0;
         var shard = new ScriptedReplicas(new ScriptEngine

@@ -76,7 +76,7 @@ public sealed class TraceTests
     [InlineData("'mget', 'r1', 'secret'", false)]
     [InlineData("'sort', 'w1', 'get', 'secret*'", false)]
     [InlineData("'scan', 0", false)]
-    public void Each_command_needs_the_rights_for_its_keys(string command, bool isAllowed)
+    public void Each_command_needs_the_permissions_for_its_keys(string command, bool isAllowed)
     {
         _shard.Replicas.Head =
             _shard.Replicas.Head with { Permissions = ScriptPermissions.Of([(true, B("{redis:1}w")), (false, B("{redis:1}r"))]) };
@@ -85,7 +85,7 @@ public sealed class TraceTests
     }
 
     [Fact]
-    public void Rights_for_keys_and_for_channels_do_not_stand_in_for_each_other()
+    public void Permissions_for_keys_and_for_channels_do_not_stand_in_for_each_other()
     {
         _shard.Replicas.Head = _shard.Replicas.Head with { Permissions = ScriptPermissions.Of([(true, B("w"))], [B("{redis:1}")]) };
         Assert.Equal(":1|", _shard.Run("return redis.acl_check_cmd('publish', '{redis:1}a', 'x')"));

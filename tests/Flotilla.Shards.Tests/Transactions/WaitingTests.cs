@@ -81,7 +81,7 @@ public sealed class WaitingTests
     }
 
     [Fact]
-    public void A_reservation_ends_with_a_Finish_or_with_its_patience()
+    public void A_reservation_ends_with_a_Finish_or_with_its_timeout()
     {
         Run(InOrder(StepKind.Reserve, 1, Count("a")));
         Run(InOrder(StepKind.Reserve, 2, Count("b")));
@@ -95,7 +95,7 @@ public sealed class WaitingTests
     }
 
     [Fact]
-    public void Steps_wait_for_room_and_get_it_one_at_a_time()
+    public void Steps_wait_for_capacity_and_get_it_one_at_a_time()
     {
         var first = Enumerable.Range(1, 9).Select(number => Run(Large((uint)number)).Code).ToArray();
         Assert.All(first, static code => Assert.Equal(ResultCode.Ok, code));

@@ -117,7 +117,7 @@ public sealed class EventLogTests
             Assert.Equal(all.Skip(i + 1).Select(e => e.After), rest.Select(e => e.After));
         }
 
-        // Reads in small pieces while one entry after the other is applied.
+        // Reads in small chunks while one entry after the other is applied.
         var slowly = new List<EventPosition>();
         var at = EventPosition.Zero;
         for (var applied = LogIndex.Zero; applied <= machine.LastApplied; applied = applied.Next)

@@ -5,9 +5,9 @@ using Flotilla.Simulation.Nodes;
 namespace Flotilla.Simulation.Faults;
 
 /// <summary>
-/// For several membership changes in a row, cuts off or stops the leader as it appends them. Its successor is asked for other
-/// changes before it has committed anything. This leads to changes from two terms (hazard 18), to members that are needed
-/// although they were removed (hazard 22), and to writes that a change could lose (hazard 23).
+/// For several membership changes in a row, partitions or stops the leader as it appends them. Its successor is asked for other changes
+/// before it has committed anything. This leads to changes from two terms (hazard 18), to members that are needed although they were
+/// removed (hazard 22), and to writes that a change could lose (hazard 23).
 /// </summary>
 internal sealed class ChangeStrikes
 {
@@ -73,11 +73,11 @@ internal sealed class ChangeStrikes
 
     private void Partition(SimulatedNode node, double probability)
     {
-        var cut = _world.Nodes
+        var unreachable = _world.Nodes
             .Where(n => n != node && !_world.Network.IsPartitioned(node.Number, n.Number) && _chance.Hit(probability))
             .Select(n => n.Number)
             .ToList();
-        _world.Network.PartitionFor(_chance.Between(100_000, 2_000_000), node.Number, cut);
+        _world.Network.PartitionFor(_chance.Between(100_000, 2_000_000), node.Number, unreachable);
     }
 
     private void Retry(int times) => _world.Scheduler.After(RequestIntervalUs, () =>

@@ -5,7 +5,7 @@ namespace Flotilla.Simulation.Faults;
 
 /// <summary>
 /// Replaces a leader without its knowledge while a client reads from it, and while its clock is the slowest (hazards 32 and 33). In runs
-/// with leases the clocks are as wrong as the manual allows. In the others they crawl, race, or stand still.
+/// with leases the clocks are as wrong as the manual allows. In the others they crawl, race, or stop.
 /// </summary>
 internal sealed class ClockStrikes(World world, Workload.Workload workload, Chance chance, Func<bool> stopped)
 {

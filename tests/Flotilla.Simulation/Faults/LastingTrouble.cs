@@ -50,7 +50,7 @@ internal sealed class LastingTrouble
     {
         var trouble = new LastingTrouble(world, workload, chance, over);
         world.AnswersGetLost = false;
-        // Without writes, a node that is cut off has as good a log as the leader.
+        // Without writes, a partitioned node has as good a log as the leader.
         workload.Resting = chance.Hit(0.4);
         world.Scheduler.After(workload.Resting ? RestUs : 0, trouble.Begin);
     }
@@ -69,9 +69,9 @@ internal sealed class LastingTrouble
 
     private IReadOnlyList<(string What, Action<SimulatedNode> Begin)> Kinds() =>
     [
-        ("one-way cut", victim => Partition((from, to) => from == victim.Number && to == OtherThan(victim))),
-        ("one-way cut", victim => Partition((from, to) => from == OtherThan(victim) && to == victim.Number)),
-        ("cut link", victim => Partition((from, to) =>
+        ("one-way partition", victim => Partition((from, to) => from == victim.Number && to == OtherThan(victim))),
+        ("one-way partition", victim => Partition((from, to) => from == OtherThan(victim) && to == victim.Number)),
+        ("broken link", victim => Partition((from, to) =>
             (from, to) == (victim.Number, OtherThan(victim)) || (from, to) == (OtherThan(victim), victim.Number))),
         ("mute", victim => Partition((from, _) => from == victim.Number)),
         ("deaf", victim => Partition((_, to) => to == victim.Number)),

@@ -3,8 +3,8 @@ using Flotilla.Simulation.Nodes;
 namespace Flotilla.Simulation.Faults;
 
 /// <summary>
-/// For several elections in a row, stops or cuts off the winner within milliseconds, while it replicates old entries. This leads
-/// to the schedules of figure 8 of the Raft paper (hazard 1), which independent faults hardly ever produce.
+/// For several elections in a row, stops or partitions the winner within milliseconds, while it replicates old entries. This leads to the
+/// schedules of figure 8 of the Raft paper (hazard 1), which independent faults hardly ever produce.
 /// </summary>
 internal sealed class LeaderChurn
 {
@@ -36,7 +36,7 @@ internal sealed class LeaderChurn
     /// <summary>Ends this fault.</summary>
     public void Cease() => _left = 0;
 
-    /// <summary>Cuts off a leader, and tells the others that it is dead. For some 300 ms two nodes believe that they lead.</summary>
+    /// <summary>Partitions a leader, and tells the others that it is dead. For some 300 ms two nodes believe that they lead.</summary>
     public void Depose()
     {
         _world.Count("deposed leader");
@@ -78,11 +78,12 @@ internal sealed class LeaderChurn
 
     private void Isolate(SimulatedNode node)
     {
-        var cut = _world.Nodes.Where(n => n != node && !_world.Network.IsPartitioned(node.Number, n.Number)).Select(n => n.Number).ToList();
-        cut.ForEach(other => _world.Network.SetPartition(node.Number, other, true));
+        var peers =
+            _world.Nodes.Where(n => n != node && !_world.Network.IsPartitioned(node.Number, n.Number)).Select(n => n.Number).ToList();
+        peers.ForEach(other => _world.Network.SetPartition(node.Number, other, true));
         _world.Scheduler.After(
             _chance.Between(50_000, 1_500_000),
-            () => cut.ForEach(other => _world.Network.SetPartition(node.Number, other, false)));
+            () => peers.ForEach(other => _world.Network.SetPartition(node.Number, other, false)));
     }
 
     /// <summary>

@@ -7,7 +7,7 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
     [
         new("split", SplitInTwo, 2),
         new("isolate leader", IsolateLeader, 3),
-        new("one-way cut", PartitionOneWay, 2),
+        new("one-way partition", PartitionOneWay, 2),
         new("mute or deaf", MuteOrDeafen, 2),
         new("bridge", Bridge, 1),
         new("storm", Storm, 2),
@@ -30,9 +30,9 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
 
     private void PartitionOneWay()
     {
-        world.Count("one-way cut");
+        world.Count("one-way partition");
         var (a, b) = (chance.Below(world.Nodes.Count), chance.Below(world.Nodes.Count));
-        Partition((from, to) => from == a && to == b, $"cuts {world.Nodes[a].Id} -> {world.Nodes[b].Id}");
+        Partition((from, to) => from == a && to == b, $"partitions {world.Nodes[a].Id} -> {world.Nodes[b].Id}");
     }
 
     private void MuteOrDeafen()
@@ -78,7 +78,7 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
             world.Transcript.Line($"the network {what}");
         }
 
-        var cut = new List<(int From, int To)>();
+        var brokenLinks = new List<(int From, int To)>();
         for (var from = 0; from < world.Nodes.Count; from++)
         {
             for (var to = 0; to < world.Nodes.Count; to++)
@@ -86,14 +86,14 @@ internal sealed class LinkFaults(World world, Chance chance, Func<bool> stopped,
                 if (from != to && which(from, to) && !world.Network.IsPartitioned(from, to))
                 {
                     world.Network.SetPartition(from, to, true);
-                    cut.Add((from, to));
+                    brokenLinks.Add((from, to));
                 }
             }
         }
 
         Until(
             chance.Hit(0.1) ? chance.Between(5_000_000, 20_000_000) : chance.Between(100_000, 5_000_000),
-            () => cut.ForEach(c => world.Network.SetPartition(c.From, c.To, false)));
+            () => brokenLinks.ForEach(c => world.Network.SetPartition(c.From, c.To, false)));
     }
 
     private void Until(long delayUs, Action heal) => world.Scheduler.After(delayUs, () =>

@@ -7,10 +7,10 @@ using Flotilla.Topology;
 namespace Flotilla.Simulation.Faults;
 
 /// <summary>
-/// A majority of the nodes is lost for good, and each shard is recovered: the survivor with the newest log becomes the only voter
-/// (hazard 71). Entries are lost if the lost nodes committed them without any survivor. Checked clients rest during that time, so
-/// all their results must stay. The lost nodes then come back, sometimes cut off from the others at first, and must learn that
-/// they are no members. In the end all of them get empty disks, and become members again.
+/// A majority of the nodes is lost for good, and each shard is recovered: the survivor with the newest log becomes the only voter (hazard
+/// 71). Entries are lost if the lost nodes committed them without any survivor. Checked clients rest during that time, so all their results
+/// must stay. The lost nodes then come back, sometimes partitioned from the others at first, and must learn that they are no members. In
+/// the end all of them get empty disks, and become members again.
 /// </summary>
 internal sealed class LostMajority
 {
@@ -164,12 +164,12 @@ internal sealed class LostMajority
             .SelectMany(static node => node.Replicas)
             .Where(hosted => _world.Committed.IsShutOut(hosted.Genesis.Shard, hosted.Node.Incarnation));
 
-    private void Isolate(bool cut)
+    private void Isolate(bool isPartitioned)
     {
         foreach (var (lost, survivor) in _lost.SelectMany(lost => _survivors.Select(survivor => (lost.Number, survivor.Number))))
         {
-            _world.Network.SetLastingPartition(lost, survivor, cut);
-            _world.Network.SetLastingPartition(survivor, lost, cut);
+            _world.Network.SetLastingPartition(lost, survivor, isPartitioned);
+            _world.Network.SetLastingPartition(survivor, lost, isPartitioned);
         }
     }
 

@@ -10,9 +10,9 @@ namespace Flotilla.Simulation.Faults;
 
 /// <summary>
 /// Everything works, except that one member of a shard does not know its own role:
-/// 1. It is removed while it is cut off. When it is back, it must disturb no other member, and learn that it was removed (hazard 21).
-/// 2. It is added again, cut off at the moment of its promotion, and comes back when the leader that promoted it is dead. Its
-///    vote is needed, although its own log says that it has none (hazard 22).
+/// 1. It is removed while it is partitioned. When it is back, it must disturb no other member, and learn that it was removed (hazard 21).
+/// 2. It is added again, partitioned at the moment of its promotion, and comes back when the leader that promoted it is dead. Its vote is
+/// needed, although its own log says that it has none (hazard 22).
 /// 3. Another member loses its disk. It must become a member again, although the leader knows how far the lost disk was (hazard 23).
 /// </summary>
 internal sealed class MemberTrouble
@@ -230,12 +230,12 @@ internal sealed class MemberTrouble
         && configuration.Members.Count == members.Count
         && (leader.Node != _victim || members.Count == Voters);
 
-    private void Isolate(bool cut)
+    private void Isolate(bool isPartitioned)
     {
         foreach (var other in _world.Nodes.Where(n => n != _victim))
         {
-            _world.Network.SetLastingPartition(_victim.Number, other.Number, cut);
-            _world.Network.SetLastingPartition(other.Number, _victim.Number, cut);
+            _world.Network.SetLastingPartition(_victim.Number, other.Number, isPartitioned);
+            _world.Network.SetLastingPartition(other.Number, _victim.Number, isPartitioned);
         }
     }
 

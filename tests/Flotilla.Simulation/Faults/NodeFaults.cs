@@ -22,7 +22,7 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
         new("clock drift", BendClock, 1),
         new("wall clock jump", SetWallClock, 1),
         new("transfer of leadership", Transfer, 2),
-        new("reluctance", AvoidLeadership, 1),
+        new("avoids leadership", AvoidLeadership, 1),
         new("full disk", FillDisks, 2),
         new("false hint", FalseHint, 1),
         new("wipe", Wipe, world.Options.Wipes ? 2 : 0) { IsConditional = true },
@@ -181,7 +181,7 @@ internal sealed class NodeFaults(World world, Chance chance, Func<bool> stopped)
     {
         if (Nemesis.Leading(world, chance) is { } node)
         {
-            world.Count("reluctance");
+            world.Count("avoids leadership");
             node.SetAvoidsLeadership(true);
             world.Scheduler.After(chance.Between(200_000, 5_000_000), () => node.SetAvoidsLeadership(false));
         }

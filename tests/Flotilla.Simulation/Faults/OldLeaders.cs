@@ -4,14 +4,13 @@ using Flotilla.Topology.Descriptors;
 namespace Flotilla.Simulation.Faults;
 
 /// <summary>
-/// Leaders and last replicas of a chain that have been replaced and do not know it yet (hazards 48 and 49). The leader or the
-/// last replica of a shard in mode sync or chain is cut off from the other nodes, but not from clients, perhaps until the others
-/// continue without it. A replica that passes entries on is stopped meanwhile, and continues when another node leads. During this
-/// time clients write one key, and read it at alternating nodes.
+/// Leaders and last replicas of a chain that have been replaced and do not know it yet (hazards 48 and 49). The leader or the last replica
+/// of a shard in mode sync or chain is partitioned from the other nodes, but not from clients, perhaps until the others continue without
+/// it. A replica that passes entries on is stopped meanwhile, and continues when another node leads. During this time clients write one
+/// key, and read it at alternating nodes.
 /// </summary>
 /// <remarks>
-/// Without this fault, 60 seeds did not find a leader that serves reads although others may have written (bug 48). With it, one
-/// seed does.
+/// Without this fault, 60 seeds did not find a leader that serves reads although others may have written (bug 48). With it, one seed does.
 /// </remarks>
 internal sealed class OldLeaders(World world, Workload.Workload workload, Chance chance, Func<bool> stopped)
 {

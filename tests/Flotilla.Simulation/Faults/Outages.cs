@@ -45,7 +45,7 @@ internal sealed class Outages(World world, Chance chance)
         }
     }
 
-    // All clocks are right afterwards.
+    // All clocks are correct afterwards.
     private void Leap()
     {
         world.Leaps++;

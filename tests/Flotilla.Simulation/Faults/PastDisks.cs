@@ -112,12 +112,12 @@ internal sealed class PastDisks
         _over();
     }
 
-    private void IsolateLaggard(bool cut)
+    private void IsolateLaggard(bool isPartitioned)
     {
         foreach (var other in new[] { _victim, _witness })
         {
-            _world.Network.SetLastingPartition(_laggard.Number, other.Number, cut);
-            _world.Network.SetLastingPartition(other.Number, _laggard.Number, cut);
+            _world.Network.SetLastingPartition(_laggard.Number, other.Number, isPartitioned);
+            _world.Network.SetLastingPartition(other.Number, _laggard.Number, isPartitioned);
         }
     }
 }

@@ -5,7 +5,7 @@ namespace Flotilla.Simulation.Faults;
 
 /// <summary>
 /// Leaves followers behind, so that they need streams. It damages chunks, and causes faults within milliseconds of an imported one. Often
-/// only the leader has cut its log, so that the next leader's entries overtake the stream.
+/// only the leader has compacted its log, so that the next leader's entries overtake the stream.
 /// </summary>
 public sealed class StreamStrikes
 {

@@ -5,8 +5,8 @@ using Flotilla.Topology.Access;
 namespace Flotilla.Simulation.Invariants;
 
 /// <summary>
-/// Over all shards' logs, each version of a page of users and rights has one content and follows the one before. So a shard that takes over
-/// from a retired one has lost nothing.
+/// Over all shards' logs, each version of a page of users and permissions has one content and follows the one before. So a shard that takes
+/// over from a retired one has lost nothing.
 /// </summary>
 public sealed class OneListOfUsers : MeaningInvariant
 {

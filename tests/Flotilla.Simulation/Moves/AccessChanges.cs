@@ -10,8 +10,8 @@ using Flotilla.Topology.Ownership;
 namespace Flotilla.Simulation.Moves;
 
 /// <summary>
-/// Changes the document of users and rights during all other faults, at the leader that keeps it by its own view of the cluster. Like the
-/// product, that leader first copies the newest version of a retired shard. Sometimes it repeats an old change.
+/// Changes the document of users and permissions during all other faults, at the leader that keeps it by its own view of the cluster. Like
+/// the product, that leader first copies the newest version of a retired shard. Sometimes it repeats an old change.
 /// </summary>
 public sealed class AccessChanges(World world, Chance chance)
 {

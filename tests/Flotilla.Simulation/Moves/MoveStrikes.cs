@@ -6,10 +6,9 @@ using Flotilla.Topology;
 namespace Flotilla.Simulation.Moves;
 
 /// <summary>
-/// For several steps of moves in a row, causes a fault within milliseconds at the leader of the source or the target. It stops
-/// the leader, cuts it off from all nodes or only from the other shard, or asks it to hand over leadership, or to cancel, freeze
-/// or abort the move. So moves are interrupted at each step (hazard 39), and leaders continue moves that others have ended
-/// (hazard 42).
+/// For several steps of moves in a row, causes a fault within milliseconds at the leader of the source or the target. It stops the leader,
+/// partitions it from all nodes or only from the other shard, or asks it to hand over leadership, or to cancel, freeze or abort the move.
+/// So moves are interrupted at each step (hazard 39), and leaders continue moves that others have ended (hazard 42).
 /// </summary>
 public sealed class MoveStrikes
 {
@@ -106,7 +105,7 @@ public sealed class MoveStrikes
                 break;
             case < 8 when step is ShardLogEntry.Freeze or ShardLogEntry.Prepare or ShardLogEntry.Accept && ends[0].Genesis == shard:
                 // The target accepts the slots and serves them, and the source does not learn of it.
-                _world.Count("source left in the dark");
+                _world.Count("source left uninformed");
                 foreach (var other in ends.Skip(1))
                 {
                     var (target, source) = step is ShardLogEntry.Freeze ? (other.Node, ends[0].Node) : (ends[0].Node, other.Node);

@@ -22,13 +22,13 @@ public sealed class LinkQuality
 }
 
 /// <summary>
-/// Links between numbered nodes. They lose, delay, reorder and duplicate messages, and can be cut in either direction. A cut also
-/// loses the messages that are under way.
+/// Links between numbered nodes. They lose, delay, reorder and duplicate messages, and can be partitioned in either direction. A partition
+/// also loses the messages that are in flight.
 /// </summary>
 public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nodes)
 {
     private const int HeaderUs = 20;
-    private readonly bool[,] _cut = new bool[nodes, nodes];
+    private readonly bool[,] _partitioned = new bool[nodes, nodes];
     private readonly bool[,] _lasting = new bool[nodes, nodes];
 
     /// <summary>The present quality of the links.</summary>
@@ -40,17 +40,17 @@ public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nod
     /// <summary>How many messages were sent.</summary>
     public long Sent { get; private set; }
 
-    /// <summary>Cuts or repairs one direction of a link.</summary>
-    public void SetPartition(int from, int to, bool cut) => _cut[from, to] = cut;
+    /// <summary>Partitions or heals one direction of a link.</summary>
+    public void SetPartition(int from, int to, bool isPartitioned) => _partitioned[from, to] = isPartitioned;
 
     /// <summary>
-    /// Cuts or repairs one direction of a link. The end of another cut does not repair it, only this method or
+    /// Partitions or heals one direction of a link. The end of another partition does not heal it, only this method or
     /// <see cref="HealAll"/> does.
     /// </summary>
-    public void SetLastingPartition(int from, int to, bool cut) => _lasting[from, to] = cut;
+    public void SetLastingPartition(int from, int to, bool isPartitioned) => _lasting[from, to] = isPartitioned;
 
     /// <summary>
-    /// Cuts a node off from others for this many microseconds: the messages that it sends, those that it receives, or both.
+    /// Partitions a node from others for this many microseconds. This drops the messages that it sends, those that it receives, or both.
     /// </summary>
     public void PartitionFor(long us, int node, IReadOnlyList<int> others, bool sends = true, bool receives = true)
     {
@@ -77,12 +77,12 @@ public sealed class SimulatedNetwork(Scheduler scheduler, Chance chance, int nod
     /// <summary>Repairs every link.</summary>
     public void HealAll()
     {
-        Array.Clear(_cut);
+        Array.Clear(_partitioned);
         Array.Clear(_lasting);
     }
 
     /// <summary>Whether messages from one node to another are lost now.</summary>
-    public bool IsPartitioned(int from, int to) => _cut[from, to] || _lasting[from, to] || AreApart(from, to);
+    public bool IsPartitioned(int from, int to) => _partitioned[from, to] || _lasting[from, to] || AreApart(from, to);
 
     /// <summary>Sends a message: <paramref name="deliver"/> is called once, twice or never.</summary>
     public void Send(int from, int to, Action deliver)

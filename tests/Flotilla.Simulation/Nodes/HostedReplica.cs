@@ -35,7 +35,7 @@ public sealed class HostedReplica(SimulatedNode node, ShardGenesis genesis)
     /// <summary>Messages that wait for the disk, in order.</summary>
     public List<Effect.Send> WaitingSends { get; } = [];
 
-    /// <summary>Its registers.</summary>
+    /// <summary>The replica's registers.</summary>
     public HostedRegisters Registers { get; } = new();
 
     /// <summary>Open requests, and the receivers of their answers.</summary>
@@ -73,7 +73,7 @@ public sealed class HostedReplica(SimulatedNode node, ShardGenesis genesis)
     /// <summary>How many steps in a row did nothing and requested another one at once.</summary>
     public int IdleSteps { get; set; }
 
-    /// <summary>It was started with <see cref="RaftOptions.ReadsByLease"/>.</summary>
+    /// <summary>Whether the replica was started with <see cref="RaftOptions.ReadsByLease"/>.</summary>
     public bool ReadsByLease { get; set; }
 
     /// <summary>Node and shard, for messages to people.</summary>

@@ -24,7 +24,7 @@ public sealed class NodeClock(Scheduler scheduler, long originUs)
     private long _fromUs;
     private long _localUs = originUs;
 
-    /// <summary>Local seconds per true second; 0 while the clock stands still.</summary>
+    /// <summary>Local seconds per true second; 0 while the clock is stopped.</summary>
     public double Rate { get; private set; } = 1;
 
     /// <summary>The true time until which the rate was below <see cref="SlowestRate"/>. Timers may be late by any time then.</summary>
@@ -45,7 +45,7 @@ public sealed class NodeClock(Scheduler scheduler, long originUs)
     /// <summary>Both clocks now.</summary>
     public ClockReading Read() => new(new Instant(LocalUs), EpochMs + WallSkewMs + (scheduler.NowUs / 1000));
 
-    /// <summary>The true time at which the monotonic clock will have reached an instant; for a slow clock, when to look again.</summary>
+    /// <summary>The true time at which the monotonic clock will have reached an instant; for a slow clock, when to check again.</summary>
     public long TrueTimeOf(Instant instant) =>
         instant.Microseconds >= long.MaxValue / 4
             ? long.MaxValue / 4

@@ -48,8 +48,8 @@ public sealed partial class SimulatedNode
         }
         catch (IOException e)
         {
-            // A failed sync is final: the process ends. The machine loses power too, because its page cache is no more reliable
-            // than the disk.
+            // A failed sync is final: the process exits. The machine loses power too, because its page cache is no more reliable than the
+            // disk.
             _world.Say(this, $"cannot write: {e.Message}");
             _syncing = false;
             Stop(power: true);

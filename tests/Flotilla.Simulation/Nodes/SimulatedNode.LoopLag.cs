@@ -3,8 +3,8 @@ using Flotilla.Raft;
 namespace Flotilla.Simulation.Nodes;
 
 /// <content>
-/// An overloaded machine: the process waits for a processor each time before it runs, and takes all inputs that came meanwhile. Like a
-/// real node it measures that, and tells the others.
+/// An overloaded machine: the process waits for a CPU each time before it runs, and takes all inputs that came meanwhile. Like a real node
+/// it measures this event loop lag, and reports it to the others.
 /// </content>
 public sealed partial class SimulatedNode
 {
@@ -13,9 +13,7 @@ public sealed partial class SimulatedNode
     private LoopLag _allLate = LoopLag.None;
     private long _meantToRunUs;
 
-    /// <summary>
-    /// The process waits for a processor up to this long, and at least half of it, in microseconds. 0 for an idle machine.
-    /// </summary>
+    /// <summary>The process waits for a CPU up to this long, and at least half of it, in microseconds. 0 for an idle machine.</summary>
     public long MostLateUs
     {
         get;

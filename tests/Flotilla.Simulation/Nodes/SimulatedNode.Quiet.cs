@@ -6,8 +6,8 @@ using Flotilla.Shards.Hosting;
 namespace Flotilla.Simulation.Nodes;
 
 /// <content>
-/// Quiet groups: the node's heartbeats replace those of its idle groups. They can be lost, delayed and cut off like all messages.
-/// After a restart, the first message names the new process, whose heartbeats differ.
+/// Quiet groups: the node's heartbeats replace those of its idle groups. They can be lost, delayed and partitioned like all messages. After
+/// a restart, the first message names the new process, whose heartbeats differ.
 /// </content>
 public sealed partial class SimulatedNode
 {

@@ -50,25 +50,25 @@ public sealed partial class SimulatedNode
         _replicas = [.. shards.Select(s => new HostedReplica(this, s))];
     }
 
-    /// <summary>Its number in the network.</summary>
+    /// <summary>The node's number in the network.</summary>
     public int Number { get; }
 
-    /// <summary>Its id.</summary>
+    /// <summary>The node's id.</summary>
     public NodeId Id { get; }
 
     /// <summary>The incarnation of its data directory.</summary>
     public Incarnation Incarnation { get; private set; }
 
-    /// <summary>Its disk.</summary>
+    /// <summary>The node's disk.</summary>
     public SimulatedDisk Disk { get; private set; } = new();
 
     /// <summary>How fast the disk is.</summary>
     public DiskTiming Timing { get; }
 
-    /// <summary>Its clocks.</summary>
+    /// <summary>The node's clocks.</summary>
     public NodeClock Clock { get; }
 
-    /// <summary>Its replicas, ordered by shard.</summary>
+    /// <summary>The node's replicas, ordered by shard.</summary>
     public IReadOnlyList<HostedReplica> Replicas => _replicas;
 
     /// <summary>The process runs.</summary>
@@ -77,7 +77,7 @@ public sealed partial class SimulatedNode
     /// <summary>The process is stopped (SIGSTOP).</summary>
     public bool Paused { get; private set; }
 
-    /// <summary>Its disk was lost with all data. Only a membership change can make it a member again.</summary>
+    /// <summary>Whether the node's disk was lost with all data. Only a membership change can make it a member again.</summary>
     public bool Wiped { get; private set; }
 
     /// <summary>Repairs the damage to its disk; null if there is none.</summary>
@@ -92,7 +92,7 @@ public sealed partial class SimulatedNode
     /// <summary>The highest format level that the process knows to be committed in a shard.</summary>
     public int Level { get; set; } = FormatLevel.First;
 
-    /// <summary>Its records on disk; null in runs that have all records in memory.</summary>
+    /// <summary>The node's records on disk; null in runs that have all records in memory.</summary>
     public SimulatedRecords? Records { get; private set; }
 
     /// <summary>How often it was started.</summary>
@@ -215,7 +215,7 @@ public sealed partial class SimulatedNode
         _hadLog = true;
     }
 
-    /// <summary>Its disk is an older state or a copy of its data directory.</summary>
+    /// <summary>Whether the node's disk is an older state or a copy of its data directory.</summary>
     public bool HasForgotten { get; private set; }
 
     /// <summary>Restores an older copy of its disk. The node must be down.</summary>
@@ -264,7 +264,7 @@ public sealed partial class SimulatedNode
         }
     }
 
-    /// <summary>Sets whether the node avoids to lead, until the next call or its end.</summary>
+    /// <summary>Sets whether the node avoids leadership, until the next call or until its process exits.</summary>
     public void SetAvoidsLeadership(bool avoidsLeadership)
     {
         foreach (var hosted in Replicas)
@@ -274,7 +274,8 @@ public sealed partial class SimulatedNode
     }
 
     /// <summary>
-    /// Sets whether its disk is full, until the next call or its end. With a full disk it avoids to lead, like a real node.
+    /// Sets whether the node's disk is full, until the next call or until its process exits. With a full disk the node avoids leadership,
+    /// like a real node.
     /// </summary>
     public void SetFull(bool full)
     {

@@ -10,7 +10,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Simulation.Nodes;
 
-/// <summary>Handles a node's snapshots in virtual time on a simulated disk: writes images, and reads, stores and loads pieces.</summary>
+/// <summary>Handles a node's snapshots in virtual time on a simulated disk: writes images, and reads, stores and loads chunks.</summary>
 internal sealed class SimulatedSnapshots(World world, SimulatedNode node, SnapshotStore store, Chance chance)
 {
     // A new buffer for each of the many small snapshots would take a tenth of a run's time.
@@ -64,7 +64,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
         });
     }
 
-    /// <summary>Reads a piece to send it.</summary>
+    /// <summary>Reads a chunk to send it.</summary>
     public void Read(HostedReplica hosted, Effect.ReadSnapshot read) => After(hosted, node.Timing.ReadUs(), () =>
     {
         byte[] data = [];
@@ -83,7 +83,7 @@ internal sealed class SimulatedSnapshots(World world, SimulatedNode node, Snapsh
         node.Post(hosted, (replica, clock) => replica.Raft.Files.ChunkRead(read.To, read.Snapshot.Id, read.Offset, data, crc, clock.Now));
     });
 
-    /// <summary>Stores a received piece. After the last one, verifies and loads the whole snapshot.</summary>
+    /// <summary>Stores a received chunk. After the last one, verifies and loads the whole snapshot.</summary>
     public void Store(HostedReplica hosted, Effect.StoreSnapshot chunk) => After(hosted, node.Timing.ReadUs(), () =>
     {
         var id = chunk.Snapshot.Id;

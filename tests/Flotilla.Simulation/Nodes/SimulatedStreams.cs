@@ -47,7 +47,7 @@ internal sealed class SimulatedStreams(World world, SimulatedNode node, RecordSt
         }
     }
 
-    /// <summary>Fails if a replica keeps a view after its leadership.</summary>
+    /// <summary>Fails if a replica keeps the disk view of a stream after it has lost leadership.</summary>
     public void CheckViews(HostedReplica hosted)
     {
         if (_sources.Count > 0 && hosted.Replica.Raft.Role != Role.Leader && _sources.Keys.Any(open => open.Hosted == hosted))

@@ -15,8 +15,8 @@ using Flotilla.Topology;
 namespace Flotilla.Simulation.WholeNodes;
 
 /// <summary>
-/// Whole nodes in the current <see cref="SimulatedWorld"/>, each on a host of its own, with all four ports. They keep their leaders
-/// spread, so that any node that a story kills or cuts off leads a shard. The world ends them after the story.
+/// Whole nodes in the current <see cref="SimulatedWorld"/>, each on a host of its own, with all four ports. They keep their leaders spread,
+/// so that any node that a story kills or partitions leads a shard. The world stops them after the story.
 /// </summary>
 public sealed class SimulatedCluster
 {
@@ -24,7 +24,7 @@ public sealed class SimulatedCluster
 
     private SimulatedCluster() => World.AtEnd(() => Task.WhenAll(_nodes.Select(static node => node.KillAsync())));
 
-    /// <summary>Its world.</summary>
+    /// <summary>The simulated world that the cluster runs in.</summary>
     public SimulatedWorld World { get; } = SimulatedWorld.Current;
 
     /// <summary>What its processes have logged.</summary>
@@ -134,7 +134,7 @@ public sealed class SimulatedCluster
     /// <summary>An HTTP client of the story for a node.</summary>
     public HttpClient HttpTo(int node) => HttpTo(this[node].Http);
 
-    /// <summary>The same for any address.</summary>
+    /// <summary>An HTTP client of the story for any address.</summary>
     public static HttpClient HttpTo(HostPort address)
     {
         var http = Machine.Current.HttpClient(TimeSpan.FromSeconds(2), credentials: null);

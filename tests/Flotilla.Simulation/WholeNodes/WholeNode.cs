@@ -23,19 +23,19 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
     private Task _stop = Task.CompletedTask;
     private CancellationTokenSource _cancelStart = new();
 
-    /// <summary>Its host, with the disk and the clock.</summary>
+    /// <summary>The node's host, with the disk and the clock.</summary>
     public SimulatedHost Host => host;
 
     /// <summary>The flags of its next start.</summary>
     public NodeOptions Options { get; set; } = options;
 
-    /// <summary>Its latest process.</summary>
+    /// <summary>The node's latest process.</summary>
     public SimulatedProcess Process { get; private set; } = null!;
 
-    /// <summary>It has a process, which may still be starting.</summary>
+    /// <summary>Whether the node has a process, which may still be starting.</summary>
     public bool HasProcess => _start is not null;
 
-    /// <summary>Its start has ended, and nobody has stopped or killed it since.</summary>
+    /// <summary>Whether the node has finished starting, and nobody has stopped or killed it since.</summary>
     public bool Runs => _start is { IsCompletedSuccessfully: true } && !Process.IsDead;
 
     public IGateway Gateway => In(Process, Running.Gateway);
@@ -118,7 +118,7 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
         }
     }
 
-    /// <summary>Kills it at this instant. Calls that are under way in it end soon, without an effect.</summary>
+    /// <summary>Kills the node at this instant. Calls that are in flight in it end soon, without an effect.</summary>
     /// <param name="losesPower">Its peers hear nothing, and its disk loses any part of what was not synced.</param>
     public async Task KillAsync(bool losesPower = false)
     {
@@ -148,7 +148,7 @@ public sealed class WholeNode(SimulatedHost host, NodeOptions options, ClusterLo
         CheckSlabs(process);
     }
 
-    // The loops have ended, and have emptied the caches of their replicas. So any other slab was lost on the way.
+    // The loops have ended, and have emptied the caches of their replicas. So any other slab has leaked.
     private void CheckSlabs(SimulatedProcess process)
     {
         if (process.Slabs.Taken > 0)

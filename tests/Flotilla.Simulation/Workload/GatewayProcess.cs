@@ -256,7 +256,7 @@ public sealed class GatewayProcess : ITargets
 
         public int Attempts { get; set; }
 
-        /// <summary>Its latest name in a session, and the shard of that session.</summary>
+        /// <summary>The request's latest write ID in a session, and the shard of that session.</summary>
         public ((SessionId, ulong) Name, ShardId Shard) Named { get; set; }
 
         /// <summary>The last attempt that had an outcome.</summary>

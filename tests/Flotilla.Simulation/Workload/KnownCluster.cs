@@ -47,7 +47,7 @@ internal sealed class KnownCluster(World world, Workload workload, Chance chance
         return believed.IsNone && chance.Hit(0.7) ? chance.Pick(world.Nodes).Id : believed;
     }
 
-    // Uses the view of a node nearby, which may be out of date or cut off.
+    // Uses the view of a node nearby, which may be out of date or partitioned.
     private IReadOnlyList<NodeId> EpochVotersOf(ShardId shard)
     {
         var near = world.Nodes[number % world.Nodes.Count];

@@ -188,7 +188,7 @@ internal sealed class Repeaters(World world, Workload workload, Chance chance)
         /// <summary>How often time had leapt when it began.</summary>
         public int Leaps => leaps;
 
-        /// <summary>The same at the last answer.</summary>
+        /// <summary>How often time had leapt at the last response.</summary>
         public int LeapsAtLast { get; set; }
 
         public int Attempts { get; set; }

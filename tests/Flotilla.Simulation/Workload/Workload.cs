@@ -109,8 +109,8 @@ public sealed class Workload
     }
 
     // Reads the key one time after the other, at alternating replicas, while a write is on its way to its majority. Sometimes the
-    // coordinator is cut off before it has sent the write to all, so that only one replica may have it.
-    // Without this, 96 seeds did not find a read that does not write back (bug 50). With it, two do.
+    // coordinator is partitioned before it has sent the write to all, so that only one replica may have it. Without this, 96 seeds did not
+    // find a read that does not write back (bug 50). With it, two do.
     private void ReadWhileStored(HostedReplica coordinator, ReadOnlyMemory<byte> stored)
     {
         var key = Keys.Text(stored);
@@ -121,7 +121,7 @@ public sealed class Workload
 
         if (_storing.Hit(0.1))
         {
-            _world.Count("coordinator cut off");
+            _world.Count("coordinator partitioned");
             var node = coordinator.Node;
             _world.Scheduler.After(_storing.Between(1, 400), () => _world.Network.PartitionFor(
                 _storing.Between(5_000, 200_000),
@@ -178,7 +178,7 @@ public sealed class Workload
     /// <summary>Values of <see cref="Keys.Filling"/> that were certainly written.</summary>
     public SortedDictionary<string, string> Filled { get; } = new(StringComparer.Ordinal);
 
-    /// <summary>Those of <see cref="Filled"/> that can't have been lost in a switch out of async.</summary>
+    /// <summary>The records of <see cref="Filled"/> that can't have been lost in a switch out of async.</summary>
     public IEnumerable<KeyValuePair<string, string>> Kept => Filled.Where(f => _world.Merged?.MayHaveGivenUp(_filledAs[f.Key]) != true);
 
     private void Fill(string key)

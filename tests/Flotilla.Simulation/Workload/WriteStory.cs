@@ -29,7 +29,7 @@ internal sealed class WriteStory(World world, ClientRequest request)
         HasRetried |= isRetry;
         var what = once switch
         {
-            null when request.Naming == Naming.Session => "write without room for a session",
+            null when request.Naming == Naming.Session => "write without capacity for a session",
             WriteIdentity.ByKey when isRetry => "retry under a key",
             WriteIdentity.InSession { Origin.Value: > 0 } => "write in doubt follows its slot",
             WriteIdentity.InSession when isRetry => "retry in a session",

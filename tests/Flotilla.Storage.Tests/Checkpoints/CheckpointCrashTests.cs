@@ -168,8 +168,7 @@ public sealed class CheckpointCrashTests
             }
         }
 
-        // A checkpoint holds only durable records. It is written piece by piece while the log goes on, and the
-        // records are released at its end.
+        // A checkpoint holds only durable records. It is written in chunks while the log goes on, and the records are released at its end.
         private void Checkpoint(GroupId group, ref SplitMix64 random)
         {
             var at = _writing.FindIndex(w => w.Group == group);

@@ -232,7 +232,7 @@ public sealed class CheckpointTests
 
     [Fact]
     [Trait("Hazard", "11")]
-    public void A_flipped_bit_and_a_cut_anywhere_in_a_checkpoint_are_refused()
+    public void A_flipped_bit_and_a_truncation_anywhere_in_a_checkpoint_are_refused()
     {
         var (wal, store) = Open();
         Registers.Append(wal, 1, 9);

@@ -87,7 +87,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
     [InlineData("IDENTITY")]
     [InlineData("*.log")]
     [Trait("Hazard", "11")]
-    public void A_file_that_is_missing_cut_or_changed_is_refused_or_not_needed(string pattern)
+    public void A_file_that_is_missing_truncated_or_changed_is_refused_or_not_needed(string pattern)
     {
         var good = Path.Combine(_root.FullName, "good");
         var (last, refused, named, harmless) = (Prepare(good), 0, 0, 0);
@@ -125,18 +125,18 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
 
     [Fact]
     [Trait("Hazard", "16")]
-    public async Task A_full_disk_refuses_commits_serves_reads_and_takes_commits_again_once_it_has_room()
+    public async Task A_full_disk_refuses_commits_serves_reads_and_takes_commits_again_once_it_has_space()
     {
         using var small = new SmallDisk(Folder, mebibytes: 32);
         using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
         var checkpoints = new NumberedCheckpoints(disk, 10_000);
         Assert.True(Commits() && Commits() && Commits());
         small.Fill(leaveMiB: 0);
-        disk.Compact([], [], CancellationToken.None); // A merge meets the full disk too.
+        disk.Compact([], [], CancellationToken.None); // A compaction meets the full disk too.
         Assert.False(Commits());
         Assert.True(checkpoints.IsWhole(3));
         small.Free();
-        await Eventually.IsTrueAsync(Commits, "RocksDB has noticed the room");
+        await Eventually.IsTrueAsync(Commits, "RocksDB has noticed the free space");
         Assert.True(checkpoints.IsWhole(4));
 
         bool Commits()
@@ -155,7 +155,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
 
     [Fact]
     [Trait("Hazard", "16")]
-    public async Task After_a_merge_has_filled_the_disk_deleted_records_are_freed_with_less_room_than_their_files_take()
+    public async Task After_a_compaction_has_filled_the_disk_deleted_records_are_freed_with_less_space_than_their_files_take()
     {
         using var small = new SmallDisk(Folder, mebibytes: 32);
         using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
@@ -177,7 +177,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
 
     [Fact]
     [Trait("Hazard", "16")]
-    public async Task A_merge_that_has_filled_the_disk_goes_on_by_itself_once_there_is_room()
+    public async Task A_compaction_that_has_filled_the_disk_goes_on_by_itself_once_there_is_space()
     {
         using var small = new SmallDisk(Folder, mebibytes: 48);
         using var disk = new RocksDisk(Path.Combine(small.SeenFromOutside, "records"), 1 << 20);
@@ -189,7 +189,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
             await CommitOnceThereIsSpaceAsync(disk, batch => keys.ForEach(key => batch.Put(key, value)));
         }
 
-        await Eventually.IsTrueAsync(() => disk.CompactionFailure is not null, "a merge has filled the disk");
+        await Eventually.IsTrueAsync(() => disk.CompactionFailure is not null, "a compaction has filled the disk");
         List<CompactionBacklog> backlogs = [];
         for (var file = 0; file < 50; file++)
         {
@@ -201,18 +201,18 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         Assert.Equal(24, backlogs.Count(static backlog => backlog == CompactionBacklog.High));
         small.Free();
         await Eventually.IsTrueAsync(
-            () => disk is { CompactionFailure: null, Backlog: CompactionBacklog.Usual }, "the merges have succeeded");
+            () => disk is { CompactionFailure: null, Backlog: CompactionBacklog.Usual }, "the compactions have succeeded");
     }
 
     [Fact]
     [Trait("Hazard", "5")]
-    public void A_failed_merge_prevents_neither_later_commits_nor_later_merges()
+    public void A_failed_compaction_prevents_neither_later_commits_nor_later_compactions()
     {
         var last = Prepare(Folder);
         using var disk = Open();
         var bytes = disk.MeasureFiles();
 
-        // Folders take the names that the merge's file may get.
+        // Folders take the names that the compaction's output file may get.
         var names = Enumerable.Range(1, 200).Select(number => Path.Combine(Folder, $"{number:D6}.sst"));
         var folders = names.Where(static name => !File.Exists(name)).Select(Directory.CreateDirectory).ToList();
         disk.Compact([], [], CancellationToken.None);
@@ -283,14 +283,14 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         // The end of a file describes the rest.
         for (var at = file.Length - 1; at >= 0; at -= 1 + ((file.Length - at) / (Soak.IsOn ? 100 : 1)))
         {
-            yield return ($"cut at {at}", file[..at]);
+            yield return ($"truncated at {at}", file[..at]);
             yield return ($"changed at {at}", [.. file[..at], (byte)(file[at] ^ 0x10), .. file[(at + 1)..]]);
         }
     }
 
     private static async Task CommitOnceThereIsSpaceAsync(RocksDisk disk, Action<IDiskBatch> write)
     {
-        await Eventually.IsTrueAsync(Commits, "the failed merge has deleted its files");
+        await Eventually.IsTrueAsync(Commits, "the failed compaction has deleted its files");
 
         bool Commits()
         {
@@ -326,7 +326,7 @@ public sealed class RocksDiskTests(ITestOutputHelper output) : RecordDiskContrac
         string[] arguments = ["-o", "/dev/null", "-e", $"inject={fault}", "dotnet", program, Folder, $"{Keys}", $"{count}"];
         var start = new ProcessStartInfo("strace", arguments) { UseShellExecute = false, RedirectStandardOutput = true };
         start.Environment["DOTNET_EnableDiagnostics"] = "0"; // A killed runtime would leave its sockets behind.
-        start.Environment["DOTNET_TC_CallCountingDelayMs"] = "FFFFFF"; // It ends before optimized code would pay.
+        start.Environment["DOTNET_TC_CallCountingDelayMs"] = "FFFFFF"; // The process exits before optimized code would pay off.
         using var process = Process.Start(start)!;
         var lines = process.StandardOutput.ReadToEnd().Split('\n', StringSplitOptions.RemoveEmptyEntries);
         process.WaitForExit();

@@ -36,13 +36,13 @@ public sealed class SnapshotDamageTests
     }
 
     [Fact]
-    public void A_file_cut_at_any_byte_is_noticed_already_at_the_start()
+    public void A_file_truncated_at_any_byte_is_noticed_already_at_the_start()
     {
         for (var length = 0; length < _content.Length; length++)
         {
             var disk = With(_content[..length]);
             var e = Assert.Throws<SnapshotCorruptException>(() => Small.Open(disk));
-            AssertTellsWhatToDo(e, $"cut at {length}");
+            AssertTellsWhatToDo(e, $"truncated at {length}");
         }
     }
 

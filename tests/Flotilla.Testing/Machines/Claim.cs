@@ -2,7 +2,7 @@ using System.Runtime.CompilerServices;
 
 namespace Flotilla.Testing.Machines;
 
-/// <summary>Claims about virtual time. A condition is looked at every 5 ms, and at the end of its time.</summary>
+/// <summary>Claims about virtual time. A condition is checked every 5 ms, and at the end of its time.</summary>
 public static class Claim
 {
     private static readonly TimeSpan Step = TimeSpan.FromMilliseconds(5);

@@ -11,28 +11,28 @@ public sealed class SimulatedHost
 
     internal SimulatedHost(SimulatedWorld world, string name) => (World, Name) = (world, name);
 
-    /// <summary>Its world.</summary>
+    /// <summary>The simulated world that the host belongs to.</summary>
     public SimulatedWorld World { get; }
 
-    /// <summary>Its name.</summary>
+    /// <summary>The host's name.</summary>
     public string Name { get; }
 
-    /// <summary>Its address. Change it only while no process runs.</summary>
+    /// <summary>The host's address. Change it only while no process runs.</summary>
     public required IPAddress Address { get; set; }
 
-    /// <summary>Its disk. Every directory that a process opens is the root of it.</summary>
+    /// <summary>The host's disk. Every directory that a process opens is the root of it.</summary>
     public SimulatedDisk Disk { get; set; } = NewDisk();
 
     /// <summary>The records that a process has opened last.</summary>
     public SimulatedRecordDisk? Records { get; internal set; }
 
-    /// <summary>The lines of its log files, by path.</summary>
+    /// <summary>The lines of the host's log files, by path.</summary>
     public Dictionary<string, List<string>> Logs { get; } = new(StringComparer.Ordinal);
 
     /// <summary>How far its wall clock is ahead.</summary>
     public TimeSpan ClockOffset { get; set; }
 
-    /// <summary>The longest time that a piece of work with the disk takes. The shortest is a tenth.</summary>
+    /// <summary>The longest time that a disk operation takes. The shortest is a tenth.</summary>
     public TimeSpan DiskTime { get; set; } = TimeSpan.FromMilliseconds(1);
 
     /// <summary>The longest time that work waits for a thread.</summary>
@@ -44,10 +44,10 @@ public sealed class SimulatedHost
     /// <summary>The bytes of each heap besides the records.</summary>
     public long OtherBytes { get; set; } = 8 << 20;
 
-    /// <summary>The share of the processors that each process uses, from 0 to 1.</summary>
+    /// <summary>The share of the CPUs that each process uses, from 0 to 1.</summary>
     public double Load { get; set; }
 
-    /// <summary>It has no power, so it answers no packet. The next <see cref="Start"/> turns it on.</summary>
+    /// <summary>Whether the host has no power, so it answers no packet. The next <see cref="Start"/> turns it on.</summary>
     public bool IsOff { get; private set; }
 
     /// <summary>The log's writer, snapshots and a start wait for the disk, until this is false again.</summary>
@@ -104,7 +104,7 @@ public sealed class SimulatedHost
         });
     }
 
-    /// <summary>Has all work look again whether the disk still hangs for it.</summary>
+    /// <summary>Makes all waiting disk operations check again whether the disk still hangs for them.</summary>
     internal void Retry()
     {
         _hung.ForEach(static retry => retry());

@@ -33,19 +33,19 @@ public sealed class SimulatedProcess : Machine
     public static SimulatedProcess Running =>
         Current as SimulatedProcess ?? throw new InvalidOperationException("This code must run in a simulated world.");
 
-    /// <summary>Its host.</summary>
+    /// <summary>The host that the process runs on.</summary>
     public SimulatedHost Host { get; }
 
-    /// <summary>Its world.</summary>
+    /// <summary>The simulated world that the process runs in.</summary>
     public SimulatedWorld World => Host.World;
 
     /// <summary>What it has got from <see cref="Machine.UniqueNumber"/>. So an id shows which process has made it.</summary>
     public List<ulong> UniqueNumbers { get; } = [];
 
-    /// <summary>It was killed: see <see cref="Kill"/>.</summary>
+    /// <summary>Whether the process was killed: see <see cref="Kill"/>.</summary>
     public bool IsDead { get; private set; }
 
-    /// <summary>It is stopped, as by SIGSTOP. Its kernel still accepts connections and bytes.</summary>
+    /// <summary>Whether the process is stopped, as by SIGSTOP. Its kernel still accepts connections and bytes.</summary>
     public bool IsFrozen
     {
         get;
@@ -205,7 +205,7 @@ public sealed class SimulatedProcess : Machine
     internal void After(long delayUs, Action action) =>
         World.After(delayUs + 1 + Random.NextInt64((long)Host.LoopLag.TotalMicroseconds), () => Run(action));
 
-    /// <summary>The same for now.</summary>
+    /// <summary>Schedules an event of this process without a delay, apart from the event loop lag.</summary>
     internal void Post(Action action) => After(0, action);
 
     protected override EventLoop[] StartLoops(int count) => [.. Enumerable.Range(0, count).Select(_ => new SimulatedLoop(this))];
@@ -240,7 +240,7 @@ public sealed class SimulatedProcess : Machine
         public override void Schedule(Action<object?> action, object? state) => process.Post(() => action(state));
     }
 
-    /// <summary>Each piece of its work takes the disk's time, and happens at the end of that.</summary>
+    /// <summary>A simulated disk thread. Each work item takes the disk's latency, and takes effect at the end of that time.</summary>
     private sealed class DiskThread(SimulatedProcess process) : Executor
     {
         private readonly Queue<(Action<object?> Run, object? State)> _work = new();

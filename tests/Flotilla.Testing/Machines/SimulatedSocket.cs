@@ -35,7 +35,7 @@ internal sealed class SimulatedSocket : TcpSocket
 
     public SimulatedHost Host => _process.Host;
 
-    /// <summary>It is closed, and has nothing more to send.</summary>
+    /// <summary>Whether the socket is closed, and has nothing more to send.</summary>
     public bool IsOver => _isClosed && _packets.Count == 0;
 
     /// <summary>Called when anything arrives.</summary>

@@ -7,7 +7,7 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Testing.Machines;
 
 /// <summary>
-/// The network of a <see cref="SimulatedWorld"/>, as programs see it through TCP. Bytes arrive late and in order. Over a link that is cut
+/// The network of a <see cref="SimulatedWorld"/>, as programs see it through TCP. Bytes arrive late and in order. Over a partitioned link
 /// they wait, and a connect gets no answer.
 /// </summary>
 public sealed class SimulatedTcp(SimulatedWorld world)
@@ -15,7 +15,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     private const long RepeatSynUs = 1_000_000;
 
     private readonly Dictionary<(SimulatedHost Host, int Port), Listener> _listeners = [];
-    private readonly HashSet<(SimulatedHost From, SimulatedHost To)> _cut = [];
+    private readonly HashSet<(SimulatedHost From, SimulatedHost To)> _partitioned = [];
     private readonly HashSet<(SimulatedHost From, SimulatedHost To)> _held = [];
     private readonly List<SimulatedSocket> _sockets = [];
     private int _lastPort = 32_768;
@@ -30,7 +30,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     public Action<byte[]>? Tamper { get; set; }
 
     /// <summary>Drops all packets between two hosts, until <see cref="Heal"/>.</summary>
-    public void Partition(SimulatedHost one, SimulatedHost other) => _cut.UnionWith([(one, other), (other, one)]);
+    public void Partition(SimulatedHost one, SimulatedHost other) => _partitioned.UnionWith([(one, other), (other, one)]);
 
     /// <summary>Holds back the bytes in one direction until <see cref="Heal"/>, as a proxy might. Connects still succeed.</summary>
     public void Hold(SimulatedHost from, SimulatedHost to) => _held.Add((from, to));
@@ -38,7 +38,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     /// <summary>Ends the faults between two hosts.</summary>
     public void Heal(SimulatedHost one, SimulatedHost other)
     {
-        _cut.ExceptWith([(one, other), (other, one)]);
+        _partitioned.ExceptWith([(one, other), (other, one)]);
         _held.ExceptWith([(one, other), (other, one)]);
         Resume();
     }
@@ -46,7 +46,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
     /// <summary>Ends the faults between all hosts.</summary>
     public void HealAll()
     {
-        _cut.Clear();
+        _partitioned.Clear();
         _held.Clear();
         Resume();
     }
@@ -126,7 +126,7 @@ public sealed class SimulatedTcp(SimulatedWorld world)
             process.After(Math.Max(0, delayUs), () => connected.SetException(new SocketException((int)error, why)));
     }
 
-    private bool Reaches(SimulatedHost from, SimulatedHost to) => !to.IsOff && !_cut.Contains((from, to));
+    private bool Reaches(SimulatedHost from, SimulatedHost to) => !to.IsOff && !_partitioned.Contains((from, to));
 
     private SimulatedSocket Join(SimulatedProcess process, Listener listener)
     {

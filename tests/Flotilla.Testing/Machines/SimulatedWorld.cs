@@ -44,7 +44,7 @@ public sealed class SimulatedWorld
     /// <summary>The virtual time since the start.</summary>
     public TimeSpan Now => TimeSpan.FromMicroseconds(NowUs);
 
-    /// <summary>The same in microseconds.</summary>
+    /// <summary>The virtual time since the start, in microseconds.</summary>
     public long NowUs => _scheduler.NowUs;
 
     /// <summary>How many events have run.</summary>

@@ -20,7 +20,7 @@ public sealed class CachedRecords
     /// <summary>The caches.</summary>
     public CachedStore Store { get; }
 
-    /// <summary>That of the records.</summary>
+    /// <summary>The record cache of the store.</summary>
     public RecordCache Cache => Store.Records;
 
     /// <summary>The disk.</summary>

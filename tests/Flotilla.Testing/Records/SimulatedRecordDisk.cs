@@ -49,11 +49,11 @@ public sealed class SimulatedRecordDisk : IRecordDisk
     /// <inheritdoc/>
     public IOException? CompactionFailure { get; set; }
 
-    /// <summary>Merges write nothing.</summary>
-    public bool MergesHang { get; set; }
+    /// <summary>Whether compactions hang, so that they write nothing.</summary>
+    public bool CompactionsHang { get; set; }
 
     /// <inheritdoc/>
-    public long MeasureFiles() => MergesHang ? Bytes : Bytes + ++_mergedBytes;
+    public long MeasureFiles() => CompactionsHang ? Bytes : Bytes + ++_mergedBytes;
 
     /// <inheritdoc/>
     public byte[]? Find(ReadOnlySpan<byte> key)

@@ -10,7 +10,7 @@ namespace Flotilla.Testing.Servers;
 
 /// <summary>
 /// A <see cref="SimulatedCluster"/> for callers on real threads. It runs their steps one after the other on a thread of its own, and its
-/// virtual time stands still in between. Before each step it lets the time pass that has passed on <see cref="Clock"/>. The nodes start
+/// virtual time does not advance in between. Before each step it lets the time pass that has passed on <see cref="Clock"/>. The nodes start
 /// with the first step. Thread-safe.
 /// </summary>
 public sealed class SteppedCluster : IAsyncDisposable

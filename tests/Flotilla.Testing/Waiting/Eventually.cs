@@ -27,7 +27,7 @@ internal static class Eventually
                 Assert.Fail($"not within {seconds} s: {what()}");
             }
 
-            // The pause grows, so that a long wait leaves the processors to what it waits for.
+            // The pause grows, so that a long wait leaves the CPUs to what it waits for.
             await Task.Delay((int)Math.Clamp(waited.ElapsedMilliseconds / 10, 5, 100), TestContext.Current.CancellationToken);
         }
     }

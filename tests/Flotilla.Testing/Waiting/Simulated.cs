@@ -16,7 +16,7 @@ public sealed class SimulatedFactAttribute([CallerFilePath] string? sourceFilePa
     public string Seeds { get; set; } = SimulatedCase.UsualSeeds;
 }
 
-/// <summary>The same for each row of data.</summary>
+/// <summary>A theory that runs in a <c>SimulatedWorld</c>, once for each seed and each row of data.</summary>
 [XunitTestCaseDiscoverer(typeof(SimulatedCase.Discoverer))]
 [AttributeUsage(AttributeTargets.Method)]
 public sealed class SimulatedTheoryAttribute([CallerFilePath] string? sourceFilePath = null, [CallerLineNumber] int sourceLineNumber = -1)

@@ -43,7 +43,7 @@ public sealed class DescriptorCodecTests(ITestOutputHelper output)
 
     [Fact]
     [Trait("Hazard", "53")]
-    public void Every_flipped_bit_and_every_cut_is_refused()
+    public void Every_flipped_bit_and_every_truncation_is_refused()
     {
         var random = new Random(2);
         var bytes = ShardItem.Of(Samples.Draw(random) with
@@ -77,7 +77,7 @@ public sealed class DescriptorCodecTests(ITestOutputHelper output)
         var accepted = 0;
         for (var round = 0; round < 5_000; round++)
         {
-            // Changes, cuts or adds bytes in descriptors, and corrects the checksum. The checksum would refuse nearly all other changes,
+            // Changes, removes or adds bytes in descriptors, and corrects the checksum. The checksum would refuse nearly all other changes,
             // so the decoder behind it must be tested alone.
             var (kind, body) = Samples.Unseal(DescriptorCodec.Encode(Small(random)));
             for (var change = random.Next(1, 6); change > 0 && body.Length > 0; change--)
@@ -143,7 +143,7 @@ public sealed class DescriptorCodecTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public void Users_and_rights_are_a_field_at_the_end_that_is_missing_without_a_version()
+    public void Users_and_permissions_are_a_field_at_the_end_that_is_missing_without_a_version()
     {
         var without = Small(new Random(5)) with { FormatLevel = 5, Access = AccessPages.Empty, AccessVersions = [] };
         var (_, before) = Samples.Unseal(DescriptorCodec.Encode(without));

@@ -14,12 +14,12 @@ public sealed class GossipFigureTests(ITestOutputHelper output)
     [Fact, Slow]
     public void The_tables_of_gossip_in_the_docs_are_what_the_simulation_gives()
     {
-        var bytes = new StringBuilder("| nodes and shards | table | quiet: sent by a node each second | one change: sent by the leader | "
-            + "while it spreads from one node: sent by a node each second | "
-            + "an empty node: received until it knows all |\n|---|---|---|---|---|---|\n");
+        var bytes = new StringBuilder(
+            "| nodes and shards | routing table | idle: sent per node per second | one change: sent by the leader | "
+                + "during anti-entropy: sent per node per second | received by a new node |\n|---|---|---|---|---|---|\n");
         var times = new StringBuilder(
-            "| nodes and shards | told at once, 1 in 100 lost | 1 in 10 lost | 3 in 10 lost | told to nobody, none lost | "
-                + "1 in 10 lost | 3 in 10 lost |\n|---|---|---|---|---|---|---|\n");
+            "| nodes and shards | broadcast, 1 % loss | 10 % loss | 30 % loss | no broadcast, no loss | "
+                + "10 % loss | 30 % loss |\n|---|---|---|---|---|---|---|\n");
         foreach (var nodes in new[] { 10, 100, 1000 })
         {
             var ring = new Ring([.. Enumerable.Range(1, nodes).Select(s => new ShardId(s))]);

@@ -3,7 +3,7 @@ using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Topology.Tests.Ownership;
 
-/// <summary>Which shard keeps the users and rights.</summary>
+/// <summary>Which shard keeps the users and permissions.</summary>
 public sealed class AccessHoldersTests
 {
     [Fact]

@@ -44,14 +44,14 @@ public sealed class PeerCodecFuzzTests
     }
 
     [Fact, Slow]
-    public void A_frame_cut_off_anywhere_throws_nothing_but_the_one_exception()
+    public void A_frame_truncated_anywhere_throws_nothing_but_the_one_exception()
     {
         for (var seed = 0; seed < 40; seed++)
         {
             var bytes = PeerCodec.ToProto(new RandomFrames(seed).Frame()).ToByteArray();
             for (var length = 0; length < bytes.Length; length++)
             {
-                Try(bytes.AsSpan(0, length).ToArray(), $"seed {seed} cut at {length}");
+                Try(bytes.AsSpan(0, length).ToArray(), $"seed {seed} truncated at {length}");
             }
         }
     }

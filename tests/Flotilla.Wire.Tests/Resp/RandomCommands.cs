@@ -45,7 +45,7 @@ internal sealed class RandomCommands(Random random)
         return [.. _bytes];
     }
 
-    /// <summary>Gives the length of the next piece of a stream. Some streams arrive byte by byte, and some as a whole.</summary>
+    /// <summary>Gives the length of the next chunk of a stream. Some streams arrive byte by byte, and some as a whole.</summary>
     public static int SubBatch(Random random, int manner, int rest) => Math.Min(rest, (manner % 4) switch
     {
         0 => 1,

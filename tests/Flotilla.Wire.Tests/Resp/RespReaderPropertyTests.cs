@@ -8,7 +8,7 @@ public sealed class RespReaderPropertyTests
     private static int Inputs => Soak.IsOn ? 2_000_000 : 20_000;
 
     [Fact]
-    public void A_stream_gives_the_same_commands_wherever_it_is_cut()
+    public void A_stream_gives_the_same_commands_wherever_it_is_split()
     {
         var random = new Random(21);
         var source = new RandomCommands(random);
@@ -32,7 +32,7 @@ public sealed class RespReaderPropertyTests
     }
 
     [Fact]
-    public void Broken_streams_give_the_same_error_wherever_they_are_cut_and_take_little_memory()
+    public void Broken_streams_give_the_same_error_wherever_they_are_split_and_take_little_memory()
     {
         var random = new Random(22);
         var source = new RandomCommands(random);
@@ -46,7 +46,7 @@ public sealed class RespReaderPropertyTests
             var cut = ReadAll(bytes, limits, random, input);
             var allocated = GC.GetAllocatedBytesForCurrentThread() - before;
 
-            Assert.True(whole == cut, $"input {input}: {whole} as a whole, {cut} in pieces: {Convert.ToHexString(bytes)}");
+            Assert.True(whole == cut, $"input {input}: {whole} as a whole, {cut} in chunks: {Convert.ToHexString(bytes)}");
             // The smallest command has two bytes, and takes an array of its own. The pool's arrays may be new.
             Assert.True(allocated <= (16 * bytes.Length) + 20_000, $"input {input}: {bytes.Length} bytes took {allocated}");
             errors.Add(cut.Error ?? "");

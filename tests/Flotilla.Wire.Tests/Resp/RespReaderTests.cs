@@ -101,7 +101,7 @@ public sealed class RespReaderTests
     [InlineData("*1\r\n$16385\r\n", "unauthenticated bulk length")]
     [InlineData("*1\r\n$536870913\r\n", "invalid bulk length")]
     [InlineData("1 2 3 4 5 6 7 8 9 10 11\n", "unauthenticated multibulk length")]
-    public void A_client_that_has_not_signed_in_may_send_less(string bytes, string error)
+    public void A_client_that_has_not_authenticated_may_send_less(string bytes, string error)
     {
         using var reader = new RespReader(RespLimits.Unauthenticated);
         Assert.Equal("", Read(reader, bytes));

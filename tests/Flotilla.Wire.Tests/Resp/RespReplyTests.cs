@@ -154,13 +154,13 @@ public sealed class RespReplyTests
     private static string WriteItems(RespWriter writer, Random random, int depth, int count) =>
         $"[{string.Join(' ', Enumerable.Range(0, count).Select(_ => WriteRandom(writer, random, depth + 1)))}]";
 
-    private static string Read(byte[] bytes, Func<int, int> piece)
+    private static string Read(byte[] bytes, Func<int, int> chunkLength)
     {
         using var reader = new RespReplyReader();
         var replies = new List<RespReply>();
         for (var at = 0; at < bytes.Length;)
         {
-            var length = piece(bytes.Length - at);
+            var length = chunkLength(bytes.Length - at);
             Put(reader, bytes.AsSpan(at, length));
             at += length;
             while (reader.TryRead(out var reply))

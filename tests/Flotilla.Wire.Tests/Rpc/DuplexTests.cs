@@ -182,7 +182,7 @@ public sealed class DuplexTests
     {
         try
         {
-            // Without the call's token: the cut itself must end the wait.
+            // Without the call's token: the broken connection itself must end the wait.
             while (await duplex.WaitToReadAsync(CancellationToken.None))
             {
                 while (duplex.TryRead(out _))

@@ -19,7 +19,7 @@ public sealed class RapidResetTests
 
     [Fact]
     [Trait("Hazard", "61")]
-    public async Task A_flood_of_streams_opened_and_reset_is_cut_off_while_others_are_served()
+    public async Task A_flood_of_streams_opened_and_reset_is_disconnected_while_others_are_served()
     {
         var started = 0;
         using var begun = new SemaphoreSlim(0);
@@ -61,20 +61,19 @@ public sealed class RapidResetTests
         }
         catch (IOException)
         {
-            // The server cut the connection while the client was sending, as it should.
+            // The server closed the connection while the client was sending, as it should.
         }
 
         // Other clients are still served.
         Assert.Equal("k", (await fixture.GetAsync(Quick, cancellation: Token)).Value.ToStringUtf8());
         var said = await goodbye.WaitAsync(RpcFixture.Timeout, Token);
-        Assert.True(said is null or EnhanceYourCalm, $"cut off with {said:x}");
+        Assert.True(said is null or EnhanceYourCalm, $"disconnected with {said:x}");
         Assert.Equal(2 * RpcKestrel.MaxStreamsPerConnection, Volatile.Read(ref started));
         release.SetResult();
     }
 
     /// <summary>
-    /// Reads until the server cuts the connection. Returns the error of its GOAWAY frame; null if that was lost with the
-    /// connection.
+    /// Reads until the server closes the connection. Returns the error of its GOAWAY frame; null if that was lost with the connection.
     /// </summary>
     private static async Task<uint?> ReadGoAwayAsync(NetworkStream stream)
     {

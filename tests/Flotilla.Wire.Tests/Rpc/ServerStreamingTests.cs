@@ -107,7 +107,7 @@ public sealed class ServerStreamingTests
         await using var reading = channel.ServerStreamingAsync(
             Path, new MonitorRequest(), MonitorEvent.Parser, null, Token).GetAsyncEnumerator(Token);
 
-        // A server without a processor is silent too, so the first read may already be the one that fails.
+        // A server that gets no CPU time is silent too, so the first read may already be the one that fails.
         var error = await Assert.ThrowsAsync<RpcException>(async () =>
         {
             Assert.True(await reading.MoveNextAsync());

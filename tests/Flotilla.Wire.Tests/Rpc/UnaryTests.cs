@@ -129,7 +129,7 @@ public sealed class UnaryTests
     }
 
     [Fact]
-    public async Task A_request_for_which_there_is_no_room_is_refused_by_its_length_before_its_bytes_come()
+    public async Task A_request_for_which_there_is_no_capacity_is_refused_by_its_length_before_its_bytes_come()
     {
         await using var fixture = await RpcFixture.StartAsync(s =>
         {

@@ -66,7 +66,7 @@ public abstract class PollerTests(string? poller) : IDisposable
     }
 
     [Fact]
-    public async Task Room_is_reported_also_to_a_client_that_sends_no_more()
+    public async Task Buffer_space_is_reported_also_to_a_client_that_sends_no_more()
     {
         var (server, client) = Connect();
         client.Shutdown(SocketShutdown.Send);

@@ -74,11 +74,11 @@ internal sealed class EpochWorld
             case "ask" or "switch":
                 Switch(verb == "switch", Mode(words[0]), words.Contains("force"));
                 break;
-            case "cut" or "heal" or "kill" or "start" or "wipe" or "hang" or "mend" or "checkpoint" or "snapshot":
+            case "partition" or "heal" or "kill" or "start" or "wipe" or "hang" or "resume" or "checkpoint" or "snapshot":
                 Array.ForEach(words, word => Strike(verb, Of(word)));
                 break;
-            case "link": // one way: link n1 n2 cut, link n1 n2 whole
-                _ = words[2] == "cut"
+            case "link": // one direction: link n1 n2 partition, link n1 n2 whole
+                _ = words[2] == "partition"
                     ? _fleet.PartitionLinks.Add((Of(words[0]).Id, Of(words[1]).Id))
                     : _fleet.PartitionLinks.Remove((Of(words[0]).Id, Of(words[1]).Id));
                 break;
@@ -104,7 +104,7 @@ internal sealed class EpochWorld
                 _fleet.Leader.Replica!.Registers.RenewEpoch(new RegisterEpoch(ulong.Parse(words[0], CultureInfo.InvariantCulture)));
                 _fleet.Step(_fleet.Leader);
                 break;
-            case "full" or "room":
+            case "full" or "space":
                 Of(words[0]).Replica!.HasNoSpace = verb == "full";
                 break;
             case "backup":
@@ -221,7 +221,7 @@ internal sealed class EpochWorld
     {
         switch (verb)
         {
-            case "cut":
+            case "partition":
                 Fleet.Isolate(node);
                 break;
             case "heal":
@@ -237,7 +237,7 @@ internal sealed class EpochWorld
             case "wipe":
                 node.Wipe();
                 break;
-            case "hang" or "mend":
+            case "hang" or "resume":
                 node.DiskHangs = verb == "hang";
                 break;
             case "checkpoint":

@@ -28,7 +28,7 @@ internal static class CommandLogs
         Random(log, seed: 2);
     }
 
-    /// <summary>Commands from tests/redis/random: alone, in pieces, in transactions and in scripts, while keys expire.</summary>
+    /// <summary>Commands from tests/redis/random: alone, in sub-batches, in transactions and in scripts, while keys expire.</summary>
     public static void Random(Recorder log, ulong seed)
     {
         var grammar = new CommandGrammar(seed);

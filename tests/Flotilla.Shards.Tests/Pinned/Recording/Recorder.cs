@@ -73,7 +73,7 @@ internal sealed class Recorder(int level)
         }
     }
 
-    /// <summary>Logs the commands between two writes: as a piece, as a transaction, and under a script's <c>pcall</c>.</summary>
+    /// <summary>Logs the commands between two writes: as a sub-batch, as a transaction, and under a script's <c>pcall</c>.</summary>
     public void InEveryForm(params IEnumerable<string> lines)
     {
         string[] all = ["INCR {t}before", .. lines, "INCR {t}after"];

@@ -4,11 +4,11 @@ using Flotilla.Testing.Servers;
 
 namespace Flotilla.Shards.Tests.Redis.Comparison;
 
-/// <summary>The rights that commands need, against the ACL of the <c>redis-server</c> on the PATH.</summary>
+/// <summary>The permissions that commands need, against the ACL of the <c>redis-server</c> on the PATH.</summary>
 public sealed class PermissionsComparisonTests
 {
     [Fact, Slow]
-    public async Task A_key_needs_the_right_to_write_where_it_does_in_Redis()
+    public async Task A_key_needs_the_permission_to_write_where_it_does_in_Redis()
     {
         await using var redis = await RealRedis.StartAsync();
         await redis.DoAsync("ACL SETUSER ann on +@all %R~* ~own");
@@ -42,7 +42,7 @@ public sealed class PermissionsComparisonTests
             }
         }
 
-        // XREADGROUP takes entries away from other consumers, which the right to read does not allow here.
+        // XREADGROUP takes entries away from other consumers, which the read permission does not allow here.
         Assert.Equal("xreadgroup", string.Join(' ', different));
     }
 }

@@ -14,10 +14,10 @@ internal sealed record Reply(char Kind, string Line, string? Bulk, Reply[] Items
 
     public string Text => Bulk ?? Line;
 
-    /// <summary>Its strings and doubles, at any depth.</summary>
+    /// <summary>The strings and doubles in the reply, at any depth.</summary>
     public IEnumerable<Reply> Leaves => Bulk is not null || Kind == ',' ? [this] : Items.SelectMany(static item => item.Leaves);
 
-    /// <summary>It without the content of these.</summary>
+    /// <summary>The reply with the content of all its strings and doubles removed.</summary>
     public Reply Shape => Map(static one => one.Bulk is not null || one.Kind == ',' ? one.With("") : one);
 
     public static Reply Read(Stream from)

@@ -30,7 +30,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
         if (rebuild.IsUpgraded)
         {
             await new ClusterOperator(run).FinishUpgradeAsync();
-            await Claim.PassAsync(2.1); // Each node looks for the bootstrap id once a second.
+            await Claim.PassAsync(2.1); // Each node polls for the bootstrap id once a second.
         }
 
         Task[] clients = [new HttpWriter(run, "http0").RunAsync(), new HttpWriter(run, "http1").RunAsync()];
@@ -75,7 +75,7 @@ internal sealed class BootstrapRun(WholeRun run, Rebuild rebuild)
             if (node.Runs && node.Gateway.Status.Local.Any(static replica => replica.Admitted))
             {
                 run.Count("interrupted catch-up");
-                await new HostFaults(run).StrikeAsync(node, run.Pick<string>(["kill", "power loss", "cut off"]));
+                await new HostFaults(run).StrikeAsync(node, run.Pick<string>(["kill", "power loss", "isolation"]));
                 return;
             }
 

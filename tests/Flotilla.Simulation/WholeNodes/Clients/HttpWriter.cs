@@ -11,7 +11,9 @@ internal static class SharedKeys
     public static readonly string[] Registers = Make(RegisterPrefix, 8);
     public static readonly string[] Counters = Make("counter-", 3);
 
-    /// <summary>They are never deleted: <c>WATCH</c> does not notice that a missing key was written and deleted again.</summary>
+    /// <summary>
+    /// Keys that clients watch. They are never deleted: <c>WATCH</c> does not notice that a missing key was written and deleted again.
+    /// </summary>
     public static readonly string[] Watched = Make("watched-", 2);
 
     public static readonly string[] All = [.. Registers, .. Counters, .. Watched];

@@ -5,7 +5,7 @@ namespace Flotilla.Simulation.WholeNodes.Clients;
 
 /// <summary>
 /// Scripts in one slot, beside all that may come between their run and their commit: expiry, plain writes, and transactions over several
-/// slots. Their reads are not in the log, so only the guard keeps them right.
+/// slots. Their reads are not in the log, so only the guard keeps them correct.
 /// </summary>
 internal sealed class ScriptClients(WholeRun run)
 {

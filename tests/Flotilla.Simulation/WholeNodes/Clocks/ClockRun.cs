@@ -29,11 +29,11 @@ internal enum ClockJump
 
 /// <summary>
 /// Wall clocks jump and return, while the operator moves leaders and slots, changes members and switches between the modes raft, sync and
-/// chain. The seed prescribes the kind of jump. Records must live exactly as long as they were meant to.
+/// chain. The seed prescribes the kind of jump. Records must live exactly as long as their TTLs say.
 /// </summary>
 internal sealed class ClockRun(WholeRun run, ClockJump jump)
 {
-    /// <summary>Nodes compare their clocks every two seconds, and an idle loop looks at the result within one.</summary>
+    /// <summary>Nodes compare their clocks every two seconds, and an idle loop checks the result within one.</summary>
     private const double CorrectionSeconds = 3.5;
 
     private static readonly TimeSpan[] Distances = [TimeSpan.FromSeconds(20), TimeSpan.FromMinutes(10), TimeSpan.FromDays(1)];

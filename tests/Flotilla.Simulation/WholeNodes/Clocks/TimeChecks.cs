@@ -6,8 +6,8 @@ using Flotilla.Testing.Machines;
 namespace Flotilla.Simulation.WholeNodes.Clocks;
 
 /// <summary>
-/// A client with a right clock. At all times, records keep their remaining lifetimes, expired ones stay away, and stream ids rise. While
-/// the shards' time must be right, so are absolute expiry times, <c>TIME</c> in scripts and new stream ids.
+/// A client with a correct clock. At all times, records keep their remaining lifetimes, expired ones stay away, and stream ids rise. While
+/// the shards' time must be correct, so are absolute expiry times, <c>TIME</c> in scripts and new stream ids.
 /// </summary>
 internal sealed class TimeChecks(WholeRun run)
 {
@@ -22,7 +22,7 @@ internal sealed class TimeChecks(WholeRun run)
     private (long Ms, long Sequence) _lastId;
     private int _rounds;
 
-    /// <summary>The clocks of a majority are right, and have been for long enough.</summary>
+    /// <summary>Whether the clocks of a majority are correct, and have been for long enough.</summary>
     public bool ExpectsRightTime { get; set; } = true;
 
     private static long NowMs => Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();

@@ -65,11 +65,11 @@ internal sealed class FleetRun(WholeRun run)
                      from outside in Nodes
                      where inside.Options.Zone == zone && outside.Options.Zone != zone
                      select (Inside: inside.Host, Outside: outside.Host)).ToList();
-        run.World.Say($"FAULT zone {zone} is cut off");
+        run.World.Say($"FAULT zone {zone} is partitioned");
         links.ForEach(link => run.World.Network.Partition(link.Inside, link.Outside));
         await run.PauseAsync(FaultSeconds / 2);
         links.ForEach(link => run.World.Network.Heal(link.Inside, link.Outside));
-        run.World.Say($"FAULT zone {zone} is cut off ends");
+        run.World.Say($"FAULT zone {zone} is partitioned ends");
     }
 
     /// <summary>The image has replicas that were deleted since, and lacks others. The nodes that remember more all run.</summary>

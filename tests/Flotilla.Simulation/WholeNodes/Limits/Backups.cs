@@ -9,12 +9,12 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Simulation.WholeNodes.Limits;
 
-/// <summary>The file of a backup, with the times between which its view was made.</summary>
+/// <summary>The file of a backup, with the times between which its backup snapshot was taken.</summary>
 internal sealed record MadeBackup(byte[] File, TimeSpan Begun, TimeSpan Ended);
 
 /// <summary>
-/// Makes backups while the clients write. The code of <c>flotilla backup</c> fetches the shards and writes the file. Only the requests
-/// for the view are our own, since the command's client needs real sockets.
+/// Makes backups while the clients write. The code of <c>flotilla backup</c> fetches the shards and writes the file. Only the requests for
+/// the backup snapshot are our own, since the command's client needs real sockets.
 /// </summary>
 internal sealed class Backups(WholeRun run)
 {
@@ -43,10 +43,10 @@ internal sealed class Backups(WholeRun run)
         var ended = run.World.Now;
         if (view.Status != 200)
         {
-            return $"gets no view: {view}";
+            return $"gets no backup snapshot: {view}";
         }
 
-        await run.PauseAsync(0.5); // Writes and faults meet the open view.
+        await run.PauseAsync(0.5); // Lets writes and faults happen while the backup snapshot is open.
         await using var file = new MemoryStream();
         var failure = await FetchAsync(cluster, view, file);
         _ = await HttpCall.SendAsync(endpoint, HttpMethod.Delete, $"/backup?view={view["view"]}");
@@ -80,7 +80,7 @@ internal sealed class Backups(WholeRun run)
             }
         }
 
-        WholeRun.Require(source.Cover.Missing.IsEmpty, $"Backup: {source.Cover.Missing.Count} slots are not in the view {view}");
+        WholeRun.Require(source.Cover.Missing.IsEmpty, $"Backup: {source.Cover.Missing.Count} slots are not in the backup snapshot {view}");
         await writer.CompleteAsync(CancellationToken.None);
         return null;
     }

@@ -11,12 +11,12 @@ namespace Flotilla.Simulation.WholeNodes.Limits;
 /// </summary>
 internal sealed class ByteBounds(WholeRun run)
 {
-    /// <summary>An entry may write its budget, and then one transaction. In memory these take more room than their limits count.</summary>
+    /// <summary>An entry may write its budget, and then one transaction. In memory these take more space than their limits count.</summary>
     private const long EntryBytes = 2 * (SmallLimits.MaxBudgetBytes + (2 * SmallLimits.MaxBatchBytes));
 
     private (WholeNode Node, Meter[] Meters)[] _nodes = [];
 
-    /// <summary>Looks after each event, while the nodes have small limits.</summary>
+    /// <summary>Checks the bounds after each event, while the nodes have small limits.</summary>
     public async Task RunAsync()
     {
         run.World.Stepped += Poll;

@@ -129,16 +129,16 @@ internal sealed class PlacementRun(WholeRun run)
 
     private async Task MistypeZoneAsync()
     {
-        var lone = run.Cluster[run.Cluster.Add(contact: 0, options => run.Configure(options) with { Zone = "typo" })];
-        run.World.Say($"FAULT {lone.Host} joins with a mistyped zone");
-        Nodes.Add(lone);
+        var stray = run.Cluster[run.Cluster.Add(contact: 0, options => run.Configure(options) with { Zone = "typo" })];
+        run.World.Say($"FAULT {stray.Host} joins with a mistyped zone");
+        Nodes.Add(stray);
         await Claim.PassAsync(3);
         await Runs.Healing.AwaitAsync(run, Task.CompletedTask);
         var share = (int)Math.Ceiling((double)Replicas * run.Shards.Count / Nodes.Count);
-        WholeRun.Require(VotesOf(lone) <= share, $"Placement: {lone.Host} votes in {VotesOf(lone)} shards, and its share is {share}");
+        WholeRun.Require(VotesOf(stray) <= share, $"Placement: {stray.Host} votes in {VotesOf(stray)} shards, and its share is {share}");
 
         // The cluster heals only if it replaces the node in the other zone.
-        await run.Supervisor.DestroyAsync([lone]);
+        await run.Supervisor.DestroyAsync([stray]);
         run.Count("mistyped zone");
     }
 

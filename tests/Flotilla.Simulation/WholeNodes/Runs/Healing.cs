@@ -32,7 +32,7 @@ internal static class Healing
             .All(static shard => shard.Distinct().Count() == 1),
         "Healing: the replicas are equal");
 
-    /// <summary>Without requests, all parts end and all decisions are forgotten, also those with the longest patience.</summary>
+    /// <summary>Without requests, all parts end and all decisions are forgotten, also those with the longest timeout.</summary>
     public static Task CheckTransactionsAsync(WholeRun run) => Claim.WithinAsync(
         10,
         () => run.Supervisor.Nodes.SelectMany(static node => node.Replicas).All(static replica => replica.Transactions.IsEmpty),
@@ -54,8 +54,8 @@ internal static class Healing
             }
 
             var current = node.Gateway.Status;
-            if (current.Shards.FirstOrDefault(
-                static shard => shard.State is "joining" or "leaving" || shard.Moves is [_, ..]) is { } moving)
+            if (current.Shards.FirstOrDefault(static shard => shard.State is "joining" or "leaving" || shard.Moves is [_, ..])
+                is { } moving)
             {
                 return $"{node.Host} says that slots of shard {moving.Shard} move: {string.Join(", ", moving.Moves ?? [])}";
             }

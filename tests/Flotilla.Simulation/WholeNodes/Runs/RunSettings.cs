@@ -49,7 +49,7 @@ internal sealed record RunSettings(
     /// <summary>The clients send transactions, and faults strike at their steps.</summary>
     public bool Transacts { get; init; }
 
-    /// <summary>Logs are cut early, transfers have many small steps, and faults strike at these.</summary>
+    /// <summary>Logs are compacted early, transfers have many small steps, and faults strike at these.</summary>
     public bool StrikesTransfers { get; init; }
 
     /// <summary>Each shard counts as large, and so does a slot with a few records.</summary>

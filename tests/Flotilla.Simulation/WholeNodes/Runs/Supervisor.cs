@@ -12,7 +12,7 @@ internal sealed class Supervisor(WholeRun run)
     private readonly ClusterLog _log = run.Cluster.Log;
     private int _linesRead;
 
-    /// <summary>The nodes that are meant to run.</summary>
+    /// <summary>The nodes that should be running.</summary>
     public List<WholeNode> Nodes { get; } = [.. Enumerable.Range(0, run.Cluster.Count).Select(node => run.Cluster[node])];
 
     /// <summary>Nodes that a fault keeps down.</summary>

@@ -17,7 +17,7 @@ internal sealed class TransferFaults(WholeRun run)
     {
         for (; !run.FaultsAreOver; await run.PauseAsync(2))
         {
-            await _faults.StrikeAsync(run.Pick(run.Supervisor.Nodes), run.Pick(["kill", "cut off"]));
+            await _faults.StrikeAsync(run.Pick(run.Supervisor.Nodes), run.Pick(["kill", "isolation"]));
         }
     }
 

@@ -177,7 +177,7 @@ public sealed class WholeRun
 
     internal T Pick<T>(IReadOnlyList<T> list) => list[Random.Next(list.Count)];
 
-    /// <summary>So many different items, in any order.</summary>
+    /// <summary>Picks the given number of distinct items, in random order.</summary>
     internal T[] Pick<T>(IEnumerable<T> items, int count) => [.. items.OrderBy(_ => Random.Next()).Take(count)];
 
     /// <summary>Lets a random time pass, in seconds.</summary>
@@ -237,7 +237,7 @@ public sealed class WholeRun
         return Claim.WithinAsync(10, () => Array.TrueForAll(clients, static one => one.IsCompleted), "all requests have ended");
     }
 
-    /// <summary>These exceptions are defects even if they are caught, or end a task that nobody awaits.</summary>
+    /// <summary>Records the kinds of exceptions that are defects even if they are caught, or end a task that nobody awaits.</summary>
     private void NoteDefect(object? sender, FirstChanceExceptionEventArgs thrown)
     {
         var isDefect = thrown.Exception is NullReferenceException or IndexOutOfRangeException or KeyNotFoundException or ArgumentException

@@ -5,7 +5,7 @@ namespace Flotilla.Simulation.WholeNodes.Transactions;
 /// <summary>Aims faults at a step of a transaction: at its gateway, or at the leader that has just applied the step.</summary>
 internal sealed class StepFaults(WholeRun run)
 {
-    /// <summary>These end a gateway, make it late, or lose its answers.</summary>
+    /// <summary>Faults that terminate a gateway, delay it, or lose its responses.</summary>
     private static readonly string[] Sudden = ["kill", "power loss", "freeze", "mute", "deaf", "reset"];
 
     private readonly HostFaults _faults = new(run);

@@ -43,9 +43,9 @@ internal sealed class TransactionClient(WholeRun run) : IDisposable
     public async Task<string[]?> ReadValuesAsync(string[] keys)
     {
         // In mode quorum MGET reads key by key.
-        var way = run.Random.Next(run.Settings.UsesQuorum ? 2 : 3);
-        return way == 0 || !await OpenAsync() ? (await ReadAsync(keys))?.Select(static record => record.Value).ToArray()
-            : way == 1 ? (await MultiAsync([.. keys.Select(static key => new[] { "GET", key })])).Values
+        var variant = run.Random.Next(run.Settings.UsesQuorum ? 2 : 3);
+        return variant == 0 || !await OpenAsync() ? (await ReadAsync(keys))?.Select(static record => record.Value).ToArray()
+            : variant == 1 ? (await MultiAsync([.. keys.Select(static key => new[] { "GET", key })])).Values
             : (await RequestAsync(["MGET", .. keys])).Values;
     }
 
@@ -76,7 +76,9 @@ internal sealed class TransactionClient(WholeRun run) : IDisposable
     /// <summary>Sends a Redis command. The values are the strings and numbers of its reply, with an empty one for a null.</summary>
     public Task<(Outcome Outcome, string[]? Values)> RequestAsync(params string[] command) => SendAsync([command]);
 
-    /// <summary>The same for a transaction. It has failed if a watched key has changed.</summary>
+    /// <summary>
+    /// Sends Redis commands as a transaction, and returns the values of the reply. The transaction has failed if a watched key has changed.
+    /// </summary>
     public async Task<(Outcome Outcome, string[]? Values)> MultiAsync(string[][] commands)
     {
         var answer = await SendAsync([["MULTI"], .. commands, ["EXEC"]]);

@@ -23,7 +23,7 @@ internal sealed record Request(string Form, string[][] Sent, string[][] Commands
         commands,
         redis => Replies.Many(commands.Select(redis.Run)));
 
-    /// <summary>A transaction of lone commands and scripts.</summary>
+    /// <summary>A transaction of single commands and scripts.</summary>
     public static Request Multi(string form, params Request[] parts) => new(
         form,
         [["MULTI"], .. parts.SelectMany(static part => part.Sent), ["EXEC"]],

@@ -14,8 +14,8 @@ namespace Flotilla.Raft;
 /// earlier entries, so a comparison that is left out hides nothing.</item>
 /// <item><b>A committed entry is never replaced.</b> The leader of a term holds all entries that its followers have committed (Leader
 /// Completeness). If it has another entry at such an index, or none, the logs conflict. The follower keeps its log.</item>
-/// <item><b>The finding is durable.</b> The leader marks the sides in the configuration (<see cref="Member.IsMarked"/>). So later leaders
-/// know them at once, also if one side is down. The marks change no majority.</item>
+/// <item><b>A detected divergence is durable.</b> The leader marks the sides in the configuration (<see cref="Member.IsMarked"/>). So
+/// later leaders know them at once, also if one side is down. The marks change no majority.</item>
 /// <item><b>No side overwrites the other</b>, since the minority may be right. No snapshot goes to the other side. The host takes no
 /// writes while <see cref="ReplicasDiffer"/>. Elections and changes of members continue, so that an operator can choose.</item>
 /// <item><b>The marks end</b> when the members of one side are removed, or when one leader finds all members equal after the entry with
@@ -27,7 +27,7 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     private Checksum _checksum;
-    private (Term Term, Checksum Awaited, Comparison Result) _compared; // With the leader of that term.
+    private (Term Term, Checksum Awaited, Comparison Result) _compared; // The comparison with the leader of that term.
 
     /// <summary>This replica knows that members of the group hold different data.</summary>
     public bool ReplicasDiffer => Configuration.HasMarks || WithLeader.Differs || HasMemberThatDiffers;
@@ -42,7 +42,7 @@ public sealed partial class Raft
                 return null;
             }
 
-            // The marks of a leader also show what it could not commit. A follower without marks knows only itself and its leader.
+            // A leader also counts marks that it could not commit. A follower without marks knows only itself and its leader.
             var marked = Role == Role.Leader ? DueMarks : Configuration;
             NodeId[][] sides = marked.HasMarks
                 ? [.. marked.Members.GroupBy(static member => member.IsMarked, static member => member.Id).Select(Enumerable.ToArray)]
@@ -71,7 +71,7 @@ public sealed partial class Raft
     /// <summary>How this follower compares with the leader of its term.</summary>
     private Comparison WithLeader => _compared.Term == Term ? _compared.Result : default;
 
-    /// <summary>This leader has found something that the configuration does not say yet, and may append it.</summary>
+    /// <summary>This leader's comparisons call for other marks than the configuration has, and it may append a configuration now.</summary>
     private bool MarksAreDue =>
         ReplicasDiffer && Level >= FormatLevel.Checksums && MayChange() == ChangeOutcome.Accepted && !DueMarks.Equals(Configuration);
 
@@ -98,7 +98,7 @@ public sealed partial class Raft
         CompareAwaited();
     }
 
-    /// <summary>Invariant 1, at a follower.</summary>
+    /// <summary>At a follower: compares the leader's checksum with its own, once it has applied the same index (invariant 1).</summary>
     private void CompareWithLeader(Checksum leaders)
     {
         _compared = _compared.Term == Term ? _compared : (Term, default, default);
@@ -154,7 +154,7 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>Invariants 3 and 5.</summary>
+    /// <summary>Appends a configuration that sets or clears the marks of members that differ, if one is due (invariants 3 and 5).</summary>
     private void MarkSides()
     {
         if (!HoldsMembers && MarksAreDue)
@@ -168,7 +168,8 @@ public sealed partial class Raft
         FollowerOf(member) is var follower && (follower?.Comparison.Differs == true
             || (Configuration.HasMarks && !IsEqualNow(follower) && IsMarked(member) != IsMarked(_self)));
 
-    // Replicas that apply their logs after a restart are equal up to the entry at which they part.
+    // Replicas that replay their logs after a restart are equal until they reach the entry at which they diverge. So only a comparison at
+    // or after the configuration's entry counts.
     private bool IsEqualNow(Follower? follower) =>
         follower?.Comparison is { Agreement: Agreement.Equal } comparison && comparison.Index >= ConfigurationIndex;
 

@@ -7,14 +7,14 @@ namespace Flotilla.Raft;
 /// and applies committed entries. Each of its replies tells the leader so, and the leader sends no entries until a reply says
 /// otherwise.
 /// <para><b>Safety.</b> A follower that ignores the end of a message acts as if the message had been shorter, and acknowledges
-/// only what it holds. AppendEntries of any length are valid (the paper, figure 2). The follower removes no entry to make room,
+/// only what it holds. AppendEntries of any length are valid (the paper, figure 2). The follower removes no entry to free space,
 /// and leaves no gap. The logs alone decide what is committed and who may lead.</para>
 /// <para><b>No busy loops.</b> The leader sends a full follower only what a new leader or a change of members needs. If that makes no
-/// progress, only heartbeats continue, and their replies say when there is room again.</para>
+/// progress, only heartbeats continue, and their replies say when there is free space again.</para>
 /// <para><b>Exceptions.</b> A full replica still stores entries without a payload, and up to
-/// <see cref="RaftOptions.FullDiskBytes"/> of others until there is room again. A new leader cannot serve reads before its no-op
+/// <see cref="RaftOptions.FullDiskBytes"/> of others until it has free space again. A new leader cannot serve reads before its no-op
 /// commits. If a majority of disks is full, these replicas must store the no-op, and the entries before it that were in progress
-/// when the disks became full. The same holds for configurations, so that replicas can move to a node with room.</para>
+/// when the disks became full. The same holds for configurations, so that replicas can move to a node with free space.</para>
 /// </content>
 public sealed partial class Raft
 {

@@ -22,14 +22,15 @@ public sealed partial class Raft
     private const double HintSpreadMs = 50;
 
     /// <summary>
-    /// A vote takes some four steps of processes that are all late: the candidate's log, the voter, its log, and the candidate. And on an
-    /// overloaded machine a leader now and then pauses for five times the lateness, and should stay the leader.
+    /// The election timeout as a multiple of the event loop lag. A vote takes about four steps, each of which lags: the candidate's log,
+    /// the voter, the voter's log, and the candidate. Also, on an overloaded machine a leader occasionally pauses for five times the lag,
+    /// and should remain the leader.
     /// </summary>
     private const int TimeoutPerLoopLag = 8;
 
     private readonly Dictionary<NodeId, Vote> _preVotes = [];
-    private readonly Dictionary<NodeId, Vote> _votes = []; // Of the present term.
-    private bool _hasCampaigned; // In the present term, since this replica started.
+    private readonly Dictionary<NodeId, Vote> _votes = []; // The votes of the current term.
+    private bool _hasCampaigned; // Whether this replica has requested votes in the current term, since it started.
     private readonly bool _leadsFirst;
     private Instant _electionDeadline;
     private Instant _lastLeaderContact = new(long.MinValue / 2);
@@ -37,7 +38,7 @@ public sealed partial class Raft
 
     private readonly record struct Vote(bool Granted, Incarnation Incarnation, IReadOnlyList<KnownPeer> Known);
 
-    /// <summary>How late the processes of this cluster react. The host sets it.</summary>
+    /// <summary>The event loop lag of the processes of this cluster. The host sets it.</summary>
     public LoopLag LoopLag { get; set; } = LoopLag.None;
 
     /// <summary>The present election timeout: the configured one, or longer while most voters are overloaded.</summary>
@@ -344,7 +345,7 @@ public sealed partial class Raft
         }
         else if (!stored.IsNone)
         {
-            // A directory that joined later has not met the asker's earlier ones, so it can't vouch for an empty latecomer.
+            // A directory that joined later has not met the requester's earlier directories, so it can't vouch for an empty latecomer.
             var begun = !IsEmpty && !(_admission.JoinedLater && request.Term == Term.Zero);
             Send(from, new EmptyReply(Term, empty, begun, stored) { Promise = PromiseOf(from) }, PendingHardState);
         }

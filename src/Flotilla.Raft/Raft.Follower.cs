@@ -123,7 +123,8 @@ public sealed partial class Raft
         {
             conflictTerm = term;
 
-            // Committed entries need not come again. And the next probe then checks the last of them, before a snapshot could replace it.
+            // Committed entries need not be resent. The next probe then also checks the last committed entry, before a snapshot could
+            // replace it.
             conflictIndex = LogIndex.Max(Log.FirstOfTermAt(request.PrevLogIndex), CommitIndex.Next);
         }
 

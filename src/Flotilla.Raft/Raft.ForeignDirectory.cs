@@ -21,9 +21,9 @@ namespace Flotilla.Raft;
 public sealed partial class Raft
 {
     /// <summary>
-    /// The log does not reach the entry that added this data directory, so a voter of its name is an earlier one. Two such replicas could
-    /// form a majority of the initial configuration, so they neither campaign nor vote. No election needs them: a learner is promoted only
-    /// once it has that entry.
+    /// The log does not reach the entry that added this data directory, so a voter with this node's name in it is an earlier directory. Two
+    /// such replicas could form a majority of the initial configuration, so they neither campaign nor vote. No election needs them: a
+    /// learner is promoted only once it has that entry.
     /// </summary>
     private bool LacksOwnAddition => _admission.WasAddedByLeader
         && MemberIncarnation(_self) != _incarnation

@@ -157,8 +157,8 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// Whether a majority has answered within an election timeout (dissertation, 6.2). The time by which a check comes late does not
-    /// count: the leader's own process has paused, and has asked nobody.
+    /// Whether a majority has answered within an election timeout (dissertation, 6.2). If the check itself runs late, the delay does not
+    /// count, because the leader's own process was paused and sent no requests during that time.
     /// </summary>
     private bool CheckQuorum()
     {
@@ -327,8 +327,8 @@ public sealed partial class Raft
             return;
         }
 
-        // A refusal that names no conflict answers a request of an earlier term. Its round may be of this replica's previous process,
-        // which had counted further, so it confirms nothing (hazard 31).
+        // A rejection that names no conflict answers a request of an earlier term. Its round may come from this replica's previous process,
+        // whose round counter was higher, so it confirms nothing (hazard 31).
         follower.Heard(reply.Success || reply.ConflictIndex > LogIndex.Zero ? reply.Round : 0, _now);
         NoteComparison(follower, reply);
         var match = follower.Match;

@@ -6,7 +6,7 @@ namespace Flotilla.Raft;
 
 /// <content>
 /// Reads by lease (dissertation, 6.4.1), with <see cref="RaftOptions.ReadsByLease"/>. A read round proves that a majority had voted in no
-/// later term when the read arrived. A lease proves the same without a message. It assumes that no clock stands still, and that no
+/// later term when the read arrived. A lease proves the same without a message. It assumes that no clock pauses, and that no
 /// voter's clock counts <see cref="GrantMs"/> before the leader's has counted <see cref="LeaseMs"/> (hazard 33).
 /// <list type="number">
 /// <item><b>The lease counts from the request.</b> The leader puts its time into a heartbeat, and a follower grants by repeating that
@@ -31,7 +31,9 @@ public sealed partial class Raft
     /// <summary>The length of a lease on the leader's clock, in milliseconds. Part of the protocol: all replicas must agree.</summary>
     public const int LeaseMs = 40;
 
-    /// <summary>How long a grant binds on the voter's clock, in milliseconds. Enough if each clock's rate is right within 10 %.</summary>
+    /// <summary>
+    /// How long a grant binds on the voter's clock, in milliseconds. Enough if each clock's rate is accurate within 10 %.
+    /// </summary>
     public const int GrantMs = 50;
 
     private readonly List<(NodeId From, Incarnation Incarnation, Message Message)> _postponed = [];
@@ -107,7 +109,7 @@ public sealed partial class Raft
             return default;
         }
 
-        _postponed.Clear(); // The leader is alive. They must not start an election whenever its reads pause.
+        _postponed.Clear(); // The leader is alive. Postponed messages must not start an election whenever its reads pause.
         _grant = (Term, _grant.Term == Term ? Instant.Max(_grant.Lease, lease) : lease, _now.PlusMs(GrantMs));
         return lease;
     }

@@ -205,7 +205,7 @@ public sealed partial class Raft
     public bool IsConfirmed(ulong round) => Role == Role.Leader && ConfirmedBy(Configuration.Voters, round)
         && (!Configuration.IsJoint || ConfirmedBy(Configuration.OldVoters, round));
 
-    /// <summary>Puts the configuration of an entry in force that is being appended.</summary>
+    /// <summary>If an entry that is being appended holds a configuration, puts that configuration in force.</summary>
     private void Adopt(in Entry entry)
     {
         var configuration = ConfigurationCodec.Decode(entry.Payload.Span);
@@ -413,8 +413,9 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// When this leader had last heard from a majority of <paramref name="voters"/> in this term. It counts itself if it is one, and
-    /// a slow voter as heard for longer. Otherwise no leader could stay that needs the slow one because another voter is dead.
+    /// When this leader last heard from a majority of <paramref name="voters"/> in this term. The leader counts itself if it is one of
+    /// them, and gives a voter with high event loop lag extra time. Otherwise a leader that needs the slow voter, because another voter is
+    /// dead, could not stay in office.
     /// </summary>
     private Instant HeardFrom(IReadOnlyList<NodeId> voters)
     {

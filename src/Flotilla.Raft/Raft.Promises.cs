@@ -29,7 +29,7 @@ namespace Flotilla.Raft;
 /// (<see cref="RaftRecovery.IsRolledBack"/>). A new data directory must become the member instead.</para>
 /// <para>Not detected: state that no answering replica remembers, because all that knew it are gone or were rolled back too. Nor a
 /// gap of one or two register records, if the milestones of a changing epoch fill it during the check.</para>
-/// <para>Detected too late: state whose witness is down, cut off or frozen during the wait of invariant 5.</para>
+/// <para>Detected too late: state whose witness is down, partitioned or frozen during the wait of invariant 5.</para>
 /// </content>
 public sealed partial class Raft
 {
@@ -75,10 +75,10 @@ public sealed partial class Raft
     /// <summary>This replica waits for a voter to say what it remembers, and takes no part meanwhile.</summary>
     public bool IsListening => _witnesses.AreAwaited && Admitted;
 
-    /// <summary>The voters for which it waits.</summary>
+    /// <summary>The voters whose answers this replica is waiting for in the rollback check after its start.</summary>
     public IReadOnlyList<NodeId> AwaitedWitnesses => IsListening ? [.. _witnesses.Awaited] : [];
 
-    /// <summary>The check is over for good, so <see cref="NotePresence"/> has no effect any more.</summary>
+    /// <summary>The rollback check has ended permanently, so <see cref="NotePresence"/> has no effect any more.</summary>
     public bool IsChecked => _witnesses.Unheard.Count == 0;
 
     /// <summary>
@@ -99,7 +99,9 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>The replica serves from now on, so it never waits again for a voter. No effect while it listens.</summary>
+    /// <summary>
+    /// Ends the rollback check, so the replica never waits for a voter again. No effect while it is still waiting for one.
+    /// </summary>
     public void EndCheck() => _witnesses.End();
 
     /// <summary>The rollback of this data directory was detected elsewhere, for example by another shard.</summary>
@@ -212,7 +214,7 @@ public sealed partial class Raft
     /// <summary>The highest committed index that is durable on this leader's own disk.</summary>
     private LogIndex Held => LogIndex.Min(_durableIndex, CommitIndex);
 
-    // Also a learner asks: it may have become a voter in entries that it has lost.
+    // A learner runs the check too, because it may have become a voter in entries that it has lost.
     private void BeginCheck()
     {
         if (Admitted && !IsEmpty)

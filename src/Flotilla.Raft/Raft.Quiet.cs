@@ -82,7 +82,7 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// No heartbeat of <see cref="LeaderPulse"/> arrived for an election timeout, or the process that sent them has ended. A
+    /// No heartbeat of <see cref="LeaderPulse"/> arrived for an election timeout, or the process that sent them has exited. A
     /// quiet follower wakes. Its election timer has only the random part of its time left, so a dead leader is replaced as fast
     /// as in a group that was awake.
     /// </summary>
@@ -277,7 +277,7 @@ public sealed partial class Raft
         }
     }
 
-    /// <summary>Wakes this replica if an input without a time requested it.</summary>
+    /// <summary>Wakes this replica if an earlier input requested that, but could not do it because it carried no time.</summary>
     private void WakeIfDue()
     {
         if (_hasToWake)

@@ -228,7 +228,7 @@ public sealed partial class Raft
 
         if (reply.Ok)
         {
-            LeaderCommitted(reply.Index); // So the reads need not wait for a heartbeat with this commit index.
+            LeaderCommitted(reply.Index); // Committing now saves the reads from waiting for a heartbeat with this commit index.
         }
 
         for (var i = 0; i < _requested; i++)

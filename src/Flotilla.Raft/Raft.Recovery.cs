@@ -80,8 +80,9 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// When the recovery was asked for that put an entry of <paramref name="term"/> behind one of <paramref name="before"/>, in
-    /// milliseconds since the Unix epoch; null if there was none. Lower if the survivor's clock was behind the group's terms.
+    /// If a recovery lies between an entry of term <paramref name="before"/> and a following entry of <paramref name="term"/>, returns when
+    /// that recovery was requested, in milliseconds since the Unix epoch; otherwise null. The result is too early if the survivor's clock
+    /// was behind the group's terms.
     /// </summary>
     public static long? RecoveredAtMs(Term before, Term term) =>
         term.Value > before.Value + RecoveryTerms ? (long)(term.Value >> TermsPerMsBits) : null;

@@ -46,7 +46,7 @@ public sealed partial class Raft
     public bool SendsSnapshot =>
         _followers.Exists(static follower => follower.Transfer is { Offset: > 0 }) || (Files.UnderWay is not null && Files.IsLacking);
 
-    /// <summary>The snapshots on their way: to whom, how much has arrived, and about how much there is.</summary>
+    /// <summary>The snapshots that are being sent: the receiver, the bytes that have arrived, and the approximate total.</summary>
     public IEnumerable<(NodeId To, long Bytes, long BytesTotal)> SentSnapshots => _followers
         .Where(static follower => follower.Transfer is not null)
         .Select(static follower => (follower.Id, follower.Transfer!.Offset, follower.Transfer.Snapshot.Bytes));
@@ -188,9 +188,9 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// Truncates the log up to the newest snapshot. It keeps a tail, and what a follower needs that is not too far behind,
-    /// is being sent an older snapshot, or has just installed one. Of the entries in <see cref="LetGo"/>, only those for the last
-    /// two are kept.
+    /// Truncates the log up to the newest snapshot. It keeps a tail, and the entries that a follower needs if that follower is not too far
+    /// behind, is being sent an older snapshot, or has just installed one. Entries that <see cref="LetGo"/> has released are kept only in
+    /// the last two cases.
     /// </summary>
     private void Compact()
     {

@@ -5,13 +5,14 @@ using Flotilla.Raft.Progress;
 namespace Flotilla.Raft;
 
 /// <content>
-/// The swap: a new member takes the place of a voter, and has its copy first (docs/internals/placement.md). One entry adds it as a learner,
-/// and marks both as moving. So the next leader finishes the swap. One joint configuration then promotes the one and removes the other.
+/// A swap replaces a voter with a new member, which receives a copy of the data first (docs/internals/placement.md). One entry adds the new
+/// member as a learner and marks both as moving, so that the next leader can finish the swap. One joint configuration then promotes the
+/// learner and removes the old voter.
 /// <list type="number">
-/// <item>A group has one such copy under way at a time.</item>
-/// <item>The old voter goes only once the learner has applied the entry that added it, with the leader's checksum.</item>
-/// <item>The learner answers and has room then, so as many voters as before answer, and as many are in sync.</item>
-/// <item>While replicas differ, no swap begins or ends. It could remove the only replica that is right.</item>
+/// <item>A group has one such copy in progress at a time.</item>
+/// <item>The old voter leaves only once the learner has applied the entry that added it, and its checksum equals the leader's.</item>
+/// <item>At that moment the learner answers and has free space, so as many voters as before answer, and as many are in sync.</item>
+/// <item>While replicas differ, no swap begins or ends, because it could remove the only correct replica.</item>
 /// </list>
 /// </content>
 public sealed partial class Raft
@@ -35,13 +36,13 @@ public sealed partial class Raft
     /// <summary>Notes that an operator removes a voter, which needs a successor first.</summary>
     public ChangeOutcome Drain(NodeId voter, Instant now) => ChangeMarks(present => present.Draining(voter), now);
 
-    /// <summary>Notes that an operator wants a node again, which was drained or removed.</summary>
+    /// <summary>Records that an operator wants to use a drained or removed node again.</summary>
     public ChangeOutcome Welcome(NodeId id, Instant now) => ChangeMarks(present => present.Welcoming(id), now);
 
     /// <summary>Notes that an operator removes a node that is no member, so that it does not become one.</summary>
     public ChangeOutcome Exclude(RemovedMember directory, Instant now) => ChangeMarks(present => present.Excluding(directory), now);
 
-    /// <summary>How far this leader has brought a member. It changes as long as the member makes progress.</summary>
+    /// <summary>How far this leader has replicated to a member. The result changes as long as the member makes progress.</summary>
     public (LogIndex Stored, long StreamedBytes, LogIndex Compared) ProgressOf(NodeId member) =>
         FollowerOf(member) is { } follower ? (follower.Match, follower.Transfer?.Offset ?? 0, follower.Comparison.Index) : default;
 
@@ -59,7 +60,7 @@ public sealed partial class Raft
         return isSame ? ChangeOutcome.AlreadyDone : Change(wished);
     }
 
-    /// <summary>Invariants 2 to 4, for a learner that has caught up.</summary>
+    /// <summary>Whether a learner that has caught up may replace the old voter now (invariants 2 to 4).</summary>
     private bool IsCopyReady(Follower learner) =>
         IsEqualNow(learner)
         && !ReplicasDiffer

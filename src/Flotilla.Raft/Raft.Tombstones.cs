@@ -9,13 +9,15 @@ namespace Flotilla.Raft;
 /// <list type="number">
 /// <item><b>Only a confirmed leader knows that a replica is not needed</b> (<see cref="Judge"/>). A configuration without the replica
 /// proves nothing, since a new member replays old ones. Nor does <see cref="NotMember"/>, which may be wrong.</item>
-/// <item><b>No leader has reached the replica since it asked.</b> So nobody has added it again, and relies on its log.</item>
-/// <item><b>A replica that may hold writes which the group lacks stays</b> (<see cref="MustStay"/>,
+/// <item><b>No leader has contacted the replica since it requested the verdict.</b> So no leader has added it again and now relies on its
+/// log.</item>
+/// <item><b>A replica that may hold writes which the group lacks is kept</b> (<see cref="MustStay"/>,
 /// <see cref="Configuration.IsKept"/>).</item>
-/// <item><b>A replica that returns follows no leader from before its removal.</b> It begins in the term of the leader of 1.</item>
-/// <item><b>It neither votes nor campaigns until its log has its removal again</b> (<see cref="LacksItsPast"/>). All that it had
-/// acknowledged as a member lies before that entry. Earlier, a replica with an old configuration could be elected with its vote, or it
-/// could elect itself as the only voter of one.</item>
+/// <item><b>A replica that returns follows no leader from before its removal.</b> It begins in the term of the leader that gave the verdict
+/// (invariant 1).</item>
+/// <item><b>A replica that returns neither votes nor campaigns until its log contains its removal again</b> (<see cref="LacksItsPast"/>).
+/// Everything that it acknowledged as a member precedes that entry. If it took part sooner, its vote could elect a replica with an old
+/// configuration, or it could elect itself as the only voter of an old configuration.</item>
 /// </list>
 /// </content>
 public sealed partial class Raft
@@ -23,8 +25,10 @@ public sealed partial class Raft
     /// <summary>What remains of this group's last replica in this data directory; all zero if there was none.</summary>
     public Tombstone Tombstone { get; }
 
-    /// <summary>This replica has returned, and its log does not reach its earlier removal yet.</summary>
-    /// <remarks>An entry of a later term lies behind it, even at a lower index: a recovery has cut the log then.</remarks>
+    /// <summary>This replica was deleted and added again, and its log does not reach its earlier removal yet.</summary>
+    /// <remarks>
+    /// An entry of a later term comes after the removal even if its index is lower, which means a recovery truncated the log.
+    /// </remarks>
     public bool LacksItsPast => Log.LastIndex < Tombstone.Index && Log.LastTerm <= Tombstone.Term;
 
     /// <summary>
@@ -42,9 +46,9 @@ public sealed partial class Raft
             return RemovalVerdict.Keep;
         }
 
-        // A full disk may not catch up before a deletion has made room on it.
-        var isHeldByAll =
-            Configuration.Voters.All(voter => DurableOn(voter) >= ConfigurationIndex || FollowerOf(voter)?.HasNoSpace == true);
+        // A voter with a full disk may be unable to catch up until a deletion has freed space on that disk.
+        var isHeldByAll = Configuration.Voters.All(
+            voter => DurableOn(voter) >= ConfigurationIndex || FollowerOf(voter)?.HasNoSpace == true);
         return isHeldByAll && !ReplicasDiffer ? RemovalVerdict.Delete : RemovalVerdict.Wait;
     }
 
@@ -52,10 +56,13 @@ public sealed partial class Raft
     public bool MustStay(Term leaderTerm) =>
         Log.LastIndex > LogIndex.Zero && (!Admitted || ReplicasDiffer || IsBeyondRecovery(leaderTerm) || Log.LastTerm > leaderTerm);
 
-    /// <summary>What must remain of this replica after a leader's <see cref="RemovalVerdict.Delete"/>; null if all must.</summary>
+    /// <summary>
+    /// The tombstone that must remain of this replica after a leader's <see cref="RemovalVerdict.Delete"/>; null if the replica must not be
+    /// deleted.
+    /// </summary>
     /// <param name="leaderTerm">The leader's term.</param>
-    /// <param name="committed">Its commit index at the verdict.</param>
-    /// <param name="requestedAt">When this node asked it.</param>
+    /// <param name="committed">The leader's commit index at the time of the verdict.</param>
+    /// <param name="requestedAt">When this node requested the verdict.</param>
     public Tombstone? TombstoneAfter(Term leaderTerm, LogIndex committed, Instant requestedAt)
     {
         if (MustStay(leaderTerm) || _lastLeaderContact >= requestedAt || Role == Role.Leader || CommitIndex > committed)
@@ -68,7 +75,7 @@ public sealed partial class Raft
             : new Tombstone(Term, _votedFor, committed, Registers);
     }
 
-    // Like an empty replica, it has nothing that could be another cluster's.
+    // Like an empty replica, a replica with only a tombstone holds nothing that could come from another cluster.
     private bool HasOnlyTombstone => Log.LastIndex == LogIndex.Zero && Term == Tombstone.Term;
 }
 
@@ -82,12 +89,12 @@ public readonly record struct Tombstone(Term Term, NodeId VotedFor, LogIndex Ind
 /// <summary>A leader's answer to a node that has a replica, and believes that it is no member.</summary>
 public enum RemovalVerdict
 {
-    /// <summary>It is a member, or the group may still need it: ask again.</summary>
+    /// <summary>The replica is a member, or the group may still need it: ask again later.</summary>
     Wait = 0,
 
-    /// <summary>The group does not need it.</summary>
+    /// <summary>The group does not need the replica, so it may be deleted.</summary>
     Delete = 1,
 
-    /// <summary>It stays for the operator (<see cref="Configuration.IsKept"/>).</summary>
+    /// <summary>The replica must be kept for the operator (<see cref="Configuration.IsKept"/>).</summary>
     Keep = 2,
 }

@@ -11,7 +11,7 @@ namespace Flotilla.Raft;
 /// </content>
 public sealed partial class Raft
 {
-    /// <summary>The number of additional election timeouts that a reluctant replica waits before it requests votes.</summary>
+    /// <summary>The number of additional election timeouts that a replica that avoids leadership waits before it requests votes.</summary>
     private const int AvoidanceTimeouts = 4;
 
     private LeadershipTransfer? _transfer;
@@ -120,7 +120,7 @@ public sealed partial class Raft
         return best;
     }
 
-    // If replicas differ, reads show the leader's side. So only a leader that was removed hands over to the other one.
+    // If replicas differ, reads return the data of the leader's side. So only a removed leader hands over to the other side.
     private bool MayLead(NodeId id) =>
         Configuration.Find(id) is { Suffrage: Membership.Suffrage.Voter or Membership.Suffrage.Incoming }
         && !(IsOnOtherSide(id) && Configuration.IsVoter(_self));

@@ -20,7 +20,7 @@ namespace Flotilla.Raft;
 /// <item><b>Leader Completeness:</b> a committed entry is in the log of every later leader.</item>
 /// <item><b>State Machine Safety:</b> no two replicas apply different entries at the same index.</item>
 /// </list>
-/// <para>Three rules ensure them. Votes, terms and entries are durable before another replica is told (<see cref="Effect.Send"/>
+/// <para>Three rules ensure them. Votes, terms and entries are durable before they are reported to a peer (<see cref="Effect.Send"/>
 /// names the persist that it waits for). A candidate gets a vote only if its log is at least as up-to-date as the voter's. A
 /// leader counts replicas only for entries of its own term (5.4.2).</para>
 /// <para>docs/internals/raft.md lists the other parts of this class, and maps figure 2 of the paper to the code.</para>
@@ -371,7 +371,7 @@ public sealed partial class Raft
     }
 
     /// <summary>
-    /// The process of <paramref name="peer"/> has ended: its connection closed and a reconnect was refused (the dead-leader
+    /// The process of <paramref name="peer"/> has exited: its connection closed and a reconnect was refused (the dead-leader
     /// hint).
     /// </summary>
     /// <remarks>

@@ -135,7 +135,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
         var (before, after) = (0, 0);
         foreach (var (number, content) in pages)
         {
-            var (had, needs) = (rules[number].FreeSpace, UserPage.FreeSpaceOf(this[number], content.Length));
+            var (had, needs) = (rules[number].NeededBytes, UserPage.NeededBytesOf(this[number], content.Length));
             if (needs > had && needs > MostInPage)
             {
                 return false;
@@ -144,7 +144,7 @@ internal sealed class AccessEdit(AccessRules rules, bool hasPages)
             (before, after) = (before + had, after + needs);
         }
 
-        return after <= before || Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].FreeSpace) - before + after <= Most;
+        return after <= before || Enumerable.Range(0, AccessPages.Count).Sum(number => rules[number].NeededBytes) - before + after <= Most;
     }
 
     private AccessDocument this[int page]

@@ -8,7 +8,7 @@ namespace Flotilla.Node.Access;
 internal sealed class UserPage
 {
     /// <summary>Space is reserved for this many tokens per user, so that a token can always be rotated before it expires.</summary>
-    private const int TokensWithSpace = 2;
+    private const int ReservedTokens = 2;
 
     // Relaxed escaping is safe, since this JSON is never embedded in HTML. A plus sign in a hash must not take six characters.
     private static readonly AccessJson Plain =
@@ -20,7 +20,7 @@ internal sealed class UserPage
         Users = document.Users.DistinctBy(static user => user.Name, StringComparer.Ordinal)
             .ToFrozenDictionary(static user => user.Name, static user => new AccessUser(user), StringComparer.Ordinal);
         HasAdmin = Users.Values.Any(static user => user.Has(PermissionKind.Admin));
-        FreeSpace = FreeSpaceOf(document, bytes);
+        NeededBytes = NeededBytesOf(document, bytes);
     }
 
     /// <summary>A page without content.</summary>
@@ -39,11 +39,11 @@ internal sealed class UserPage
     public bool HasAdmin { get; }
 
     /// <summary>The bytes that the page needs, including the space reserved for the second token of each user.</summary>
-    public int FreeSpace { get; }
+    public int NeededBytes { get; }
 
-    /// <summary>The <see cref="FreeSpace"/> of a page whose content has this length.</summary>
-    public static int FreeSpaceOf(AccessDocument document, int bytes) =>
-        bytes + document.Users.Sum(static user => Math.Max(0, TokensWithSpace - user.Tokens.Count) * StoredToken.MaxChars);
+    /// <summary>The <see cref="NeededBytes"/> of a page whose content has this length.</summary>
+    public static int NeededBytesOf(AccessDocument document, int bytes) =>
+        bytes + document.Users.Sum(static user => Math.Max(0, ReservedTokens - user.Tokens.Count) * StoredToken.MaxChars);
 
     /// <summary>Reads a page. One that can't be read is empty.</summary>
     public static UserPage Of(ReadOnlyMemory<byte> content) => new(Read(content), content.Length);

@@ -40,7 +40,7 @@ internal sealed class Driver(Plan plan, Workspace workspace)
         var targets = plan.Targets.SelectMany(setup.VariantsOf).ToList();
         var report = new Report([.. targets]);
 
-        // Round 0 prepares and warms up the clusters that stay.
+        // Round 0 prepares and warms up the clusters that are reused in all rounds.
         for (var round = setup.IsFresh ? 1 : 0; round <= scenarios.Max(static scenario => scenario.Sizes[Size.Rounds]); round++)
         {
             foreach (var scenario in scenarios.Where(scenario => round <= scenario.Sizes[Size.Rounds]))

@@ -26,7 +26,7 @@ else
 
 var app = builder.Build();
 
-// Sessions ask the store in each request that passes them.
+// The session middleware calls the store for every request that passes through it.
 app.UseWhen(http => http.Request.Path.StartsWithSegments("/session"), branch => branch.UseSession());
 var cache = app.Services.GetRequiredService<HybridCache>();
 var cachedOnly = new HybridCacheEntryOptions { Flags = HybridCacheEntryFlags.DisableUnderlyingData };

@@ -142,7 +142,7 @@ internal static class Application
         }
     }
 
-    // No refusal, since scripts that print three decimals mean the fraction.
+    // Only a warning, because scripts that print three decimals do mean a fraction.
     private static void WarnOfPoints(Invocation invocation, IEnumerable<Flag> flags)
     {
         foreach (var flag in flags.Where(static flag => flag is Flag<TimeSpan> or Flag<TimeSpan?> or Flag<long> or Flag<(long, long)>))

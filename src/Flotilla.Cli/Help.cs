@@ -5,7 +5,7 @@ using Flotilla.Cli.Output;
 
 namespace Flotilla.Cli;
 
-/// <summary>Prints help: of one command the parser's text and examples, of the program its commands by subject.</summary>
+/// <summary>Prints help: the parser's text and the examples for one command, or all commands by subject for the program.</summary>
 internal static class Help
 {
     private const int LongestLine = 110;
@@ -41,7 +41,7 @@ internal static class Help
         text.WriteLine("Flotilla: a sharded, strongly consistent key-value store.\n\nCommands:");
         foreach (var (title, commands) in groups)
         {
-            text.WriteLine(title); // Without blank lines, since programs read the commands up to the first one.
+            text.WriteLine(title); // No blank lines, because programs that parse the list of commands stop at the first one.
             foreach (var command in commands)
             {
                 text.WriteLine(Prose.Wrap($"  {command.Name.PadRight(names)}  {FirstSentence(command.Description!)}", width, names + 4));
@@ -68,7 +68,7 @@ internal static class Help
         return text.ToString();
     }
 
-    /// <summary>Command lines with their effects: beside each other where there is room.</summary>
+    /// <summary>Command lines with their effects, side by side if they fit.</summary>
     private static string Pairs(IReadOnlyList<string> examples, int width)
     {
         var pairs = examples.Chunk(2).ToList();

@@ -16,7 +16,7 @@ if (string.IsNullOrEmpty(Environment.GetEnvironmentVariable("HOME")))
     Environment.SetEnvironmentVariable("HOME", Environment.GetFolderPath(Environment.SpecialFolder.UserProfile));
 }
 
-// The first Ctrl-C or SIGTERM asks for a clean end; the second one ends the process at once.
+// The first Ctrl-C or SIGTERM starts a graceful shutdown; the second one terminates the process at once.
 using var stop = new CancellationTokenSource();
 void OnSignal(PosixSignalContext context)
 {
@@ -32,7 +32,7 @@ void OnSignal(PosixSignalContext context)
 using var interrupt = PosixSignalRegistration.Create(PosixSignal.SIGINT, OnSignal);
 using var terminate = PosixSignalRegistration.Create(PosixSignal.SIGTERM, OnSignal);
 
-// A closed terminal ends the process in the same way. Without a terminal the signal means to read files again, which happens anyway.
+// Closing the terminal acts like Ctrl-C. Without a terminal, SIGHUP asks to reload files, which happens automatically anyway.
 using var hangUp = PosixSignalRegistration.Create(PosixSignal.SIGHUP, context =>
 {
     if (Console.IsInputRedirected && Console.IsOutputRedirected && Console.IsErrorRedirected)

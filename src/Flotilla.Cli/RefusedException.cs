@@ -7,7 +7,7 @@ namespace Flotilla.Cli;
 
 /// <summary>
 /// Ends a command that would otherwise retry or wait, because its error is one of the <see cref="FinalRefusals"/>.
-/// <see cref="Application"/> reports it as any other refused call, with exit code 1.
+/// <see cref="Application"/> reports it like any other refused call, with exit code 1.
 /// </summary>
 internal sealed class RefusedException(CallError error) : Exception($"{error.Message} ({error.Code})")
 {
@@ -27,10 +27,11 @@ internal sealed class RefusedException(CallError error) : Exception($"{error.Mes
         where T : class => IsRefusal(result.Outcome, result.Error) ? throw new RefusedException(result.Error!) : result;
 
     /// <summary>
-    /// Ends the command after a request has failed at all addresses that were tried, if one of them has denied it, or none can be used.
+    /// Called after a request has failed at every address that was tried. Ends the command if one address denied the request, or if no
+    /// address can be used.
     /// </summary>
     /// <param name="errors">The errors of the addresses that have answered, or whose certificates were rejected.</param>
-    /// <param name="addresses">The number of all addresses.</param>
+    /// <param name="addresses">The total number of addresses.</param>
     /// <exception cref="RefusedException">Another attempt would fail too.</exception>
     public static void Check(List<CallError> errors, int addresses)
     {

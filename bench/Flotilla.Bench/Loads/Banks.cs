@@ -39,7 +39,7 @@ internal sealed class FlotillaBank(FlotillaDatabase database) : IBank
     private static long BalanceOf(FlotillaRecord? record) => BitConverter.ToInt64(record!.Value.Memory.Span);
 }
 
-/// <summary>etcd with the fewest calls: one <c>txn</c> reads both accounts, and a failed commit returns them anew.</summary>
+/// <summary>etcd with as few calls as possible: one <c>txn</c> reads both accounts, and a failed commit reads them again.</summary>
 internal sealed class EtcdBank(Channels channels) : IBank
 {
     public Task OpenAsync(string account, long balance) => SendAsync(new TxnRequest { Success = { Put(account, balance) } });

@@ -4,7 +4,7 @@ using Google.Protobuf;
 
 namespace Flotilla.Bench.Loads;
 
-/// <summary>gRPC channels that take calls in turn. Each serves few clients, because an HTTP/2 connection has a lock.</summary>
+/// <summary>gRPC channels that are used round-robin. Each serves only a few clients, because an HTTP/2 connection has a lock.</summary>
 internal sealed class Channels(RpcChannel[] channels) : IDisposable
 {
     private uint _calls;

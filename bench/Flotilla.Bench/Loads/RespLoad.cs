@@ -12,7 +12,7 @@ internal sealed record Commands(string Template, int Clients, int Pipeline = 1)
 {
     public Route Route { get; init; }
 
-    /// <summary>The load ends after so many commands.</summary>
+    /// <summary>The number of commands after which the load stops.</summary>
     public long Count { get; init; } = long.MaxValue;
 
     /// <summary>Whether the numbers below <see cref="Count"/> come in a scattered order, instead of rising.</summary>
@@ -27,8 +27,8 @@ internal sealed record Commands(string Template, int Clients, int Pipeline = 1)
 }
 
 /// <summary>
-/// Clients of a Redis port. They share the processors with the servers, so all run on one thread, and a request costs one send and
-/// one receive, and allocates nothing.
+/// Clients of a Redis port. They share the CPUs with the servers, so all clients run on one thread, and a request costs one send and one
+/// receive, and allocates nothing.
 /// </summary>
 internal sealed class RespLoad : ILoad
 {

@@ -21,7 +21,7 @@ internal sealed class RespReplies
         FirstError = null;
     }
 
-    /// <summary>Takes received bytes. Returns an incomplete line at their end, which must be passed again with its rest.</summary>
+    /// <summary>Consumes received bytes. Returns any incomplete last line, which the caller must pass again with the next bytes.</summary>
     public ReadOnlySpan<byte> Take(ReadOnlySpan<byte> bytes)
     {
         while (true)

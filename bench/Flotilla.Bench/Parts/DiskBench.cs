@@ -81,7 +81,7 @@ internal static class DiskBench
             wal.Append(Group, new Effect.Persist(default, null, null, entries, MustSync: true));
             wal.Sync();
 
-            // As in a node that runs for long: another thread prepares the next segment, and snapshots free files for reuse.
+            // As in a long-running node: another thread prepares the next segment, and snapshots free files for reuse.
             if (wal.WantsSpare && spare.IsCompleted)
             {
                 spare = Task.Run(wal.PrepareSpare);

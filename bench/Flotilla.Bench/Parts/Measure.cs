@@ -6,7 +6,7 @@ internal static class Measure
     /// <summary>The bytes of all live objects.</summary>
     public static long HeapBytes() => GC.GetTotalMemory(forceFullCollection: true);
 
-    /// <summary>The processor time of some work. Other load on the machine hardly changes it.</summary>
+    /// <summary>The CPU time of some work. Other load on the machine hardly changes it.</summary>
     public static TimeSpan Cpu(Action work)
     {
         GC.Collect();

@@ -7,10 +7,10 @@ internal static class RecordsBench
 {
     private const int Gets = 300_000;
 
-    /// <summary>As a node with 512 MiB has.</summary>
+    /// <summary>The block cache size of a node with 512 MiB of memory.</summary>
     private const int BlockCacheBytes = 22 << 20;
 
-    /// <summary>Returns the processor time of one get.</summary>
+    /// <summary>Returns the CPU time of one get.</summary>
     public static TimeSpan Run(string folder)
     {
         using var disk = new RocksDisk(folder, BlockCacheBytes);

@@ -8,8 +8,8 @@ using Flotilla.Topology;
 namespace Flotilla.Bench.Parts;
 
 /// <summary>
-/// Three register replicas that exchange encoded messages without a network, on disks that cost nothing. Measures the processor
-/// time of all three, including the garbage collector.
+/// Three register replicas that exchange encoded messages without a network, on disks that cost nothing. Measures the CPU time of all
+/// three, including the garbage collector.
 /// </summary>
 internal static class RegisterBench
 {

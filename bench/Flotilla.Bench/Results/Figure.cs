@@ -1,6 +1,6 @@
 namespace Flotilla.Bench.Results;
 
-/// <summary>How the values of all rounds become one.</summary>
+/// <summary>How the values of all rounds are combined into one.</summary>
 internal enum Summary
 {
     Median,
@@ -11,7 +11,7 @@ internal enum Summary
 /// <summary>One measured number. Its name has the unit, and heads its column.</summary>
 internal sealed record Figure(string Name, double Value, Summary Summary = Summary.Median)
 {
-    /// <summary>The name of the processor time that all servers took for one operation.</summary>
+    /// <summary>The name of the figure for the CPU time that all servers together used per operation.</summary>
     public const string ServerTime = "servers' µs";
 
     /// <summary>Combines the figures of one name from several rounds.</summary>

@@ -75,12 +75,12 @@ internal static class CallScenarios
 
     private static Task<Store> AutoBatchAsync(Trial trial) => Task.FromResult(Stores.Http(trial.Nodes, trial.Clients, autoBatch: true));
 
-    private static Scenario[] PutAndGet(string name, string way, Func<Trial, Task<Store>> connect, params string[] peers)
+    private static Scenario[] PutAndGet(string name, string transport, Func<Trial, Task<Store>> connect, params string[] peers)
     {
         return [Of("put", readShare: 0), Of("get", readShare: 1) with { Prepare = trial => FillAsync(trial, connect) }];
 
         Scenario Of(string call, double readShare) =>
-            new($"{name}-{call}", $"{call}s by {way}", async trial => trial.Report("", await MeasureAsync(trial, connect, readShare)))
+            new($"{name}-{call}", $"{call}s by {transport}", async trial => trial.Report("", await MeasureAsync(trial, connect, readShare)))
             {
                 Options = Usual,
                 Peers = peers,
@@ -103,10 +103,10 @@ internal static class CallScenarios
         await Parallel.ForAsync(0, trial.Records, options, async (i, _) => await store.Put(Key(i), value));
     }
 
-    private static Scenario Batches(string name, string way, Func<Trial, Task<Store>> connect, params string[] peers)
+    private static Scenario Batches(string name, string transport, Func<Trial, Task<Store>> connect, params string[] peers)
     {
         var loaded = 0L;
-        return new Scenario(name, $"new records in batches of {BatchRecords}, by {way}", RoundAsync)
+        return new Scenario(name, $"new records in batches of {BatchRecords}, by {transport}", RoundAsync)
         {
             Setup = Setup.Fresh(),
             Options = "--clients 16 --value-bytes 100 --warm-up 10 --seconds 1.5",

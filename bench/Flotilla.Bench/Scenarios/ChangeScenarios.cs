@@ -9,7 +9,7 @@ namespace Flotilla.Bench.Scenarios;
 /// <summary>How long an operator's changes take, and what clients notice of them.</summary>
 internal static class ChangeScenarios
 {
-    /// <summary>An order of the modes in which each one follows each other one once.</summary>
+    /// <summary>A sequence of modes that contains every switch from one mode to another exactly once.</summary>
     private const string Modes =
         "raft sync raft chain raft quorum sync chain sync quorum chain quorum raft async sync async chain async quorum async raft";
 
@@ -53,7 +53,9 @@ internal static class ChangeScenarios
         trial.Report(step, during, new Figure("calls", during.Tally.Operations), new Figure("over 500 ms", during.Tally.SlowRequests));
     }
 
-    /// <summary>Adds a shard, and waits until it has slots and none has moved for 1.5 s, in which each node hears of a move.</summary>
+    /// <summary>
+    /// Adds a shard, and waits until it has slots and no slot has moved for 1.5 s, which is long enough for every node to learn of a move.
+    /// </summary>
     public static async Task AddShardAsync(NodeCluster nodes)
     {
         var id = (await nodes.ShardsAsync()).Max(static shard => shard.Id) + 1;

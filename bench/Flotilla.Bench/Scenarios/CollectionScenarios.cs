@@ -51,12 +51,12 @@ internal static class CollectionScenarios
         ];
         foreach (var command in commands)
         {
-            // One client keeps the order, and so fills the pages alike each time.
+            // A single client keeps the commands in order, so the pages are filled identically in each run.
             await trial.SendAllAsync(Commands.ForEach(command, size) with { Clients = 1 });
         }
     }
 
-    // SADD adds new members, since Redis writes nothing for others.
+    // SADD adds new members, because Redis writes nothing for existing ones.
     private static Task WritesAsync(Trial trial)
     {
         var size = trial.Records;
@@ -118,7 +118,7 @@ internal static class CollectionScenarios
             "node", $"{Workspace.Checkout}/tests/soak/jobs/bullmq.js", $"{trial.Records}", folder, $"{leader.Resp.Port}",
             trial.Cluster is RedisCluster ? "wait" : "plain");
 
-        // The first hundredth includes the start of the application.
+        // The first 1 % is not timed, because it includes the application's startup.
         await UntilDoneAsync(trial.Records * 0.01);
         var clock = Stopwatch.StartNew();
         await UntilDoneAsync(trial.Records);

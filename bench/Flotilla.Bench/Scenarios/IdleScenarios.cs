@@ -60,7 +60,9 @@ internal static class IdleScenarios
         return puts;
     }
 
-    /// <summary>A page is a reader of the stream that feeds the console.</summary>
+    /// <summary>
+    /// Measures the nodes with open console pages. Each page is simulated by a reader of the stream that feeds the console.
+    /// </summary>
     private static async Task WatchWithPagesAsync(Trial trial, string step)
     {
         int[] counts = [0, 1, 5];

@@ -9,7 +9,7 @@ using StackExchange.Redis;
 
 namespace Flotilla.Bench.Scenarios;
 
-/// <summary>Locks of one process. They use this checkout's packages, whichever build the nodes have.</summary>
+/// <summary>Locks taken by one process. The scenarios use this checkout's packages, whichever build the nodes run.</summary>
 internal static class LockScenarios
 {
     public static IEnumerable<Scenario> All =>

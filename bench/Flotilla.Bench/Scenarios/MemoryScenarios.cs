@@ -13,7 +13,7 @@ internal static class MemoryScenarios
 {
     private const int ProbeIntervalMs = 2;
 
-    /// <summary>The keys of the large scenarios. Their two leading zeros let a template name each hundredth key.</summary>
+    /// <summary>The keys of the large scenarios. The two leading zeros let a template address every hundredth key.</summary>
     private const string Key = "big:00<i>";
 
     public static IEnumerable<Scenario> All =>
@@ -65,7 +65,7 @@ internal static class MemoryScenarios
             trial.PeakMemory());
     }
 
-    /// <summary>Pings at a steady pace. A late reply also counts for each PING that was due meanwhile.</summary>
+    /// <summary>Pings at a fixed rate. A late reply also counts for each PING that was due meanwhile.</summary>
     private static LatencyHistogram Ping(RespConnection connection, CancellationToken stop)
     {
         var waits = new LatencyHistogram();
@@ -110,7 +110,7 @@ internal static class MemoryScenarios
         await GetsAsync("GET of any record", any);
 
         var node = trial.Nodes.Servers[0];
-        await trial.Nodes.RunAsync("snapshot"); // Brings all records into the files.
+        await trial.Nodes.RunAsync("snapshot"); // Flushes all records to the files on disk.
         node.Process.Dispose();
         trial.Report("get from RocksDB alone", new Figure("µs", RecordsBench.Run($"{node.Folder}/records").TotalMicroseconds));
         node.StartAgain();

@@ -66,7 +66,7 @@ internal static class RestartScenarios
             Options = "--clients 64 --records 2000 --rounds 10",
         };
 
-    /// <summary>The load is <c>flotilla bench</c>, which reports the gaps of each shard.</summary>
+    /// <summary>Measures a failover under <c>flotilla bench</c>, which reports the write gaps of each shard.</summary>
     private static async Task FailoverAsync(Trial trial, string signal)
     {
         var nodes = trial.Nodes;

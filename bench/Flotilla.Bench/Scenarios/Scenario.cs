@@ -28,17 +28,17 @@ internal sealed record Scenario(string Name, string Summary, Func<Trial, Task> R
 {
     public Setup Setup { get; init; } = new();
 
-    /// <summary>The peers that it runs on, besides the builds.</summary>
+    /// <summary>The other systems that the scenario runs on, besides the builds of Flotilla.</summary>
     public string[] Peers { get; init; } = [];
 
     /// <summary>Runs once on each cluster, before the warm-up.</summary>
     public Func<Trial, Task> Prepare { get; init; } = static _ => Task.CompletedTask;
 
-    /// <summary>The sizes that it uses, and only those.</summary>
+    /// <summary>The sizes that the scenario uses. It has no entries for other sizes.</summary>
     public ImmutableDictionary<Size, double> Sizes { get; private init; } =
         ImmutableDictionary<Size, double>.Empty.Add(Size.Nodes, 3).Add(Size.Rounds, 3);
 
-    /// <summary>The sizes, as the command line writes them. Setting it keeps the sizes that it does not name.</summary>
+    /// <summary>The sizes, written as command-line options. The setter leaves sizes that it does not name unchanged.</summary>
     public string Options
     {
         get => string.Join(' ', Size.All.Where(Sizes.ContainsKey).Select(size => $"{size.Option} {Sizes[size]}"));

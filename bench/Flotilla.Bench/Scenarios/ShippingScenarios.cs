@@ -8,7 +8,7 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Bench.Scenarios;
 
-/// <summary>How fast a shard travels that is larger than the memory.</summary>
+/// <summary>How fast a shard that is larger than memory is transferred.</summary>
 internal static class ShippingScenarios
 {
     private const string InDatabase = "{redis:1}key:";
@@ -60,7 +60,9 @@ internal static class ShippingScenarios
         });
     }
 
-    /// <summary>Times a step that begins after earlier merges have ended. What the nodes read for merges is counted apart.</summary>
+    /// <summary>
+    /// Times a step, after waiting for earlier compactions to finish. Bytes that compactions read are counted separately.
+    /// </summary>
     private static async Task TimeAsync(Trial trial, string step, Func<Task> work)
     {
         var merged = -1.0;
@@ -150,7 +152,9 @@ internal static class ShippingScenarios
         CheckDatabase(trial);
     }
 
-    /// <summary>Writes for one period, and kills the source's leader at its end. Null if the database has arrived before.</summary>
+    /// <summary>
+    /// Writes for one period, then kills the leader of the source shard. Returns null if the database's move finished before that.
+    /// </summary>
     private static async Task<Server?> WriteAndKillAsync(Trial trial, int source)
     {
         var nodes = trial.Nodes;

@@ -2,7 +2,7 @@ using System.Globalization;
 
 namespace Flotilla.Bench.Scenarios;
 
-/// <summary>A number of a scenario that an option can change.</summary>
+/// <summary>A numeric parameter of a scenario, which a command-line option can change.</summary>
 internal sealed record Size(string Option, double Least, double Most, bool IsWhole = true)
 {
     public static readonly Size Nodes = new("--nodes", 1, 15);

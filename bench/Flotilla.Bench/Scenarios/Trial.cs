@@ -127,5 +127,5 @@ internal sealed class Trial(Scenario scenario, Cluster cluster, bool hasDetails,
     }
 }
 
-/// <summary>What the clients of a load saw, and its usual figures: rate, processor time and latencies.</summary>
+/// <summary>What the clients of a load saw, and its usual figures: rate, CPU time and latencies.</summary>
 internal sealed record Measurement(Tally Tally, Figure[] Figures);

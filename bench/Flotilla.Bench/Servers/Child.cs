@@ -29,17 +29,19 @@ internal sealed class Child : IDisposable
 
     public string ErrorOutput => File.ReadAllText($"{_folder}/err");
 
-    /// <summary>User and system time so far. It includes ended children, because Redis forks to rewrite its log.</summary>
+    /// <summary>
+    /// User and system CPU time so far. Includes child processes that have exited, because Redis forks to rewrite its log.
+    /// </summary>
     public double Microseconds => TimesOf(Read("stat")).Sum();
 
     public double ResidentMiB => FieldOf(Read("status"), "VmRSS:") / 1024;
 
     public double PeakMiB => FieldOf(Read("status"), "VmHWM:") / 1024;
 
-    /// <summary>What it has read from files so far, also from the kernel's cache. The program's own files do not count.</summary>
+    /// <summary>What the process has read from files so far, including page cache hits. The program's own files do not count.</summary>
     public double ReadMiB => (FieldOf(Read("io"), "rchar:") / (1 << 20)) - ReadMiBOf("program-files");
 
-    /// <summary>The part of <see cref="ReadMiB"/> that RocksDB's threads have read for merges.</summary>
+    /// <summary>The part of <see cref="ReadMiB"/> that RocksDB's threads have read for compactions.</summary>
     public double MergedMiB => ReadMiBOf("rocksdb");
 
     /// <summary>The threads that exist now, with their totals so far.</summary>
@@ -58,14 +60,14 @@ internal sealed class Child : IDisposable
             }
             catch (IOException)
             {
-                // The thread has ended since the folder was listed.
+                // The thread has exited since the folder was listed.
             }
         }
 
         return threads;
     }
 
-    /// <summary>What each of the present threads has used since an earlier look.</summary>
+    /// <summary>What each current thread has used since an earlier sample.</summary>
     public List<ThreadUse> ThreadsSince(List<ThreadUse> before) => Threads().ConvertAll(now =>
     {
         var earlier = before.Find(thread => thread.Id == now.Id);
@@ -80,7 +82,9 @@ internal sealed class Child : IDisposable
         }
     }
 
-    /// <summary>Waits for the end, and returns the output. Throws <see cref="IOException"/> unless the exit code is 0.</summary>
+    /// <summary>
+    /// Waits for the process to exit, and returns its output. Throws <see cref="IOException"/> unless the exit code is 0.
+    /// </summary>
     public async Task<string> FinishAsync()
     {
         await _process.WaitForExitAsync();
@@ -119,5 +123,5 @@ internal sealed class Child : IDisposable
     }
 }
 
-/// <summary>The processor time of a thread, and how often it has slept.</summary>
+/// <summary>The CPU time of a thread, and how often it has slept.</summary>
 internal readonly record struct ThreadUse(int Id, string Name, double Microseconds, double WakeUps);

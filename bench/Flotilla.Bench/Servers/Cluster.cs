@@ -19,7 +19,7 @@ internal abstract class Cluster(Workspace workspace) : IDisposable
 
     public List<Server> Servers { get; } = [];
 
-    /// <summary>The processor time of all servers so far.</summary>
+    /// <summary>The CPU time of all servers so far.</summary>
     public double Microseconds => Servers.Sum(static server => server.Process.Microseconds);
 
     /// <summary>Starts the servers, and waits until they take writes.</summary>
@@ -33,7 +33,7 @@ internal abstract class Cluster(Workspace workspace) : IDisposable
 
     public void CheckAlive() => Servers.ForEach(static server => server.Process.CheckAlive());
 
-    /// <summary>Waits for a condition. A failed request counts as "not yet", and an ended server as a failure.</summary>
+    /// <summary>Waits for a condition. A failed request counts as "not yet", and a server that has exited as a failure.</summary>
     public async Task UntilAsync(string what, Func<Task<bool>> holds, int minutes = 3)
     {
         var clock = Stopwatch.StartNew();
@@ -53,7 +53,7 @@ internal abstract class Cluster(Workspace workspace) : IDisposable
                 lastError = e.Message;
             }
 
-            // Long waits ask less often, since the answers take the servers' time.
+            // Long waits poll less often, because answering costs the servers CPU time.
             await Task.Delay((int)Math.Clamp(clock.ElapsedMilliseconds / 50, 50, 1000));
         }
 

@@ -3,7 +3,7 @@ using Flotilla.Wire.Rpc;
 
 namespace Flotilla.Bench.Servers;
 
-/// <summary>The other systems that Flotilla is measured beside.</summary>
+/// <summary>The other systems that Flotilla is compared with.</summary>
 internal static class Peers
 {
     public const string Redis = "redis";

@@ -3,7 +3,9 @@ using Flotilla.Contracts;
 
 namespace Flotilla.Bench.Servers;
 
-/// <summary>Owns the processes, files and ports of a run. Disposing it ends and removes them, also while a scenario runs.</summary>
+/// <summary>
+/// Owns the processes, files and ports of a run. Disposing it kills the processes and removes the files, even while a scenario runs.
+/// </summary>
 internal sealed class Workspace : IDisposable
 {
     private readonly string _folder = Directory.CreateTempSubdirectory("flotilla-bench-").FullName;
@@ -11,7 +13,7 @@ internal sealed class Workspace : IDisposable
     private readonly Lock _lock = new();
     private int _folders;
 
-    // Below the ports that Linux gives to outgoing connections, one of which could take the port of a node that restarts.
+    // Below Linux's ephemeral port range, where an outgoing connection could take the port of a restarting node.
     private int _port = Random.Shared.Next(20_000, 28_000);
 
     /// <summary>The checkout in which this program was built.</summary>

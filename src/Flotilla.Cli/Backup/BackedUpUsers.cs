@@ -10,24 +10,24 @@ using Flotilla.Topology.Access;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>The users in a backup, with their rights and the digests of their tokens.</summary>
+/// <summary>The users in a backup, with their permissions and the digests of their tokens.</summary>
 internal sealed class BackedUpUsers
 {
-    /// <summary>So many come back with one request.</summary>
+    /// <summary>The maximum number of users that one request restores.</summary>
     private const int AtOnce = 20;
 
-    // Together they stay within the 256 KiB of a request.
+    // Together, these two limits keep a request within its maximum of 256 KiB.
     private const int UserBytesAtOnce = 128 << 10;
     private const int RevocationsAtOnce = 500;
 
-    /// <summary>Shards that have not taken a quota by then do so by themselves.</summary>
+    /// <summary>How long to wait for the shards to apply a quota. Shards that take longer apply it later by themselves.</summary>
     private static readonly TimeSpan QuotaWait = TimeSpan.FromMilliseconds(500);
 
     private readonly StoredUserDocument[] _users;
     private readonly Dictionary<string, long> _revoked = new(StringComparer.Ordinal);
 
-    /// <summary>Reads them.</summary>
-    /// <exception cref="IOException">A later release has written them in another way.</exception>
+    /// <summary>Reads the users and quotas from their stored pages.</summary>
+    /// <exception cref="IOException">A later release has written them in a different format.</exception>
     public BackedUpUsers(AccessPages pages)
     {
         try
@@ -49,16 +49,19 @@ internal sealed class BackedUpUsers
         }
     }
 
-    /// <summary>How many there are.</summary>
+    /// <summary>The number of users.</summary>
     public int Count => _users.Length;
 
-    /// <summary>The quotas that were kept beside them, in the order of their prefixes.</summary>
+    /// <summary>The quotas that were stored with the users, ordered by prefix.</summary>
     public IReadOnlyList<Quota> Quotas { get; }
 
-    /// <summary>Quotas also come back to a cluster that checks no rights, and so takes no users.</summary>
+    /// <summary>
+    /// Whether the backup has quotas but no users or revocations. Quotas can be restored even to a cluster without access control, which
+    /// accepts no users.
+    /// </summary>
     public bool HasOnlyQuotas => Quotas.Count > 0 && _users.Length + _revoked.Count == 0;
 
-    /// <summary>The lowest format level of a cluster that takes them.</summary>
+    /// <summary>The lowest format level at which a cluster accepts these users and quotas.</summary>
     public int Level
     {
         get
@@ -76,7 +79,7 @@ internal sealed class BackedUpUsers
         }
     }
 
-    /// <summary>A line for each user, with the rights and the tokens that are still valid.</summary>
+    /// <summary>A line of text for each user, with the permissions and the tokens that are still valid.</summary>
     public IEnumerable<string> Lines(DateTimeOffset now) => _users.Select(user =>
     {
         var tokens = (user.Tokens ?? []).Select(StoredToken.Parse).OfType<StoredToken>().Where(token => token.IsValidAt(now)).ToArray();
@@ -88,10 +91,11 @@ internal sealed class BackedUpUsers
                 + (tokens.Length == 0 ? "no token" : $"{tokens.Length} token{(tokens.Length == 1 ? "" : "s")} ({list})"));
     });
 
-    /// <summary>Sends them to a cluster. Returns the first failure, or null.</summary>
+    /// <summary>Restores the quotas and users to a cluster. Returns the first failure, or null.</summary>
     public async Task<(CallOutcome Outcome, CallError? Error)?> RestoreAsync(FlotillaClient client, CancellationToken stop)
     {
-        // Inner quotas come first, since they may protect a part of a cache. The users may end the rights of whoever restores.
+        // Nested quotas come first, because they may protect part of a cache from eviction. Users come last, because restoring them may
+        // remove the permissions of the user who runs the restore.
         foreach (var (prefix, maxBytes, evicts) in Quotas.Reverse())
         {
             if (await client.SetQuotaAsync(new QuotaSetting(prefix, maxBytes, evicts), QuotaWait, stop) is { Document: null } failed)
@@ -133,7 +137,7 @@ internal sealed class BackedUpUsers
         return bytes <= UserBytesAtOnce || users.Length == 1 ? [part] : users.Chunk((users.Length + 1) / 2).SelectMany(Split);
     }
 
-    // The present administrators and the revocations come last and together, since either may end the access of the user who restores.
+    // The current administrators and the revocations are sent last and together, because either may lock out the user who runs the restore.
     private List<StoredUsersDocument> Parts(HashSet<string> admins)
     {
         var byRole = _users.ToLookup(user => admins.Contains(user.Name));

@@ -8,23 +8,24 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// The backups in a folder at one moment: which one comes next, and which may go. It needs no lock and no catalogue, because:
+/// A listing of the backups in a folder, used to name the next backup and to decide which ones may be deleted. No lock or catalog is
+/// needed, because:
 /// <list type="number">
-/// <item>A backup needs only earlier steps of its own chain.</item>
-/// <item>A chain is deleted only as a whole, and only if enough backups of later chains are complete. So a backup that still runs and
-/// loses its base is older than all that are kept.</item>
-/// <item>The last step goes first, so an interruption leaves only backups that can be restored.</item>
+/// <item>A backup depends only on earlier steps of its own chain.</item>
+/// <item>A chain is deleted only as a whole, and only if enough backups of later chains are complete. So a running backup that loses
+/// its base is older than all backups that are kept.</item>
+/// <item>The last step of a chain is deleted first, so an interruption leaves only backups that can be restored.</item>
 /// </list>
 /// </summary>
 internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name, long Bytes)> backups)
 {
-    /// <summary>The oldest first.</summary>
+    /// <summary>The backups with their sizes, oldest first.</summary>
     public IReadOnlyList<(BackupName Name, long Bytes)> Backups => backups;
 
     /// <summary>The names of the backups, the oldest first.</summary>
     public IEnumerable<BackupName> Names => backups.Select(static backup => backup.Name);
 
-    /// <summary>What a cluster remembers of the folder's path: 16 hexadecimal digits.</summary>
+    /// <summary>A hash of the folder's path, as 16 hexadecimal digits. The cluster remembers the folder by this ID.</summary>
     public string Id => Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(store.PathOf(""))))[..16];
 
     /// <summary>Lists a folder. Files with other names are never touched.</summary>
@@ -35,15 +36,18 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
             .OrderBy(static file => file.Name.Chain).ThenBy(static file => file.Name.Text, StringComparer.Ordinal),
     ]);
 
-    /// <summary>Whether an error says that a backup is damaged, missing or unreadable, and not that its store is away.</summary>
+    /// <summary>Whether an error says that a backup is damaged, missing or unreadable, rather than that its store is unavailable.</summary>
     public static bool IsUnsound(Exception problem) =>
         problem is BackupDamagedException or IOException or StoreException { Exit: ExitCode.Failed };
 
-    /// <summary>The message of an error, with the file if that is damaged.</summary>
+    /// <summary>The message of an error, preceded by the file's path if a file is damaged.</summary>
     public static string Describe(Exception problem) =>
         problem is BackupDamagedException { File.Path: var path } ? $"{path}: {problem.Message}" : problem.Message;
 
-    /// <summary>The newest backup. It never chooses between clusters: the newer one may be the empty successor of a lost one.</summary>
+    /// <summary>
+    /// The newest backup. Refuses to choose between the backups of several clusters, because the newer cluster may be the empty replacement
+    /// of a lost one.
+    /// </summary>
     public BackupName Newest() => Names.Reverse().DistinctBy(static name => name.Series, StringComparer.Ordinal).ToList() switch
     {
         [] => throw new FileNotFoundException($"there is no backup in {store.PathOf("")}"),
@@ -53,7 +57,9 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
                 + string.Concat(several.Select(name => $"\n  {store.PathOf(name.Text)}"))),
     };
 
-    /// <summary>Names the next backup of a series, and opens its base. It has none if the chain is long enough, or not sound.</summary>
+    /// <summary>
+    /// Names the next backup of a series, and opens its base. There is no base if the chain is long enough, or is damaged.
+    /// </summary>
     public async Task<(BackupName Name, StoredBackup? Base)> NextAsync(
         string series, string id, int longestChain, Action<string> warn, CancellationToken stop)
     {
@@ -81,7 +87,7 @@ internal sealed class BackupFolder(IStore store, IReadOnlyList<(BackupName Name,
         && Names.Where(name => (name.Series, name.Chain) == (backup.Series, backup.Chain) && name.Step < backup.Step)
             .DistinctBy(static name => name.Step).Count() == backup.Step;
 
-    /// <summary>The chains of a series by their numbers: the newest first, each with its last step first.</summary>
+    /// <summary>The chains of a series, keyed by chain number. The newest chain comes first, and in each chain the last step.</summary>
     public List<IGrouping<int, BackupName>> ChainsOf(string series) =>
         [.. Names.Where(name => name.Series == series).Reverse().GroupBy(static name => name.Chain)];
 }

@@ -9,20 +9,22 @@ namespace Flotilla.Cli.Backup;
 /// the incremental ones that build on it. The numbers alone give the order, so a clock that jumps does no harm.
 /// </summary>
 /// <param name="Text">The whole name.</param>
-/// <param name="Chain">Higher than that of all chains in the folder when this one began.</param>
-/// <param name="Step">0 for a full backup, otherwise one more than that of the base.</param>
+/// <param name="Chain">The chain's number, which is higher than that of every chain in the folder when this one began.</param>
+/// <param name="Step">0 for a full backup, otherwise one more than the step of the base.</param>
 /// <param name="Begun">When the backup began.</param>
-/// <param name="Series">Tells the cluster from all others. Its id can't: a successor with the same flags has the same one.</param>
+/// <param name="Series">
+/// Identifies the cluster. The cluster ID can't do that, because a new cluster that is started with the same flags gets the same ID.
+/// </param>
 internal sealed partial record BackupName(string Text, int Chain, int Step, DateTimeOffset Begun, string Series)
 {
-    /// <summary>The most backups in a chain. A restore has a buffer for each.</summary>
+    /// <summary>The maximum number of backups in a chain. A restore needs a buffer for each.</summary>
     public const int LongestChain = 50;
 
     private const string TimeFormat = "yyyyMMdd'T'HHmmss'Z'";
     private const int RandomDigits = 6;
     private const string Extension = ".flotilla";
 
-    /// <summary>What a cluster remembers of a backup that it has begun: the time and the random part, as 16 hexadecimal digits.</summary>
+    /// <summary>The ID by which a cluster remembers a backup: the start time and the random part, as 16 hexadecimal digits.</summary>
     public string Id => $"{Begun.ToUnixTimeSeconds():x10}{Text[..^Extension.Length][^RandomDigits..]}";
 
     /// <summary>Makes an <see cref="Id"/> that no other backup has.</summary>
@@ -39,7 +41,7 @@ internal sealed partial record BackupName(string Text, int Chain, int Step, Date
         return Parse($"{chain:000000}.{step:00}-{time}-{series}-{id[^RandomDigits..]}{Extension}")!;
     }
 
-    /// <summary>Null for the name of any other file.</summary>
+    /// <summary>Parses a file name. Returns null if it is not the name of a backup.</summary>
     public static BackupName? Parse(string text)
     {
         var (parts, plain) = (Pattern().Match(text).Groups, CultureInfo.InvariantCulture);

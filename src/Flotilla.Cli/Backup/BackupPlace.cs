@@ -44,7 +44,7 @@ internal sealed record BackupPlace(IStore? Store, string Name) : IDisposable
         return new(text == "-" ? null : new FolderStore(text[..^name.Length]) { Warn = invocation.Warn }, name);
     }
 
-    /// <summary>Opens the backup; of a folder the newest one.</summary>
+    /// <summary>Opens the backup. For a folder, opens its newest backup.</summary>
     public async Task<StoredBackup> OpenAsync(Shell shell)
     {
         if (Store is null)

@@ -13,8 +13,8 @@ using Version = Flotilla.Data.Version;
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// Reads a backup once and checks all of it. A second reader, which knows from the first one what counts, hands out the records. It
-/// relies on the checksums, and computes no digests.
+/// Reads a backup. A restore uses two readers: the first verifies the whole backup, and finds out which image counts for each slot. The
+/// second uses that result to deliver the records; it relies on the checksums, and computes no digests.
 /// </summary>
 internal sealed class BackupReader(StoredBackup backup, Selection selection, TimeProvider time) : IDisposable
 {
@@ -29,25 +29,27 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.State.Renewal"/>).</summary>
     public uint ModeEpoch { get; private set; } = backup.Contents?.ModeEpoch ?? 0;
 
-    /// <summary>The extremes of the selected records so far. Only the first reading notes them.</summary>
+    /// <summary>The largest sizes and the latest expiry among the selected records so far. Only the first pass collects them.</summary>
     public RecordExtremes Extremes { get; private set; }
 
     /// <summary>Which image counts for each slot. Complete once the whole backup is read.</summary>
     public SlotCover Cover { get; } = new();
 
-    /// <summary>The users, with their rights and the digests of their tokens. Complete once the whole backup is read.</summary>
+    /// <summary>The users, with their permissions and the digests of their tokens. Complete once the whole backup is read.</summary>
     public AccessPages Users { get; private set; } = AccessPages.Empty;
 
-    /// <summary>The <see cref="Cover"/> of an earlier reading. Null to check only.</summary>
+    /// <summary>The <see cref="Cover"/> of an earlier pass. If null, the reader only verifies the backup.</summary>
     public SlotCover? Counting { get; init; }
 
-    /// <summary>Whether the second reading hands out the records of many images together, in key order. Only from format 4 on.</summary>
+    /// <summary>
+    /// Whether the second pass delivers the records of several images together, in key order. Requires format 4 or later.
+    /// </summary>
     public bool MergesImages { get; init; }
 
     /// <summary>Called for every selected record that counts, and for the hidden records of their slots. Versions are not kept.</summary>
     public ImageRecordHandler? OnRecord { get; init; }
 
-    /// <summary>Called for every idempotency key that counts, before the records of its shard. Not for a part of the records.</summary>
+    /// <summary>Called for every idempotency key that counts, before the records of its shard. Not called in a partial restore.</summary>
     public Action<RestoredKey>? OnKey { get; init; }
 
     /// <summary>Called whenever some records or keys have been handed out.</summary>
@@ -86,7 +88,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
     /// <summary>Reads the whole backup, and shows the progress.</summary>
     public async Task<BackupSummary> CheckAsync(Shell shell)
     {
-        // On another thread: reading a cached file never waits, and would block the progress line.
+        // Runs on another thread, because reading a cached file never yields, and would block the progress line.
         var checking = Task.Run(() => ReadAsync(shell.Stop), shell.Stop);
         await new ProgressLine(shell, 0, 0, "checking: ").FollowAsync(checking, () => (Records, 0));
         return await checking;
@@ -151,7 +153,7 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         return blocks;
     }
 
-    // The formats 1 to 3 have each shard as its node sent it.
+    // Formats 1 to 3 store each shard exactly as its node sent it.
     private async Task ReadFramesAsync(BackupFrameReader frames, CancellationToken stop)
     {
         var (head, blockCount, recordCount) = (backup.Head, 0L, 0L);
@@ -189,7 +191,8 @@ internal sealed class BackupReader(StoredBackup backup, Selection selection, Tim
         Cover.Begin();
         return new ShardBlocks(time, Take, key =>
         {
-            // A key does not say which records its write has changed, and must not vouch for one that is left out.
+            // An idempotency key does not say which records its write changed. In a partial restore, it could confirm a write whose record
+            // was left out.
             if (selection.IsAll && Counting?.ImageOf(key.Slot) == Cover.Images + 1)
             {
                 OnKey?.Invoke(key);

@@ -14,20 +14,24 @@ namespace Flotilla.Cli.Backup;
 internal sealed record BackupCheck(BackupSummary? Summary, string? Damage);
 
 /// <summary>Fetches all shards of a cluster into one file, and shows the progress.</summary>
-/// <param name="shell">The command's surroundings.</param>
-/// <param name="client">Reaches the cluster.</param>
-/// <param name="cluster">What it was like a moment ago.</param>
-/// <param name="only">The node whose shards are read only from it; null for none.</param>
-/// <param name="ignoresTransactions">Reads each shard as it is, without a view.</param>
+/// <param name="shell">The command's shell.</param>
+/// <param name="client">The client for the cluster.</param>
+/// <param name="cluster">The cluster's status, fetched just before.</param>
+/// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
+/// <param name="ignoresTransactions">Reads each shard in its current state, without a backup snapshot.</param>
 internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverview cluster, string? only, bool ignoresTransactions)
 {
     private readonly ulong _clusterId = ulong.Parse(cluster.ClusterId, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture);
 
-    /// <summary>Why the cluster has not given all shards.</summary>
+    /// <summary>Why not all shards could be fetched, or null.</summary>
     public string? Failure { get; private set; }
 
-    /// <summary>Writes a file of a store, or without one to standard output. Returns null after a <see cref="Failure"/>.</summary>
-    /// <remarks>A file that is not one of a folder of many has no index, and is read back before it replaces an older one.</remarks>
+    /// <summary>
+    /// Writes the backup to a store, or to standard output if the store is null. Returns null after a <see cref="Failure"/>.
+    /// </summary>
+    /// <remarks>
+    /// A standalone file, unlike one in a folder of backups, has no index, and is verified before it replaces an older file.
+    /// </remarks>
     public async Task<BackupSummary?> WriteAsync(IStore? store, string name, bool isOfMany, StoredBackup? earlier)
     {
         var head = new BackupHead(_clusterId, shell.Time.UtcMs(), cluster.Shards.Count);
@@ -53,7 +57,7 @@ internal sealed class BackupRun(Shell shell, FlotillaClient client, ClusterOverv
         return summary with { IgnoresTransactions = ignoresTransactions };
     }
 
-    /// <summary>Reads a backup, with all that it builds on.</summary>
+    /// <summary>Verifies a backup and all backups that it builds on.</summary>
     public Task<BackupCheck> CheckAsync(IStore store, string name) => CheckAsync(StoredBackup.OpenAsync(store, name, shell.Stop));
 
     /// <summary>The error for a new backup whose check has found damage.</summary>

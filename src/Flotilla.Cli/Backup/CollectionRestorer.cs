@@ -9,12 +9,12 @@ using Flotilla.Server;
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// Restores the collections of a backup. Their pages are far from their records in a shard's image, so both wait on the disk until it
-/// ends. They are never put as they are: their ids could collide, and a malformed page would stop the replicas.
+/// Restores the collections of a backup. In a shard's image, a collection's pages are far from its record, so both are spooled to disk
+/// until the image ends. Pages are never copied directly: their IDs could collide, and a malformed page would stop the replicas.
 /// </summary>
-/// <param name="cluster">Builds them.</param>
+/// <param name="cluster">Builds the collections in the cluster.</param>
 /// <param name="time">The clock.</param>
-/// <param name="warn">Hears of each collection that the cluster refuses.</param>
+/// <param name="warn">Called for each collection that the cluster refuses.</param>
 internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvider time, Action<string> warn) : IDisposable
 {
     private RecordSpool? _spool;
@@ -22,7 +22,7 @@ internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvide
     private long _expired;
     private long _failed;
 
-    /// <summary>Gives the collections their keys in the cluster.</summary>
+    /// <summary>Maps the keys of the collections to their keys in the cluster.</summary>
     public Selection Selection { get; init; }
 
     /// <summary>Says that some collections could not be built; null if all could.</summary>
@@ -37,10 +37,10 @@ internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvide
     /// <summary>Whether a record is a collection or hidden, so that no client may put it.</summary>
     public static bool Takes(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => HiddenRange.Contains(key) || RootOf(value) is not null;
 
-    /// <summary>As <see cref="Root.Read"/>, and without a copy of strings.</summary>
+    /// <summary>Like <see cref="Root.Read"/>, but does not copy the value if it is a string.</summary>
     public static Root? RootOf(ReadOnlySpan<byte> value) => RecordTypes.Of(value) == RecordType.String ? null : Root.Read(value.ToArray());
 
-    /// <summary>Keeps a record of the present image.</summary>
+    /// <summary>Spools a record of the current image.</summary>
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs) =>
         (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
 

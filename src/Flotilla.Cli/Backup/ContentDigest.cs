@@ -4,9 +4,9 @@ using System.Security.Cryptography;
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// A digest of keys and values that does not depend on their order. Two backups with the same records have the same digest,
-/// whatever their shards. It is the sum, modulo 2^128, of the first half of each record's SHA-256. It finds differences, not
-/// forgeries. Of a collection it covers only type and length, since equal collections may have different pages.
+/// A digest of keys and values that does not depend on their order. Two backups with the same records have the same digest, however they
+/// are sharded. It is the sum, modulo 2^128, of the first half of each record's SHA-256, so it detects differences, but not tampering. For
+/// a collection it covers only the type and length, because equal collections may have different pages.
 /// </summary>
 internal sealed class ContentDigest : IDisposable
 {

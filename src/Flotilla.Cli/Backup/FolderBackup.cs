@@ -3,17 +3,17 @@ using Flotilla.Cli.Backup.Stores;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>Adds one backup to a folder, and deletes those that it replaces.</summary>
-/// <param name="shell">The command's surroundings.</param>
+/// <summary>Adds one backup to a folder, and deletes the backups that it replaces.</summary>
+/// <param name="shell">The command's shell.</param>
 /// <param name="store">The folder.</param>
 /// <param name="own">The backups that the cluster has begun.</param>
-/// <param name="id">The <see cref="BackupName.Id"/> of the new one.</param>
+/// <param name="id">The <see cref="BackupName.Id"/> of the new backup.</param>
 /// <param name="warn">Prints a warning.</param>
 internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, string id, Action<string> warn)
 {
     private BackupName? _made;
 
-    /// <summary>The series of the new backup, if the cluster has another one or none.</summary>
+    /// <summary>The series of the new backup if it differs from the one that the cluster has recorded; otherwise null.</summary>
     public string? NewSeries => _made?.Series == own.Series ? null : _made?.Series;
 
     /// <summary>Writes the backup, and reads it back. Returns null after a <see cref="BackupRun.Failure"/>.</summary>
@@ -33,7 +33,7 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
         return AddAsync(run, folder, series ?? RandomNumberGenerator.GetHexString(16, lowercase: true), longestChain);
     }
 
-    /// <summary>Deletes what the newest backups do not need. A failure is a warning, since the new backup is good all the same.</summary>
+    /// <summary>Deletes what the newest backups do not need. A failure is only a warning, because the new backup is still valid.</summary>
     public async Task PruneAsync(BackupRun run, int keep, int longestChain)
     {
         var made = _made!;
@@ -58,7 +58,7 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
             warn($"the backup is complete, but --keep has not finished: {problem.Message}");
         }
 
-        // If such a backup still runs, it fails. This one has taken its place.
+        // The new backup supersedes these unfinished ones. If one of them is still running, it will fail.
         bool IsReplaced(string file) =>
             BackupName.Parse(file) is { } name && own.Has(name) && (name.Chain, name.Step).CompareTo((made.Chain, made.Step)) <= 0;
     }
@@ -77,7 +77,7 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
         {
             _made = next.Name;
             await shell.Err.WriteLineAsync($"stored as {summary.File}");
-            return check.Summary; // Only the check has seen the values that did not change.
+            return check.Summary; // Only the verification has read the unchanged values, so only its summary is complete.
         }
 
         await DeleteAsync([next.Name]);
@@ -90,8 +90,9 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
         return await AddAsync(run, folder, series, longestChain: 1);
     }
 
-    // A damaged chain does not count. To read all that stay would take too long, so it reads the oldest one, which takes the place of
-    // those that go, and each that has ended early, as one does when a backup finds damage in it.
+    // A damaged chain does not count towards --keep. Verifying every kept chain would take too long. So this verifies the oldest kept
+    // chain, which replaces the deleted ones, and any chain that is shorter than usual, because a backup that finds damage starts a new
+    // chain.
     private async Task<IEnumerable<IEnumerable<BackupName>>> UnneededChainsAsync(
         BackupRun run, BackupFolder folder, int keep, int longestChain)
     {
@@ -128,7 +129,7 @@ internal sealed class FolderBackup(Shell shell, IStore store, OwnBackups own, st
         bool IsOwn(BackupName name) => name == made || own.Has(name);
     }
 
-    // Returns how many are deleted. It stops at a backup that stays, since that needs the following ones.
+    // Returns the number of deleted backups. Stops at a backup that can't be deleted, because it depends on the rest of the list.
     private async Task<int> DeleteAsync(IEnumerable<BackupName> chain)
     {
         var deleted = 0;

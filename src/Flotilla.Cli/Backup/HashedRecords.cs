@@ -14,7 +14,7 @@ internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selec
     private const int MaxRecords = 1024;
     private const int MaxBytes = 256 << 10;
 
-    /// <summary>One reader keeps no more threads busy.</summary>
+    /// <summary>The maximum number of concurrent hashing tasks. A single reader can't keep more threads busy.</summary>
     private const int MaxUnderWay = 4;
 
     /// <summary>Hashes records on other threads, while it reads the next ones. They keep their order.</summary>

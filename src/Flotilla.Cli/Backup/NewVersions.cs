@@ -10,8 +10,8 @@ using Flotilla.Shards.State;
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// Begins new versions in a cluster before a restore writes to it. Clients may hold versions and watch cursors of the lost cluster,
-/// and none of them may fit records that are written from now on.
+/// Renews the versions of a cluster before a restore writes to it. Clients may still hold versions and watch cursors from the lost cluster,
+/// and these must not match any record that is written from now on.
 /// </summary>
 internal static class NewVersions
 {
@@ -19,10 +19,13 @@ internal static class NewVersions
     private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
 
-    /// <summary>Whether the cluster has made a backup itself. It then continues the backup's log, which repeats no version.</summary>
+    /// <summary>
+    /// Whether the backup was made from this very cluster. If so, the cluster's log continues the one that was backed up, and no version
+    /// can repeat.
+    /// </summary>
     /// <param name="client">The cluster.</param>
     /// <param name="backup">The backup.</param>
-    /// <param name="store">The place of the backup; null for a pipe.</param>
+    /// <param name="store">The backup's store; null for a pipe.</param>
     /// <param name="stop">Cancels the requests.</param>
     public static async Task<bool> IsOwnAsync(FlotillaClient client, StoredBackup backup, IStore? store, CancellationToken stop)
     {
@@ -32,7 +35,7 @@ internal static class NewVersions
             return false;
         }
 
-        // A successor with the same flags has the same id. But it began no backup in the second of this one.
+        // A new cluster with the same flags has the same ID, but it has no record of a backup that began in the same second as this one.
         if (store is null || BackupName.Parse(backup.Name) is not { } name)
         {
             return (last.Begun?.Backups ?? []).Any(begun => BackupName.BegunMsOf(begun.Id) / 1000 == backup.Head.BegunAtMs / 1000);

@@ -2,14 +2,16 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>Tells the backups of a cluster from those of a copy of its disks, which has the same series.</summary>
+/// <summary>Distinguishes a cluster's backups from those of a clone that was made from its disks, and so has the same series.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>A cluster learns the id of each backup before the file exists, and remembers the newest ones of each folder.</item>
-/// <item>It continues its series in a folder only if all files of that series there are its own. So a file that it remembers is a
-/// witness for the earlier ones, which it may have forgotten.</item>
-/// <item>A file that a copy wrote during the witness's backup has escaped that check. But it is too young to be forgotten.</item>
-/// <item>Earlier releases tell no ids. Their files are judged by the time of their last record.</item>
+/// <item>A cluster learns the ID of each backup before the file exists, and remembers the newest IDs of each folder.</item>
+/// <item>A cluster continues its series in a folder only if all files of that series there are its own. So a file that it remembers (the
+/// witness) proves that it also owns the earlier files, whose IDs it may have forgotten.</item>
+/// <item>A file that a clone wrote while the witness was being written has escaped that check. But such a file is too recent for the
+/// cluster to have forgotten its ID, so it is still recognized as foreign.</item>
+/// <item>Earlier releases report no IDs. Their files count as the cluster's own if they are no newer than the last backup that such a
+/// release recorded.</item>
 /// </list>
 /// </remarks>
 internal sealed class OwnBackups
@@ -33,7 +35,7 @@ internal sealed class OwnBackups
             _forgottenUntilMs = BackupName.BegunMsOf(_remembered.First(backup => backup.Folder == folder).Id);
         }
 
-        // The names have the time of this machine, and the record has that of a node.
+        // File names use this machine's clock, while the cluster's record uses a node's clock.
         var aheadMs = Math.Max(0, (nowMs - last.AtMs - last.AgeMs) ?? 0);
         _withoutIdsUntilMs = (last.Begun?.SinceMs ?? last.AtMs ?? 0) + aheadMs;
     }
@@ -41,7 +43,7 @@ internal sealed class OwnBackups
     /// <summary>The cluster's series; null before its first backup into a folder.</summary>
     public string? Series { get; }
 
-    /// <summary>Whether this cluster has begun a backup.</summary>
+    /// <summary>Whether this cluster began the given backup.</summary>
     public bool Has(BackupName name)
     {
         if (RecordOf(name) is not null)

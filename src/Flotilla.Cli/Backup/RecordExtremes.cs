@@ -2,11 +2,11 @@ using Flotilla.Redis;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>What a cluster must accept to take all records of a backup.</summary>
+/// <summary>The largest sizes and other features of a backup's records. A cluster must support them to accept all records.</summary>
 /// <param name="KeyBytes">The longest key.</param>
 /// <param name="ValueBytes">The longest value.</param>
 /// <param name="ExpiresAtMs">The latest expiry; 0 for none.</param>
-/// <param name="HasRedisTypes">Whether a record is no string.</param>
+/// <param name="HasRedisTypes">Whether any record has a type other than string.</param>
 internal readonly record struct RecordExtremes(int KeyBytes, int ValueBytes, long ExpiresAtMs, bool HasRedisTypes)
 {
     /// <summary>The extremes with one more record.</summary>

@@ -7,8 +7,8 @@ using Microsoft.Win32.SafeHandles;
 namespace Flotilla.Cli.Backup;
 
 /// <summary>
-/// The collections of a shard's image with their pages, in temporary files, since both are far apart in the image. It needs no memory for
-/// each. Any threads may read the <see cref="Collections"/>.
+/// Holds the collections of a shard's image and their pages in temporary files, because a collection's record and its pages are far apart
+/// in the image. Memory use does not grow with their number. Any thread may read the <see cref="Collections"/>.
 /// </summary>
 internal sealed class RecordSpool : IDisposable
 {
@@ -20,7 +20,7 @@ internal sealed class RecordSpool : IDisposable
     private SafeFileHandle? _placesHandle;
     private long _count;
 
-    /// <summary>Adds a record, whose key is the highest so far.</summary>
+    /// <summary>Adds a record. Keys must come in ascending order.</summary>
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
     {
         try

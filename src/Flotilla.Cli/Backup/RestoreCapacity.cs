@@ -3,14 +3,17 @@ using Flotilla.Topology;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>Compares the least that a restore stores on each node with the most that the node's disk can take.</summary>
+/// <summary>Compares the minimum space that a restore needs on each node with the maximum that the node's disk can hold.</summary>
 /// <param name="shards">The shards of the cluster.</param>
 internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
 {
     private readonly long[] _bytesBySlot = new long[Slot.Count];
     private readonly SortedDictionary<string, StorageDocument> _disks = new(StringComparer.Ordinal);
 
-    /// <summary>Whether a shard has no majority with enough room. While slots move, their nodes are not certain, and it is false.</summary>
+    /// <summary>
+    /// Whether some shard lacks a majority of nodes with enough free space. Always false while slots move, because their final nodes are
+    /// not known.
+    /// </summary>
     public bool IsTooSmall => shards.All(static shard => shard.Moves is null or []) && shards.Any(LacksMajority);
 
     /// <summary>A sentence for each node that can't hold its part.</summary>
@@ -20,7 +23,7 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     /// <summary>False for a record that may expire while the restore runs.</summary>
     public static bool Lasts(long expiresAtMs, long nowMs) => expiresAtMs == 0 || expiresAtMs > nowMs + TimeSpan.MillisecondsPerHour;
 
-    /// <summary>Notes what a node says of its disk. All other nodes count as large enough.</summary>
+    /// <summary>Records what a node reports about its disk. Nodes without a report are assumed to have enough space.</summary>
     public void AddDisk(string node, StorageDocument disk) => _disks[node] = disk;
 
     /// <summary>Counts values that outlast the restore. Keys do not count, since a node stores their common prefixes once.</summary>
@@ -32,7 +35,7 @@ internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
     private bool LacksMajority(ShardDocument shard) =>
         BytesOf(shard) > 0 && shard.Voters.Any(IsShort) && 2 * shard.Voters.Count(IsShort) >= shard.Voters.Count;
 
-    // The node's present records may all be replaced or deleted ones.
+    // The node's existing data counts as free space, because all of it may be overwritten or already deleted.
     private bool IsShort(string node) => _disks.TryGetValue(node, out var disk) && NeededAt(node) - disk.OnDisk > disk.Room;
 
     private long NeededAt(string node) => shards.Where(shard => shard.Voters.Contains(node, StringComparer.Ordinal)).Sum(BytesOf);

@@ -10,11 +10,11 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>Goes through a restore without writing, and finds each record that can't be read or that the cluster would refuse.</summary>
+/// <summary>A dry run of a restore, which finds each record that can't be read or that the cluster would refuse.</summary>
 /// <param name="target">The cluster.</param>
 /// <param name="selection">The records to restore, and their keys in the cluster.</param>
 /// <param name="time">The clock. Records that have expired are not restored, and so not refused.</param>
-/// <param name="refuse">Gets the key of each such record, and the reason.</param>
+/// <param name="refuse">Called with the key of each refused record, and the reason.</param>
 internal sealed class RestoreCheck(RestoreTarget target, Selection selection, TimeProvider time, Action<byte[], string> refuse)
     : IDisposable
 {
@@ -27,7 +27,9 @@ internal sealed class RestoreCheck(RestoreTarget target, Selection selection, Ti
     /// <summary>Whether the reading has found idempotency keys that the restore would write.</summary>
     public bool HasIdempotencyKeys { get; private set; }
 
-    /// <summary>Checks by what the first reading has found. False if a record may be refused, so that each must be read.</summary>
+    /// <summary>
+    /// Checks using only the results of the first pass. Returns false if some record might be refused, so that all must be read.
+    /// </summary>
     public bool TryWithoutReading(RecordExtremes extremes, SlotCover cover)
     {
         var takesAll = selection.NewPrefix is null && !extremes.HasRedisTypes && target.MayWrite([])
@@ -46,7 +48,7 @@ internal sealed class RestoreCheck(RestoreTarget target, Selection selection, Ti
         return true;
     }
 
-    /// <summary>A reader whose reading is this check. <paramref name="counting"/> is the cover of an earlier reading.</summary>
+    /// <summary>Creates a reader that performs this check. <paramref name="counting"/> is the slot cover from an earlier pass.</summary>
     public BackupReader ReaderOf(StoredBackup backup, SlotCover counting, CancellationToken stop) =>
         new(backup, selection, time)
         {

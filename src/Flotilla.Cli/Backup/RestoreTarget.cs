@@ -6,7 +6,7 @@ using Flotilla.Shards.Hosting;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>What a cluster takes from the user who restores. The default takes all that any cluster can.</summary>
+/// <summary>What a cluster accepts from the user who runs the restore. The default accepts everything that any cluster can.</summary>
 internal sealed class RestoreTarget
 {
     private readonly ShardDocument?[] _owners = new ShardDocument?[Topology.Slot.Count];
@@ -21,10 +21,10 @@ internal sealed class RestoreTarget
     /// <summary>The lowest format level of the shards.</summary>
     public int Level { get; private set; } = FormatLevel.Newest;
 
-    /// <summary>The room on the nodes' disks.</summary>
+    /// <summary>The free space on the nodes' disks.</summary>
     public RestoreCapacity Capacity { get; private init; } = new([]);
 
-    /// <summary>Asks the living nodes of a cluster for their limits. Warns of each that does not tell them.</summary>
+    /// <summary>Asks the live nodes of a cluster for their limits. Warns about each node that does not report them.</summary>
     public static async Task<RestoreTarget> QueryAsync(
         FlotillaClient client, ConfigDocument config, Action<string> warn, CancellationToken stop)
     {
@@ -34,7 +34,7 @@ internal sealed class RestoreTarget
             Capacity = new(config.Shards),
         };
 
-        // Only a leader tells the mode and the level of its shard.
+        // Only a leader reports the mode and the format level of its shard.
         foreach (var shard in config.Shards.Where(static shard => shard.Leader is not null && shard.Slots > 0))
         {
             target.Level = Math.Min(target.Level, shard.FormatLevel ?? FormatLevel.First);

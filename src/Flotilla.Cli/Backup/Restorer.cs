@@ -24,9 +24,9 @@ internal sealed record RestoreReport(
     long Records, long Expired, long Repeated, long IdempotencyKeys, double Seconds, double PerSecond, bool Complete, string Content);
 
 /// <summary>
-/// Writes the records of a backup into a cluster in batches, as a client does, so the new cluster decides which shard gets a
-/// record. A shard's idempotency keys are written before its records. So a client that repeats a write to the new cluster finds
-/// its key whenever it finds the record.
+/// Writes the records of a backup into a cluster in batches, as a client does, so the new cluster decides which shard gets a record. A
+/// shard's idempotency keys are written before its records. So if a client retries a write on the new cluster and the record has been
+/// restored, the write's idempotency key has been restored too.
 /// </summary>
 internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan giveUpAfter, Action<string> warn)
 {
@@ -36,10 +36,10 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     private long _keys;
     private long _keysLeftOut;
 
-    /// <summary>What the cluster takes.</summary>
+    /// <summary>What the cluster accepts.</summary>
     public RestoreTarget Target { get; init; } = new();
 
-    /// <summary>The keys in the cluster of the records to leave out, in base64.</summary>
+    /// <summary>The records to leave out, as their keys in the cluster, in base64.</summary>
     public IReadOnlySet<string> Skipped { get; init; } = FrozenSet<string>.Empty;
 
     /// <summary>
@@ -60,7 +60,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
     /// <summary>Idempotency keys left out because their shard's mode keeps none.</summary>
     public long IdempotencyKeysLeftOut => Interlocked.Read(ref _keysLeftOut);
 
-    /// <summary>Whether idempotency keys were left out for lack of the right, or because records were.</summary>
+    /// <summary>Whether idempotency keys were left out, because the user lacks the permission or because records were left out.</summary>
     public bool HasSkippedKeys { get; private set; }
 
     /// <summary>Puts that were repeated.</summary>
@@ -88,7 +88,7 @@ internal sealed class Restorer(FlotillaClient client, int workers, TimeSpan give
             Counting = counting,
             MergesImages = HasOnlyStrings,
 
-            // An idempotency key must not vouch for a record that is left out.
+            // An idempotency key must not confirm a write whose record is left out.
             OnKey = Skipped.Count == 0 && Target.MayWrite([]) ? keys.Add : SkipKey,
             OnRecord = (key, value, _, expiresAtMs) =>
             {

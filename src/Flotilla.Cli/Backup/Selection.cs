@@ -3,10 +3,10 @@ using Flotilla.Redis;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>The records that a restore writes, and the keys that they get. The default is all, under their own keys.</summary>
-/// <param name="Prefix">What their keys begin with in the backup.</param>
-/// <param name="IsShardedDatabase">Only those of Redis database 0: the records that are in no other one.</param>
-/// <param name="NewPrefix">What replaces <paramref name="Prefix"/> in the cluster; null if the keys stay.</param>
+/// <summary>The records that a restore writes, and the keys that they get. The default is all records, under their own keys.</summary>
+/// <param name="Prefix">The prefix of their keys in the backup.</param>
+/// <param name="IsShardedDatabase">Selects only Redis database 0, which means the records that are in no other database.</param>
+/// <param name="NewPrefix">What replaces <paramref name="Prefix"/> in the cluster; null if the keys are unchanged.</param>
 internal readonly record struct Selection(ReadOnlyMemory<byte> Prefix, bool IsShardedDatabase, byte[]? NewPrefix = null)
 {
     /// <summary>Whether the restore writes the whole backup as it is.</summary>
@@ -15,7 +15,7 @@ internal readonly record struct Selection(ReadOnlyMemory<byte> Prefix, bool IsSh
     /// <summary>The place in the cluster that the records are written to.</summary>
     public Selection Destination => NewPrefix is null ? this : new(NewPrefix, IsShardedDatabase: false);
 
-    /// <summary>Whether a key that clients see is among them.</summary>
+    /// <summary>Whether a client-visible key is selected.</summary>
     public bool Has(ReadOnlySpan<byte> key) => key.StartsWith(Prefix.Span) && !(IsShardedDatabase && RedisDatabase.PrefixLength(key) > 0);
 
     /// <summary>Whether some of the keys may begin with a prefix.</summary>

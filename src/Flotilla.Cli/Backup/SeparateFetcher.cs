@@ -7,12 +7,12 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>Fetches each shard at a moment of its own. That is enough while no transaction has several slots.</summary>
-/// <param name="client">Tells the shards and their nodes.</param>
+/// <summary>Fetches each shard at a different point in time. That is consistent as long as no transaction spans several slots.</summary>
+/// <param name="client">Looks up the shards and their nodes.</param>
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
-/// <param name="only">The node whose shards are read only from it; null for none.</param>
-/// <param name="snapshotId">The parameter <c>view</c>; null for nodes that may not know it.</param>
+/// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
+/// <param name="snapshotId">The value of the <c>view</c> parameter; null for nodes that may not know this parameter.</param>
 internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only, string? snapshotId)
 {
     /// <summary>How often shards are read again at most, while slots keep moving.</summary>
@@ -98,8 +98,8 @@ internal sealed class SeparateFetcher(FlotillaClient client, ShardSource source,
     }
 
     /// <summary>
-    /// The voters of a shard, the leader first: it has the newest state and need not ask for a read index. If <paramref name="only"/> is
-    /// one of them, no other.
+    /// The voters of a shard, the leader first, because it has the newest state and need not ask for a read index. If
+    /// <paramref name="only"/> is a voter, returns just that node.
     /// </summary>
     private static IEnumerable<(string Id, HostPort Http)> Candidates(StatusDocument status, int shard, string? only)
     {

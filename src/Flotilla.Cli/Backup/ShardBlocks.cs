@@ -21,16 +21,16 @@ internal sealed class ShardBlocks(TimeProvider time, ImageRecordHandler? record,
     /// <summary>Number of records that the first block announces.</summary>
     public long Records => _image.RecordsAnnounced;
 
-    /// <summary>The slots that the shard owned, and those among them that were frozen. Known once the image is complete.</summary>
+    /// <summary>The slots that the shard owned. Known once the image is complete.</summary>
     public SlotEpochs Owned => _image.OwnedEpochs;
 
-    /// <summary>See <see cref="Owned"/>.</summary>
+    /// <summary>The owned slots that were frozen. Like <see cref="Owned"/>, known once the image is complete.</summary>
     public SlotSet Frozen => _image.FrozenSlots;
 
-    /// <summary>The format level of the shard; see <see cref="Owned"/>.</summary>
+    /// <summary>The format level of the shard. Known once the image is complete.</summary>
     public int Level => ConfigurationCodec.Decode(_image.Configuration.Span)?.Level ?? FormatLevel.First;
 
-    /// <summary>The users in the shard's log; see <see cref="Owned"/>.</summary>
+    /// <summary>The users in the shard's log. Known once the image is complete.</summary>
     public AccessPages Users => _image.Access;
 
     /// <summary>Whether all blocks so far come before the records.</summary>

@@ -18,7 +18,7 @@ namespace Flotilla.Cli.Backup;
 /// <param name="connections">Replaces the sockets of this machine, as in the simulator.</param>
 internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? connections = null) : IDisposable
 {
-    /// <summary>To fetch one value by its key costs a node about as much as to send so many small records in a row.</summary>
+    /// <summary>Fetching one value by key costs a node about as much as sending this many small records sequentially.</summary>
     private const int RecordsPerLookup = 10;
 
     /// <summary>Up to this number, changed values are always fetched by their keys.</summary>
@@ -33,7 +33,9 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <summary>Records received so far. Thread-safe.</summary>
     public long Records => Volatile.Read(ref _records);
 
-    /// <summary>Whether nodes can send fingerprints, and then only the values that an incremental backup lacks. It needs a view.</summary>
+    /// <summary>
+    /// Whether nodes can send fingerprints first, and then only the values that an incremental backup lacks. Requires a backup snapshot.
+    /// </summary>
     public bool UsesFingerprints { get; init; }
 
     /// <summary>Whether <see cref="Cover"/> gets no digest, because the check of the finished backup computes it.</summary>
@@ -42,20 +44,20 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
     /// <summary>Which image counts for each slot, among those received so far.</summary>
     public SlotCover Cover { get; private set; } = new();
 
-    /// <summary>The highest format level among them.</summary>
+    /// <summary>The highest format level among the images received so far.</summary>
     public int Level { get; private set; }
 
-    /// <summary>The node that was asked last has answered that it does not keep the view.</summary>
+    /// <summary>Whether the node that was asked last answered that it does not have the backup snapshot.</summary>
     public bool IsSnapshotGone { get; private set; }
 
     /// <summary>When data last arrived, in milliseconds of the client's clock.</summary>
     public long LastNews { get; private set; } = options.TimeProvider.MonotonicMs();
 
     /// <summary>
-    /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and nothing
-    /// of it counts. Throws if the file can't be written.
+    /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and the partial image
+    /// is ignored. Throws if the file can't be written.
     /// </summary>
-    /// <exception cref="RefusedException">No retry helps.</exception>
+    /// <exception cref="RefusedException">The request was refused, and a retry would not help.</exception>
     public async Task<string?> TryFetchAsync(
         string node, HostPort http, BackupShard shard, string? snapshotId, BackupWriter into, CancellationToken cancel)
     {
@@ -85,7 +87,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
             if (failure.IsSilent || IsSnapshotGone)
             {
-                break; // A silent node answers no more if others ask it. Another node may have the shard.
+                break; // An unresponsive node won't answer a forwarded request either. Another node may have the shard.
             }
         }
 
@@ -189,7 +191,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
 
         if (!hasValues)
         {
-            // The view takes the next request only after the end of this answer.
+            // The backup snapshot accepts the next request only after this response has ended.
             _ = await OfTheNode(frames.ReadAsync(cancel).AsTask(), cancel);
         }
 
@@ -222,7 +224,7 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         return value;
     }
 
-    /// <summary>Returns the body of a successful answer. Its disposal ends the request.</summary>
+    /// <summary>Returns the body of a successful response. Disposing the stream ends the request.</summary>
     private async Task<Stream> SendAsync(HttpRequestMessage request, CancellationToken cancel)
     {
         using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
@@ -244,7 +246,8 @@ internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? con
         await frames.ReadAsync(cancel) ?? throw new BackupDamagedException("the stream ended unexpectedly", frames.Offset);
 
     /// <summary>
-    /// A failure of the node or the network, so another node may succeed. Failures to write the file are never caught here.
+    /// Awaits a task, and reports its errors as a failure of the node or the network, after which another node may succeed. Failures to
+    /// write the file are never caught here.
     /// </summary>
     private async Task<T> OfTheNode<T>(Task<T> task, CancellationToken cancel)
     {

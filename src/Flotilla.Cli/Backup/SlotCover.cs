@@ -27,16 +27,16 @@ internal sealed class SlotCover
     /// <summary>Records in the images that count.</summary>
     public long Records => _counted.Sum(static slot => slot.Records);
 
-    /// <summary>Digest of those records.</summary>
+    /// <summary>The digest of the records in the images that count.</summary>
     public UInt128 Content => _counted.Aggregate((UInt128)0, static (sum, slot) => sum + slot.Content);
 
     /// <summary>The image that counts for a slot, from 1; 0 for none.</summary>
     public int ImageOf(Slot slot) => _images[slot.Value];
 
-    /// <summary>Whether a record of a slot counts.</summary>
+    /// <summary>Whether the image that counts for a slot has any records of that slot.</summary>
     public bool HasRecords(Slot slot) => _counted[slot.Value].Records > 0;
 
-    /// <summary>The least room that the values of a slot need, by the image that counts.</summary>
+    /// <summary>The minimum disk space that the values of a slot need, according to the image that counts.</summary>
     public long BytesOf(Slot slot) => _counted[slot.Value].Bytes;
 
     /// <summary>Begins an image.</summary>

@@ -8,14 +8,18 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup;
 
-/// <summary>Fetches all shards from one view, so that the file has each transaction whole or not at all. Not thread-safe.</summary>
-/// <param name="client">Tells the addresses of the nodes.</param>
+/// <summary>
+/// Fetches all shards from one backup snapshot, so that the file contains each transaction completely or not at all. Not thread-safe.
+/// </summary>
+/// <param name="client">Looks up the addresses of the nodes.</param>
 /// <param name="source">Fetches one shard.</param>
 /// <param name="backup">The file.</param>
-/// <param name="only">The node whose shards are read only from it; null for none.</param>
+/// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
 internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source, BackupWriter backup, string? only) : IDisposable
 {
-    /// <summary>How often the backup begins at most, if all nodes that keep a shard's state restart or vanish.</summary>
+    /// <summary>
+    /// The maximum number of attempts. The backup starts over if all nodes that hold a shard's backup snapshot restart or fail.
+    /// </summary>
     private const int MaxSnapshots = 8;
 
     private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
@@ -32,13 +36,13 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
 
     private long NowMs => _options.TimeProvider.MonotonicMs();
 
-    /// <summary>The endpoints, then the living nodes. A node may reach leaders that an endpoint does not.</summary>
+    /// <summary>The endpoints, then the live nodes. A node may reach leaders that an endpoint does not.</summary>
     private IEnumerable<HostPort> Endpoints => _options.Endpoints.Union(AddressesOf(static node => node.Alive));
 
     /// <summary>Replaces all shards in the file. Returns null, or the reason for a failure.</summary>
     public async Task<string?> FetchAsync(ulong clusterId, CancellationToken stop)
     {
-        for (var views = 0; views < MaxSnapshots && await CreateAsync(stop) is var (snapshot, endpoint); views++)
+        for (var snapshots = 0; snapshots < MaxSnapshots && await CreateAsync(stop) is var (snapshot, endpoint); snapshots++)
         {
             using var timer = new PeriodicTimer(RenewEvery, _options.TimeProvider);
             var renewing = RenewAsync(snapshot, endpoint, timer);
@@ -46,8 +50,8 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
             {
                 source.Clear();
                 backup.Clear();
-                if (await snapshot.Shards.ToAsyncEnumerable().AllAsync(
-                    (shard, cancel) => TryFetchAsync(clusterId, snapshot, shard, cancel), stop))
+                if (await snapshot.Shards.ToAsyncEnumerable()
+                    .AllAsync((shard, cancel) => TryFetchAsync(clusterId, snapshot, shard, cancel), stop))
                 {
                     return source.Cover.Missing.IsEmpty ? null : $"no shard has {source.Cover.Missing.Count} of the slots";
                 }
@@ -87,7 +91,7 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
 
             _reason = error is null ? _reason ?? $"{endpoint} does not answer" : $"{error.Message} ({error.Code})";
 
-            // One silent node may use up all the time, so a second one is always asked.
+            // One unresponsive node may use up the whole timeout, so a second node is always tried.
             if (turn > 0 && NowMs - begun > _options.Timeout.TotalMilliseconds)
             {
                 return null;
@@ -108,8 +112,8 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
             foreach (var node in nodes.ToArray())
             {
                 var http = AddressesOf(known => known.Id == node).Concat(_options.Endpoints).First();
-                if (await source.TryFetchAsync(
-                    node, http, new BackupShard(clusterId, shard.Shard), snapshot.View, backup, stop) is not { } why)
+                if (await source.TryFetchAsync(node, http, new BackupShard(clusterId, shard.Shard), snapshot.View, backup, stop)
+                    is not { } why)
                 {
                     return true;
                 }
@@ -127,7 +131,7 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
         return false;
     }
 
-    // Nodes renew a view only while they send. The store may keep us waiting between two shards too.
+    // Nodes renew a backup snapshot only while they send it, but a slow store may also delay the backup between two shards.
     private async Task RenewAsync(BackupSnapshotDocument snapshot, HostPort first, PeriodicTimer timer)
     {
         while (await timer.WaitForNextTickAsync())
@@ -136,7 +140,7 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
         }
     }
 
-    // Also after Ctrl+C. If it fails, the view ends by itself.
+    // Also runs after Ctrl+C. If the request fails, the backup snapshot expires by itself.
     private async Task TellAsync(HttpMethod method, BackupSnapshotDocument snapshot, HostPort first)
     {
         foreach (var endpoint in Endpoints.Prepend(first).Distinct().Take(2))

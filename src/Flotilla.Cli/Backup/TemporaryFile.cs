@@ -1,9 +1,9 @@
 namespace Flotilla.Cli.Backup;
 
-/// <summary>Files in <c>TMPDIR</c>. Only the owner may open one, and without a name it does not outlive the process.</summary>
+/// <summary>Files in <c>TMPDIR</c>. Only the owner can open them, and they have no name, so they vanish when the process exits.</summary>
 internal static class TemporaryFile
 {
-    /// <summary>Makes an empty one.</summary>
+    /// <summary>Creates an empty temporary file.</summary>
     public static FileStream Create()
     {
         try

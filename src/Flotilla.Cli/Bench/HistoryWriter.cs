@@ -23,7 +23,7 @@ internal readonly record struct HistoryEntry(
 /// Records every operation as a JSON line, for the linearizability checker:
 /// <c>{"client":3,"op":"put","key":"k7","value":"3-12","start_us":…,"end_us":…,"outcome":"ok"}</c>. The outcome is <c>ok</c>,
 /// <c>fail</c> (certainly had no effect) or <c>unknown</c>; a get that is ok has <c>read</c>, null if there was nothing.
-/// Workers hand entries over a bounded queue, so that a slow disk slows the run and not the memory.
+/// Workers pass entries through a bounded queue, so that a slow disk slows the run instead of filling the memory.
 /// </summary>
 internal sealed class HistoryWriter : IAsyncDisposable
 {

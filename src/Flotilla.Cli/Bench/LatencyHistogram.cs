@@ -3,13 +3,13 @@ using System.Numerics;
 namespace Flotilla.Cli.Bench;
 
 /// <summary>
-/// A histogram after HdrHistogram. The width of a bucket is at most 1/128 of its value, so percentiles are right within 0.8 %,
-/// from one microsecond to more than an hour, in 26 KB. Recording is a shift and an add. One writer; others may read meanwhile
-/// and see a count that is slightly old.
+/// A histogram modeled on HdrHistogram. The width of a bucket is at most 1/128 of its value, so percentiles are accurate to 0.8 %, from one
+/// microsecond to more than an hour, in 26 KB. Recording is a shift and an add. There is one writer; concurrent readers may see a slightly
+/// stale count.
 /// </summary>
 internal sealed class LatencyHistogram
 {
-    /// <summary>The longest latency that is told apart: 71 minutes.</summary>
+    /// <summary>The longest latency that the histogram can represent: 71 minutes.</summary>
     public const long MaxMicroseconds = uint.MaxValue;
 
     private const int SubBits = 7;

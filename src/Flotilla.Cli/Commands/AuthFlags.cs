@@ -16,7 +16,7 @@ internal static class AuthFlags
     private static readonly Flag<string> Token = new(
         "--token-file", "FILE", "File that contains the token to authenticate with", Readers.SomeText);
 
-    /// <summary>All of them.</summary>
+    /// <summary>All flags for TLS and authentication.</summary>
     public static IReadOnlyList<Flag> Flags { get; } = [Authorities, Certificate, Token];
 
     /// <summary>Reads the files. Returns null for connections without TLS and without a token.</summary>

@@ -209,7 +209,8 @@ internal sealed class BackupCommand : CliCommand
         var id = BackupName.NewId(shell.Time.GetUtcNow());
         var folder = await BackupFolder.ListAsync(store, shell.Stop);
 
-        // A cluster that can't write is backed up too. The report at the end tells the id again, and warns if it fails.
+        // The result is ignored, so that a cluster that can't write is still backed up. The final report sends the ID again, and warns if
+        // that fails.
         _ = await client.BeginBackupAsync(id, shell.Stop);
         var status = await client.StatusAsync(shell.Stop);
         if (status.Document is null)

@@ -8,7 +8,7 @@ namespace Flotilla.Cli.Commands;
 /// <summary><c>flotilla bench</c>.</summary>
 internal sealed class BenchCommand : CliCommand
 {
-    /// <summary>The least size of a unique value: it holds run, client and sequence number.</summary>
+    /// <summary>The minimum size of a unique value, which holds the run, the client and a sequence number.</summary>
     private const int SmallestUniqueValue = 32;
 
     private static readonly Flag<string> Mix = new(

@@ -15,7 +15,7 @@ internal abstract class CliCommand : Command
     /// <summary>Pairs of a command line and its effect, shown by help.</summary>
     public IReadOnlyList<string> Examples { get; }
 
-    /// <summary>Its flags.</summary>
+    /// <summary>The command's flags.</summary>
     public IReadOnlyList<Flag> Flags => _flags;
 
     /// <summary>The argument that may be any text, even text that looks like a flag; null (the default) if there is none.</summary>

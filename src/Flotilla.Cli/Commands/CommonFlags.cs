@@ -48,8 +48,8 @@ internal static class CommonFlags
     }
 
     /// <summary>
-    /// Options for a command that looks at a cluster, which may be overloaded. A longer timeout then allows slower answers, instead of
-    /// more attempts. Each endpoint still gets its turn.
+    /// Options for a command that inspects a cluster, which may be overloaded. A longer timeout then allows slower responses, instead of
+    /// more attempts. Each endpoint is still tried.
     /// </summary>
     public static FlotillaClientOptions WithAttemptTimeout(FlotillaClientOptions options)
     {
@@ -62,8 +62,8 @@ internal static class CommonFlags
     }
 
     /// <summary>
-    /// A command line of <see cref="ShellLine.Flotilla"/> with the flags that this command was given to reach the cluster. Only
-    /// <c>flotilla cert</c> works without a cluster.
+    /// Adds this command's connection flags to a command line from <see cref="ShellLine.Flotilla"/>, so that it reaches the same cluster.
+    /// Only <c>flotilla cert</c> needs no cluster.
     /// </summary>
     public static string Reaching(Invocation invocation, string command)
     {

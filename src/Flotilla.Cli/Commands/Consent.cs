@@ -1,7 +1,7 @@
 namespace Flotilla.Cli.Commands;
 
 /// <summary>
-/// Asks the operator before something that can't be undone. A script that answers nothing, and does not say <c>--yes</c>, changes nothing.
+/// Asks the operator to confirm an action that can't be undone. A script that neither answers nor passes <c>--yes</c> changes nothing.
 /// </summary>
 internal static class Consent
 {

@@ -100,7 +100,7 @@ internal sealed class CopyRedisCommand : CliCommand
             : $"redis-{url.Address.Host}-{url.Address.Port}-{url.Database}.flotilla-progress";
         var retries = new CopyRetries(invocation.Shell, invocation.Get(GiveUpAfter));
 
-        // No idempotency keys, as for `load`: the same value twice is the same as once.
+        // No idempotency keys, as in `load`, because writing the same value twice is harmless.
         var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), Copier.Workers) with { ExactlyOnce = false };
         using var client = new FlotillaClient(options);
         if (await client.StatusAsync(retries.Stop) is { Document: null } status)
@@ -122,7 +122,7 @@ internal sealed class CopyRedisCommand : CliCommand
             }
             catch (CopyException restart) when (restart.IsRestart && !invocation.Get(DeleteExtra))
             {
-                // Not with --delete-extra: Redis may have lost keys whose only copies Flotilla has now.
+                // Don't start over with --delete-extra: Redis may have lost keys, and Flotilla would then hold the only copies.
                 retries.Say(restart.Message);
             }
             catch (Exception problem) when (problem is CopyException or OperationCanceledException)
@@ -195,7 +195,7 @@ internal sealed class CopyRedisCommand : CliCommand
         private Copier? _copier;
         private bool _hasCopied;
 
-        // How to go on after a failure; null if nothing was done.
+        // Advice on how to continue after a failure; null if nothing was done.
         public string? AdviceAfter(Exception problem) =>
             _copier is { IsUnfinished: true } && problem is CopyException { Exit: ExitCode.Failed }
                 ? "Remove the cause, then run the same command again to continue."

@@ -19,7 +19,9 @@ internal sealed class DevCommand : CliCommand
 {
     private const int MaxNodes = 9;
 
-    /// <summary>Nobody waits ten minutes to see a cluster heal.</summary>
+    /// <summary>
+    /// The default of <c>--replace-after</c> in development, where nobody wants to wait ten minutes to see a cluster heal.
+    /// </summary>
     private const string SoonGone = "20s";
 
     private static readonly Flag<int> Nodes = new("--nodes", "N", "Number of nodes", Readers.Number(1, MaxNodes), "3");
@@ -286,7 +288,7 @@ internal sealed class DevCommand : CliCommand
                 : $"  export FLOTILLA_CA={ca} FLOTILLA_CERT={certificate}");
         }
 
-        // Each shell of Windows quotes JSON in another way.
+        // Each Windows shell quotes JSON differently.
         if (!OperatingSystem.IsWindows())
         {
             to.WriteLine($"  curl{authenticated} -X PUT {scheme}://{router}/kv/hello -d '{{\"value\":\"world\"}}'");

@@ -48,7 +48,7 @@ internal sealed class DoctorCommand : CliCommand
         Use(_ofNode);
         foreach (var option in Options)
         {
-            option.Hidden = true; // The help of flotilla node lists them.
+            option.Hidden = true; // These flags are listed in the help of flotilla node.
         }
 
         Use(EnvFile, MaxBackupAge, TimeoutFlag, AsJson);
@@ -111,7 +111,7 @@ internal sealed class DoctorCommand : CliCommand
                 finding.Command is { } line ? finding with { Command = CommonFlags.Reaching(invocation, line) } : finding)];
     }
 
-    /// <summary>The node's own address and certificate stand in for those that are not given.</summary>
+    /// <summary>Client options. The node's own address and certificate are the defaults.</summary>
     private static FlotillaClientOptions ClientOptions(Invocation invocation, NodeOptions? node)
     {
         var given = CommonFlags.ClientOptions(invocation);

@@ -8,15 +8,17 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>Finds out what a change of quotas means for the records that exist, so that the operator can be asked first.</summary>
+/// <summary>Finds out how a quota change affects existing records, so that the operator can be asked to confirm it.</summary>
 internal sealed class EvictionNotice(Invocation invocation, QuotasDocument present)
 {
-    /// <summary>A cache evicts down to about this part of its quota.</summary>
+    /// <summary>A cache evicts down to about this fraction of its quota.</summary>
     private const double Kept = 0.9;
 
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromMinutes(10);
 
-    /// <summary>What the operator must know before a quota is set, or with null removed. Null if no record is at stake.</summary>
+    /// <summary>
+    /// The warning to show before a quota is set, or is removed if the new quota is null. Returns null if no record is at risk.
+    /// </summary>
     public async Task<string?> OfAsync(string prefix, Quota? next)
     {
         var own = present.Quotas.FirstOrDefault(quota => quota.Prefix == prefix);
@@ -56,7 +58,7 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
             + (records.Counted ? $"{atOnce}." : "They could not all be counted, so any number may be evicted immediately.");
     }
 
-    // The records under a prefix, without those of inner quotas.
+    // Measures the records under a prefix, excluding those of nested quotas.
     private async Task<QuotaDocument> MeasureAsync(string prefix)
     {
         var options = CommonFlags.ClientOptions(invocation);
@@ -69,7 +71,7 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
             invocation.Warn($"the records can't be counted: {Printable.Field(error?.Message ?? "no answer")}");
         }
 
-        // A user is only told of the records that he may read.
+        // The totals include only the records that the user may read.
         var config = await client.ConfigAsync(invocation.Shell.Stop);
         var seesAll = (config.Document?.WritablePrefixes ?? [""]).Any(allowed => prefix.StartsWith(allowed, StringComparison.Ordinal));
         var inner = present.Quotas.Where(quota => IsWithin(quota.Prefix, prefix)).ToList();

@@ -1,14 +1,14 @@
 namespace Flotilla.Cli.Commands;
 
 /// <summary>
-/// Ends a child process when its parent is gone, however the parent ended. The parent holds the other end of the child's standard
-/// input, and the kernel closes it with the parent. Lines on standard input are messages for the child. (PR_SET_PDEATHSIG would
-/// watch the parent's thread, not its process.)
+/// Stops a child process when its parent exits, for whatever reason. The parent holds the other end of the child's standard input, and the
+/// kernel closes it when the parent exits. Lines on standard input are messages for the child. (PR_SET_PDEATHSIG would track the parent's
+/// thread, not its process.)
 /// </summary>
 internal static class InputMonitor
 {
     /// <summary>
-    /// Returns a source that is cancelled when the shell is told to stop and, if <paramref name="watch"/>, when standard input ends.
+    /// Returns a source that is cancelled when the shell is asked to stop and, if <paramref name="watch"/>, when standard input ends.
     /// </summary>
     /// <param name="watch">Whether a parent process holds standard input.</param>
     /// <param name="shell">The child's shell.</param>

@@ -44,7 +44,7 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
     /// <inheritdoc/>
     public override async Task<int> RunAsync(Invocation invocation)
     {
-        // The node waits for the others during most of an attempt.
+        // The node spends most of an attempt waiting for the other nodes.
         var shell = invocation.Shell;
         var options = CommonFlags.WithAttemptTimeout(CommonFlags.ClientOptions(invocation));
         using var client = new FlotillaClient(options with { ReadAttemptTimeout = options.Timeout * 0.7 });
@@ -89,7 +89,7 @@ internal sealed class TrafficCommand(string name, Func<TrafficDocument, Grid[]> 
             ]);
         }
 
-        // A terminal would break a whole SHA-1 in the first table.
+        // A separate table, because a terminal would wrap a full SHA-1 in the first one.
         var scripts = new Grid("Their scripts", "SHA-1", "title");
         var named = traffic.Slow.Where(static slow => slow.Script is not null).Select(static slow => (slow.Script!, slow.ScriptTitle));
         foreach (var (sha, title) in named.Distinct())
@@ -154,7 +154,7 @@ internal sealed class SizesCommand() : InsightCommand(
         using var probe = new FlotillaClient(options);
         if (await probe.ConfigAsync(shell.Stop) is { Document: null } failed)
         {
-            return CommonFlags.Explain(invocation, failed.Outcome, failed.Error); // Nobody wants to wait an hour for this.
+            return CommonFlags.Explain(invocation, failed.Outcome, failed.Error); // Fail early, not after the one-hour timeout.
         }
 
         var timeout = invocation.Has(CommonFlags.Timeout) ? options.Timeout : TimeSpan.FromHours(1);

@@ -27,7 +27,7 @@ internal sealed class Invocation
         _known = known;
     }
 
-    /// <summary>The command's surroundings.</summary>
+    /// <summary>The command's input, output and environment.</summary>
     public Shell Shell { get; }
 
     /// <summary>The name of the command.</summary>
@@ -36,7 +36,7 @@ internal sealed class Invocation
     /// <summary>True if the command line has <c>--</c>: the text after it is taken literally.</summary>
     public bool EndsFlags { get; }
 
-    /// <summary>The same flags in other surroundings.</summary>
+    /// <summary>Creates an invocation with the same flags, but another shell.</summary>
     public Invocation In(Shell shell) => new(_parse, shell, [], _known);
 
     /// <summary>The value of an argument.</summary>
@@ -92,15 +92,15 @@ internal sealed class Invocation
     }
 
     /// <summary>
-    /// Names the variables <c>FLOTILLA_…</c> that set nothing. A server that has no data yet refuses misspelt ones, since it could
-    /// begin a cluster of its own. Once it has data it starts, because an earlier release did so, too.
+    /// Reports <c>FLOTILLA_…</c> variables that match no setting. A server without data refuses to start with a misspelt one, because it
+    /// might bootstrap a separate cluster. A server with data starts anyway, as it did in earlier releases.
     /// </summary>
     public void CheckVariables(bool hasData)
     {
-        foreach (var (name, meant) in Shell.Env.Unknown([.. _known.Select(static flag => flag.EnvironmentName), Pollers.Variable]))
+        foreach (var (name, suggestion) in Shell.Env.Unknown([.. _known.Select(static flag => flag.EnvironmentName), Pollers.Variable]))
         {
-            var clause = meant is null ? "" : Suggestions.Clause(meant);
-            if (meant is not null && !hasData && Shell.Env.Find(meant) is null)
+            var clause = suggestion is null ? "" : Suggestions.Clause(suggestion);
+            if (suggestion is not null && !hasData && Shell.Env.Find(suggestion) is null)
             {
                 throw new UsageException($"there is no setting {name}{clause}");
             }
@@ -109,7 +109,9 @@ internal sealed class Invocation
         }
     }
 
-    /// <summary>Warns of settings that can't do what they seem to. The command goes on, because an earlier release did so, too.</summary>
+    /// <summary>
+    /// Warns about a setting that does not have its apparent effect. The command continues, as it did in earlier releases.
+    /// </summary>
     public void Warn(string text) => Shell.Err.WriteLine($"flotilla: warning: {text}");
 
     /// <summary>Warns of each of these flags that is given, since it has no effect without what is <paramref name="needed"/>.</summary>

@@ -9,7 +9,7 @@ internal static class KeyArgument
     /// <summary>Reads the key. A key that begins with a dash needs <c>--</c> before it, because it is usually a misspelt flag.</summary>
     public static string Read(Invocation invocation, Argument<string> argument) => Checked(invocation, invocation.Argument(argument) ?? "");
 
-    /// <summary>Reads several keys by the same rule.</summary>
+    /// <summary>Reads several keys. A key that begins with a dash needs <c>--</c> before it.</summary>
     public static string[] Read(Invocation invocation, Argument<string[]> argument) =>
         [.. (invocation.Argument(argument) ?? []).Select(key => Checked(invocation, key))];
 

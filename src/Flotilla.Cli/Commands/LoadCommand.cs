@@ -60,8 +60,8 @@ internal sealed class LoadCommand : CliCommand
         var skipBad = invocation.Get(SkipBad);
         var timeout = invocation.Get(GiveUpAfter);
 
-        // No idempotency keys by default: the loader repeats a put safely, since the same value twice is the same as once. Keys
-        // for millions of records would only cost the cluster time and memory.
+        // No idempotency keys by default: the loader can retry a put safely, because writing the same value twice is harmless. Idempotency
+        // keys for millions of records would only cost the cluster time and memory.
         var options = BulkPuts.Options(CommonFlags.ClientOptions(invocation), clients) with { ExactlyOnce = invocation.Get(ExactlyOnce) };
         using var client = new FlotillaClient(options);
 
@@ -175,7 +175,7 @@ internal sealed class LoadCommand : CliCommand
 
     private static async Task<RecordFormat?> CheckAsync(FileCheck check, RecordFormat? format, Stream input, Shell shell)
     {
-        // On another thread: reading a cached file never waits, and would block the progress line.
+        // Runs on another thread, because reading a cached file never yields, and would block the progress line.
         var progress = new ProgressLine(shell, input.Length, 0, "checking: ");
         var checking = Task.Run(() => check.RunAsync(format, shell.Stop), CancellationToken.None);
         await progress.FollowAsync(checking, () => (check.Records, input.Position));

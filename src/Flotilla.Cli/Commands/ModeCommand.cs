@@ -68,7 +68,7 @@ internal sealed class ModeCommand : CliCommand
             $"{NodeArgument.Shards(shard)}: mode {mode}");
     }
 
-    /// <summary>Says what the mode would do to clients now. Returns an exit code if that is all.</summary>
+    /// <summary>Prints how the mode would affect clients now. Returns an exit code if the command ends here.</summary>
     private static async Task<int?> ForetellAsync(Invocation invocation, string mode, int? shard)
     {
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
@@ -76,7 +76,7 @@ internal sealed class ModeCommand : CliCommand
         var result = await client.ConfigAsync(shell.Stop);
         if (result.Document is not { } config)
         {
-            // If the switch fails too, it says why.
+            // If the switch fails too, it reports its own error.
             return isAll ? CommonFlags.Explain(invocation, result.Outcome, result.Error) : null;
         }
 

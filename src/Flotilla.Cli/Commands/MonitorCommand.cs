@@ -203,7 +203,7 @@ internal sealed class MonitorCommand : CliCommand
 
         return table;
 
-        // While no replica of a shard answers, nobody knows its numbers.
+        // A shard's numbers are unknown while none of its replicas responds.
         static string Known(ShardOverview shard, string number) => shard.Replicas.Count == 0 ? "-" : number;
     }
 }

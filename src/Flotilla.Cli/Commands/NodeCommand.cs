@@ -81,7 +81,7 @@ internal sealed class NodeCommand : CliCommand
             + "The cluster automatically heals and rebalances the replicas of nodes that have a zone [default: none]",
         Readers.ZoneName);
 
-    /// <summary>When a silent node is gone.</summary>
+    /// <summary>How long a node may be unresponsive before it is replaced.</summary>
     internal static Flag<TimeSpan?> ReplaceAfter { get; } = new(
         "--replace-after", "TIME|off",
         "How long a node with a zone can be unresponsive before its replicas are rebuilt on other nodes. Use the same value on every node",
@@ -139,7 +139,7 @@ internal sealed class NodeCommand : CliCommand
     /// <inheritdoc/>
     public override Task<int> RunAsync(Invocation invocation) => RunAsync(invocation, Read(invocation));
 
-    /// <summary>Runs a node until it is told to stop.</summary>
+    /// <summary>Runs a node until it is asked to stop.</summary>
     internal static async Task<int> RunAsync(Invocation invocation, NodeOptions options)
     {
         var shell = invocation.Shell;
@@ -267,7 +267,7 @@ internal sealed class NodeCommand : CliCommand
         });
     }
 
-    // Other entries say nothing: a new volume has lost+found, and a start that failed leaves its lock.
+    // Other files prove nothing: a new volume has lost+found, and a failed start leaves its lock file.
     internal static bool HasData(NodeOptions options) => File.Exists(Path.Combine(options.DataDir, IdentityFile.Name));
 
     private static NodeOptions ReadPlain(Invocation invocation, string name)
@@ -286,7 +286,7 @@ internal sealed class NodeCommand : CliCommand
         };
     }
 
-    /// <summary>Applies the flags of an earlier program: one shard, and a 409 that names the leader instead of forwarding.</summary>
+    /// <summary>Applies the flags of a compatibility command: one shard, and a 409 that names the leader instead of forwarding.</summary>
     private static NodeOptions ReadPorted(Invocation invocation, string name)
     {
         var host = invocation.TryGet(Host, out var given) ? given : "127.0.0.1";

@@ -167,7 +167,7 @@ internal static class NodeFlags
 
         if (invocation.Get(Reads) == "lease")
         {
-            // The clocks of other systems may stand still while the machine sleeps.
+            // On other operating systems, the clock may pause while the machine sleeps.
             LinuxOnly.Require("--reads lease", "use --reads majority");
         }
 

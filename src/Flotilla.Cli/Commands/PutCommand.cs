@@ -54,10 +54,10 @@ internal sealed class PutCommand : CliCommand
         var key = KeyArgument.Read(invocation, _key);
         var text = invocation.Argument(_value);
         if (text is not null && !invocation.EndsFlags && text.StartsWith("--", StringComparison.Ordinal)
-            && Suggestions.Nearest(text.Split('=', ':')[0], Options.Select(o => o.Name)) is { } meant)
+            && Suggestions.Nearest(text.Split('=', ':')[0], Options.Select(o => o.Name)) is { } suggestion)
         {
             throw new UsageException(
-                $"'{text}' looks like the flag {meant}. To store this text: {ShellLine.Of("flotilla put", key, text)}");
+                $"'{text}' looks like the flag {suggestion}. To store this text: {ShellLine.Of("flotilla put", key, text)}");
         }
 
         var fromFile = invocation.TryGet(FromFile, out var file);

@@ -89,7 +89,7 @@ internal sealed class QuotaCommand : CliCommand
             throw new UsageException($"'{words[^1]}' is not a size: {expected}");
         }
 
-        // Only what is typed may remove records, and no variable or config file.
+        // Eviction removes records, so only the command line can turn it on, not a variable or config file.
         var quota = new Quota(prefix, bytes, invocation.IsTyped(Evict) && invocation.Get(Evict));
         return quota.Refusal is { } refusal ? throw new UsageException(refusal) : quota;
     }
@@ -129,7 +129,7 @@ internal sealed class QuotaCommand : CliCommand
         return ExitCode.Done;
     }
 
-    // Without a quota it removes that of the prefix. That is sent also if the table lacks it, since shards may still have it.
+    // A null quota removes the prefix's quota. The removal is sent even if the table has no such quota, because shards may still have it.
     private static async Task<int> ChangeAsync(Invocation invocation, QuotasDocument present, string prefix, Quota? quota)
     {
         var name = QuotaGrid.NameOf(prefix);
@@ -158,7 +158,7 @@ internal sealed class QuotaCommand : CliCommand
         return exit;
     }
 
-    // A quota may well come before its records, so this is no error.
+    // A quota is often set before its records exist, so this is only a hint.
     private static async Task HintIfUnusedAsync(Invocation invocation, string prefix)
     {
         var wildcard = prefix.AsSpan().IndexOfAny('*', '?', '[');

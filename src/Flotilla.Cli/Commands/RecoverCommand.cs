@@ -81,7 +81,10 @@ internal sealed class RecoverCommand : CliCommand
         return exit == ExitCode.Unavailable && recovered.Count > 0 ? ExitCode.Failed : exit;
     }
 
-    /// <summary>Asks each shard. Returns the successful ones with what was shown, and the exit code of the failures.</summary>
+    /// <summary>
+    /// Sends the request for each shard. Returns the shards that succeeded, each with the plan that was shown, and the exit code for the
+    /// failures.
+    /// </summary>
     private static async Task<(List<(int Shard, string? Plan)> Able, int Exit)> EachAsync(
         Invocation invocation, FlotillaClient client, IReadOnlyList<(int Shard, string? Plan)> shards, bool confirm)
     {

@@ -47,7 +47,7 @@ internal sealed class RemoveNodeCommand : CliCommand
             return await PlanAsync(invocation, node, shard, revokes);
         }
 
-        // Revoked once, they are not revoked again while the removal goes on: the operator may have made a new one by then.
+        // Revoke the node's certificates only once: while the removal continues, the operator may already have issued a new one.
         var isRevoked = false;
         var exit = await ChangeRun.FollowAsync(
             invocation,

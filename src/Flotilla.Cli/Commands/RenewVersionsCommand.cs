@@ -30,7 +30,7 @@ internal sealed class RenewVersionsCommand : CliCommand
     {
         var above = invocation.Get(Above);
 
-        // Each request is another renewal, so one must be able to last until all shards are done.
+        // Each request starts another renewal, so a single request must be able to wait until all shards are done.
         return ChangeRun.FollowAsync(
             invocation,
             (client, _, cancel) => client.RenewVersionsAsync(above, TimeSpan.FromSeconds(4), cancel),

@@ -145,7 +145,7 @@ internal sealed class RestoreCommand : CliCommand
 
         if (!selection.IsAll)
         {
-            return exit; // The cluster that gets a part has its own users and quotas.
+            return exit; // A partial restore leaves the cluster's users and quotas unchanged.
         }
 
         if (UserChanges.QuotasIn(check.Users).All.Count > 0)
@@ -198,7 +198,9 @@ internal sealed class RestoreCommand : CliCommand
         }
     }
 
-    /// <summary>Names all that the cluster would refuse. Returns the keys to leave out, or null if nothing may be written.</summary>
+    /// <summary>
+    /// Reports every record that the cluster would refuse. Returns the keys to leave out, or null if nothing may be written.
+    /// </summary>
     private static async Task<HashSet<string>?> KeysToSkipAsync(
         Invocation invocation, RestoreTarget target, StoredBackup backup, BackupReader first)
     {
@@ -365,7 +367,10 @@ internal sealed class RestoreCommand : CliCommand
         return restorer.Failure?.ExitCode ?? ExitCode.Interrupted;
     }
 
-    /// <summary>Shows which users would come back, and asks. Returns an exit code if they must not, before anything is written.</summary>
+    /// <summary>
+    /// Shows which users would be restored, and asks for confirmation before anything is written. Returns an exit code if the restore must
+    /// not continue.
+    /// </summary>
     private static async Task<int?> RefuseUsersAsync(
         Invocation invocation, FlotillaClient client, RestoreTarget target, BackupSummary found, BackedUpUsers users)
     {

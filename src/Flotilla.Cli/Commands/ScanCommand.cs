@@ -39,7 +39,7 @@ internal sealed class ScanCommand : CliCommand
         {
             if (page.Document is null)
             {
-                // The printed records are right, but the exit code must tell that some are missing.
+                // The printed records are correct, but the exit code must show that some are missing.
                 await shell.Out.FlushAsync(shell.Stop);
                 return CommonFlags.Explain(invocation, page.Outcome, page.Error);
             }

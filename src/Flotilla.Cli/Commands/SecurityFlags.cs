@@ -6,9 +6,9 @@ using Flotilla.Node.Access;
 
 namespace Flotilla.Cli.Commands;
 
-/// <summary>What a node or router does about TLS, users and rights (docs/operate/security.md).</summary>
-/// <param name="Credentials">What it shows and trusts; null for no TLS.</param>
-/// <param name="AuthOptions">How it checks rights.</param>
+/// <summary>The settings of a node or router for TLS, users and permissions (docs/operate/security.md).</summary>
+/// <param name="Credentials">The certificate that it presents and the CAs that it trusts; null for no TLS.</param>
+/// <param name="AuthOptions">How it checks permissions.</param>
 /// <param name="AuditLog">The audit log's file; null for the default.</param>
 internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthOptions, string? AuditLog)
 {
@@ -41,7 +41,7 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
     /// <summary>The flags of every process of a cluster.</summary>
     public static IReadOnlyList<Flag> All { get; } = [Certificates, Tls, Auth, MaxAge, AuditFile];
 
-    /// <summary>Others can only reach what they may.</summary>
+    /// <summary>Whether both TLS and access control are enforced.</summary>
     public bool Protects => Credentials is { AlsoPlain: false } && AuthOptions.Mode == AuthMode.On;
 
     /// <summary>Reads the flags.</summary>
@@ -70,11 +70,13 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
         }
     }
 
-    /// <summary>Refuses settings with which nobody could ever sign in, and warns of those that work only in part or not at all.</summary>
+    /// <summary>
+    /// Refuses settings with which nobody could ever authenticate, and warns about those that work only in part or not at all.
+    /// </summary>
     /// <param name="invocation">The command's invocation.</param>
     /// <param name="node">The node's name; null for a router.</param>
-    /// <param name="beginsCluster">The process begins a new cluster, which has no tokens yet.</param>
-    /// <exception cref="UsageException">Nobody could ever sign in.</exception>
+    /// <param name="beginsCluster">The process bootstraps a new cluster, which has no tokens yet.</param>
+    /// <exception cref="UsageException">Nobody could ever authenticate.</exception>
     public void CheckUse(Invocation invocation, string? node, bool beginsCluster)
     {
         const string Remedy = "Start with --certs DIR and TLS (flotilla cert makes the certificates), or with --auth off";
@@ -105,7 +107,7 @@ internal sealed record SecurityFlags(Credentials? Credentials, AuthOptions AuthO
         }
     }
 
-    /// <summary>Refuses an address that other machines can reach, unless this protects it or the operator allows it.</summary>
+    /// <summary>Refuses an address that other machines can reach, unless these settings protect it or the operator allows it.</summary>
     public void CheckReach(Invocation invocation, params (string Flag, HostPort Address)[] listeners)
     {
         if (!Protects)

@@ -14,7 +14,7 @@ internal sealed class SendBatchCommand : CliCommand
     private const int MaxCommands = 10_000;
     private static readonly Toggle Atomic = new("--atomic", "Apply all commands or none of them");
 
-    // The gravest exit code first: the command ends with the first of these that occurred.
+    // The most severe outcome comes first. The exit code is that of the first outcome in this list that occurred.
     private static readonly CallOutcome[] Gravest =
     [
         CallOutcome.Unknown, CallOutcome.Unavailable, CallOutcome.Failed, CallOutcome.VersionMismatch, CallOutcome.NotFound, CallOutcome.Ok,

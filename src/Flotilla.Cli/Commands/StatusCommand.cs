@@ -99,7 +99,7 @@ internal sealed class StatusCommand : CliCommand
 
         foreach (var problem in overview.Problems)
         {
-            // On a terminal the command has a line of its own, to be copied.
+            // On a terminal the command gets its own line, so that it is easy to copy.
             var command = problem.Command is { } line ? CommonFlags.Reaching(invocation, line) : null;
             var commands = problem.Check is { } check ? $"\n  Look first:\n    {check}\n  Last resort:\n    {command}" : $"\n    {command}";
             shell.Err.WriteLine(!shell.ErrIsTerminal ? (problem with { Command = command }).ToString()
@@ -195,7 +195,7 @@ internal sealed class StatusCommand : CliCommand
         return grid;
     }
 
-    // The obstacles and a pause are among the problems.
+    // Obstacles and a pause are not shown here, because the list of problems has them.
     private static Grid Placement(PlacementDocument placement)
     {
         var grid = new Grid("replica placement", "placement");
@@ -261,7 +261,7 @@ internal sealed class StatusCommand : CliCommand
             ? string.Create(CultureInfo.InvariantCulture, $"{Math.Max(0, now.ToUnixTimeMilliseconds() - began) / 1000.0:0.0}s")
             : "-";
 
-    /// <summary>A number of keys. <c>~</c> marks an approximate one, which only a merge could make exact.</summary>
+    /// <summary>A number of keys. <c>~</c> marks an approximate one, which only merging the register epoch could make exact.</summary>
     internal static string About(long keys, bool approximate) => approximate ? $"~{Text(keys)}" : Text(keys);
 
     private static string Text(long number) => number.ToString(CultureInfo.InvariantCulture);

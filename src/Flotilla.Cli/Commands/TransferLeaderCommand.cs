@@ -44,7 +44,10 @@ internal sealed class TransferLeaderCommand : CliCommand
             $"{node} leads shard {shard}");
     }
 
-    /// <summary>A transfer that names no node. It is repeated only while the first leader leads: the next would hand over too.</summary>
+    /// <summary>
+    /// A leadership transfer without a target node. It is retried only while the original leader still leads, because the next leader would
+    /// hand over too.
+    /// </summary>
     private sealed class TransferToAny(int shard)
     {
         private string? _firstLeader;

@@ -54,7 +54,7 @@ internal sealed class UpgradeCommand : CliCommand
             "the upgrade is finished: from now on earlier releases can't take part in this cluster");
     }
 
-    /// <summary>Names the records that the end of the upgrade makes a part of Redis databases.</summary>
+    /// <summary>Lists the existing records that become part of Redis databases when the upgrade is finished.</summary>
     private static async Task NameDatabaseKeysAsync(Shell shell, FlotillaClient client, IReadOnlyList<ShardDocument> shards)
     {
         if (shards.Count == 0 || shards.Any(static shard => shard.FormatLevel >= FormatLevel.RedisDatabases))

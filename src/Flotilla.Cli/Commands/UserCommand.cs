@@ -100,7 +100,7 @@ internal sealed class UserCommand : CliCommand
             throw new UsageException($"{(keepsNewest ? KeepNewest : Certificates).Name} applies only to: flotilla user revoke NAME");
         }
 
-        // A word of its own: a right that somebody forgot to type must not end all others.
+        // Removing all permissions needs an explicit word, so that a forgotten argument can't remove them by accident.
         var sent = permissions is [None] ? [] : Array.ConvertAll(permissions, PermissionOf);
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         return step switch
@@ -116,7 +116,7 @@ internal sealed class UserCommand : CliCommand
         };
     }
 
-    /// <summary>A right as the server reads it: <c>read a/</c> for <c>read=a/</c>.</summary>
+    /// <summary>Converts a permission to the server's syntax: <c>read=a/</c> becomes <c>read a/</c>.</summary>
     private static string PermissionOf(string text) => text.Split('=', 2) switch
     {
         [("read" or "write" or "channels") and var what, var prefix] => prefix.Length > 0 ? $"{what} {prefix}" : what,
@@ -190,7 +190,7 @@ internal sealed class UserCommand : CliCommand
 
     private static async Task<int> TokenAsync(Invocation invocation, FlotillaClient client, string name)
     {
-        // A token that can't be stored would be lost, so the file comes first.
+        // Open the file first, because a token that can't be stored would be lost.
         var path = invocation.TryGet(Out, out var given) ? given : null;
         using var file = path is null ? null : new WholeFile(path, isSecret: true);
         var result = invocation.TryGet(Ttl, out var life)

@@ -12,7 +12,7 @@ using Google.Protobuf;
 
 namespace Flotilla.Cli.Compatibility;
 
-/// <summary><c>flotilla kvclient</c>: a gRPC client with the flags and output of an earlier program.</summary>
+/// <summary><c>flotilla kvclient</c>: a compatibility command. A gRPC client with the flags and output of the original.</summary>
 internal sealed class KvClientCommand : CliCommand
 {
     private const string Service = "/flotilla.v1.KV/";

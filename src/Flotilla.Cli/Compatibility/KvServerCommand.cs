@@ -7,7 +7,7 @@ using Flotilla.Shards;
 
 namespace Flotilla.Cli.Compatibility;
 
-/// <summary><c>flotilla kvserver</c>: a node with one shard, with the flags of an earlier program.</summary>
+/// <summary><c>flotilla kvserver</c>: a compatibility command that runs a node with one shard.</summary>
 internal sealed class KvServerCommand : CliCommand
 {
     private const int FirstHttpPort = 9000;

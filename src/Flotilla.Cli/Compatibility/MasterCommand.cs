@@ -11,9 +11,7 @@ using Flotilla.Topology.Descriptors;
 
 namespace Flotilla.Cli.Compatibility;
 
-/// <summary>
-/// <c>flotilla master</c>: forms a cluster of workers and runs a router to it, with the command line of an earlier program.
-/// </summary>
+/// <summary><c>flotilla master</c>: a compatibility command that forms a cluster of workers and runs a router for it.</summary>
 internal sealed class MasterCommand : CliCommand
 {
     private static readonly Flag<string> Mode = new(

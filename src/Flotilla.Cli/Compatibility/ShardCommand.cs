@@ -8,7 +8,7 @@ using Flotilla.Topology;
 
 namespace Flotilla.Cli.Compatibility;
 
-/// <summary><c>flotilla shard</c>: a process for one shard, with the flags of an earlier program.</summary>
+/// <summary><c>flotilla shard</c>: a compatibility command that runs a process for one shard.</summary>
 internal sealed class ShardCommand : CliCommand
 {
     private const int MaxShard = 1 << 20;

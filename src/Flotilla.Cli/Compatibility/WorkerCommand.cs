@@ -9,7 +9,7 @@ using Flotilla.Raft;
 
 namespace Flotilla.Cli.Compatibility;
 
-/// <summary><c>flotilla worker</c>: a node that waits until a master adds it, with the command line of an earlier program.</summary>
+/// <summary><c>flotilla worker</c>: a compatibility command that runs a node, which waits until a master adds it.</summary>
 internal sealed class WorkerCommand : CliCommand
 {
     /// <summary>A worker's HTTP port is its RPC port plus this number.</summary>

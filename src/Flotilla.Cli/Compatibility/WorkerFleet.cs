@@ -8,8 +8,8 @@ using Flotilla.Contracts;
 namespace Flotilla.Cli.Compatibility;
 
 /// <summary>
-/// Workers on this machine, on consecutive ports. They do not depend on their master: they continue when it ends, and another
-/// master can end them. A worker may have any name, so it is known by its port.
+/// Workers on this machine, on consecutive ports. They do not depend on their master: they keep running when it exits, and another master
+/// can stop them. A worker may have any name, so it is identified by its port.
 /// </summary>
 /// <param name="first">The first worker's RPC address.</param>
 /// <param name="httpAbove">The difference between HTTP port and RPC port.</param>

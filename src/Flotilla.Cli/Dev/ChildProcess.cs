@@ -4,8 +4,8 @@ using System.Globalization;
 namespace Flotilla.Cli.Dev;
 
 /// <summary>
-/// A child process that runs this program. Its output goes into a log file. It watches its standard input, whose other end we
-/// hold, so it ends when we do.
+/// A child process that runs this program. Its output goes into a log file. The child monitors its standard input, whose other end this
+/// process holds, so it exits when this process does.
 /// </summary>
 internal sealed class ChildProcess : IDisposable
 {
@@ -28,7 +28,7 @@ internal sealed class ChildProcess : IDisposable
     /// <summary>How the process was started.</summary>
     public DevProcess Plan { get; }
 
-    /// <summary>Its process id.</summary>
+    /// <summary>The process ID.</summary>
     public int Id => _process.Id;
 
     /// <summary>Completes with the exit code when the process is gone and its last output is in the log.</summary>
@@ -104,7 +104,7 @@ internal sealed class ChildProcess : IDisposable
         }
     }
 
-    /// <summary>Writes a line to the standard input of the process, which may have ended.</summary>
+    /// <summary>Writes a line to the standard input of the process, which may have exited.</summary>
     public void Tell(string line)
     {
         try
@@ -118,7 +118,7 @@ internal sealed class ChildProcess : IDisposable
         }
     }
 
-    /// <summary>Asks the process to end cleanly; it may have ended.</summary>
+    /// <summary>Asks the process to shut down gracefully. It may already have exited.</summary>
     public void RequestExit()
     {
         if (IsPaused && !Ended.IsCompleted)
@@ -132,7 +132,7 @@ internal sealed class ChildProcess : IDisposable
         }
         catch (IOException)
         {
-            // The process has closed its standard input, so it is ending anyway.
+            // The process has closed its standard input, so it is exiting anyway.
         }
     }
 
@@ -145,7 +145,7 @@ internal sealed class ChildProcess : IDisposable
         }
         catch (InvalidOperationException)
         {
-            // The process ended first.
+            // The process has already exited.
         }
     }
 
@@ -186,8 +186,8 @@ internal sealed class ChildProcess : IDisposable
             }
             catch (IOException)
             {
-                // The log can't be written, for example because the disk is full. Continue to read, for the last lines and so
-                // that the child's pipe never fills.
+                // The log can't be written, for example because the disk is full. Keep reading, to collect the last lines and so that the
+                // child's pipe never fills.
             }
         }
     }

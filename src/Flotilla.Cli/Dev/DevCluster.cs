@@ -6,8 +6,8 @@ using Flotilla.Contracts;
 namespace Flotilla.Cli.Dev;
 
 /// <summary>
-/// Runs the processes of a development cluster until it is told to stop, and reports what happens to them. Processes can be
-/// started and ended meanwhile. Thread-safe.
+/// Runs the processes of a development cluster until it is asked to stop, and reports what happens to them. Processes can be started and
+/// stopped meanwhile. Thread-safe.
 /// </summary>
 internal sealed class DevCluster(
     IReadOnlyList<DevProcess> plan, string logDir, TextWriter say, FlotillaClientOptions options) : IDisposable
@@ -58,7 +58,7 @@ internal sealed class DevCluster(
     /// <summary>The running process with this name, or null.</summary>
     public ChildProcess? Find(string name) => Children.FindLast(child => child.Plan.Name == name && !child.Ended.IsCompleted);
 
-    /// <summary>The last line of output of the process with this name, even if it has ended.</summary>
+    /// <summary>The last line of output of the process with this name, even if it has exited.</summary>
     public string? LastLineOf(string name) =>
         Children.FindLast(child => child.Plan.Name == name)?.Tail.LastOrDefault(static line => line.Length > 0);
 
@@ -87,7 +87,7 @@ internal sealed class DevCluster(
         child.Kill();
     }
 
-    /// <summary>Ends a process cleanly and for good. Nobody is asked to restart it.</summary>
+    /// <summary>Stops a process gracefully and permanently. The user is not prompted to restart it.</summary>
     public async Task EndAsync(ChildProcess child)
     {
         lock (_gate)
@@ -147,7 +147,7 @@ internal sealed class DevCluster(
         return null;
     }
 
-    /// <summary>Watches the processes until told to stop (returns true) or until no node is left.</summary>
+    /// <summary>Monitors the processes until asked to stop (returns true) or until no node is left.</summary>
     public async Task<bool> WatchAsync(CancellationToken stop)
     {
         var reported = new HashSet<ChildProcess>();
@@ -199,7 +199,7 @@ internal sealed class DevCluster(
         }
     }
 
-    /// <summary>Ends every process, including nodes that were restarted by hand: asks first, waits, then kills.</summary>
+    /// <summary>Stops every process, including nodes that were restarted by hand: asks first, waits, then kills.</summary>
     public async Task StopAsync()
     {
         var children = Children;
@@ -238,7 +238,7 @@ internal sealed class DevCluster(
     /// <summary>The process ids by name, so that a user can kill one.</summary>
     public string PidOf(DevProcess process) => Find(process.Name)?.Id.ToString(CultureInfo.InvariantCulture) ?? "-";
 
-    /// <summary>True if <see cref="Kill"/> ended the last nodes: the caller means to restart them.</summary>
+    /// <summary>True if <see cref="Kill"/> stopped the last nodes, so the caller intends to restart them.</summary>
     private bool IsAnyAwaited()
     {
         lock (_gate)
@@ -253,7 +253,7 @@ internal sealed class DevCluster(
         return ending.IsCompleted;
     }
 
-    /// <summary>Ends a node that was restarted in another terminal. We have no pipe to such a process.</summary>
+    /// <summary>Stops a node that was restarted in another terminal. There is no pipe to such a process.</summary>
     private async Task EndByHandAsync(DevProcess node)
     {
         if (node.Pid is not { } pid)
@@ -291,7 +291,7 @@ internal sealed class DevCluster(
         await say.WriteLineAsync($"Start it again in another terminal:\n  {gone.Plan.CommandLine}");
     }
 
-    /// <summary>Reports when a process was restarted in another terminal, when it has ended again, and so on.</summary>
+    /// <summary>Reports each time that a process is restarted in another terminal, and each time that it exits again.</summary>
     private async Task FollowAsync(ByHand one, CancellationToken stop)
     {
         while (await ReadyAsync(one.Plan, stop) && Find(one.Plan.Name) is null)
@@ -367,7 +367,7 @@ internal sealed class DevCluster(
         && config.Shards.All(
             shard => shard.Leader is not null && !shard.Voters.Concat(shard.Learners).Contains(name, StringComparer.Ordinal));
 
-    /// <summary>A process that has ended and may have been restarted in another terminal.</summary>
+    /// <summary>A process that has exited and may have been restarted in another terminal.</summary>
     private sealed class ByHand(DevProcess plan)
     {
         private volatile bool _isBack;

@@ -76,8 +76,8 @@ internal static class DevPlan
     }
 
     /// <summary>
-    /// Describes the first port that is in use and what to do; null if all are free. Waits a moment for an earlier cluster that
-    /// is just ending.
+    /// Describes the first port that is in use and what to do; null if all are free. Waits a moment in case an earlier cluster is still
+    /// shutting down.
     /// </summary>
     public static async Task<string?> BusyPortAsync(
         IReadOnlyList<DevProcess> processes, TimeSpan timeout, TimeProvider time, CancellationToken cancel)
@@ -123,7 +123,7 @@ internal static class DevPlan
     {
         try
         {
-            // It does not listen: a process that is started at this moment would inherit it for a while, and block the port.
+            // Bind, but don't listen: a child that starts at this moment would briefly inherit the socket, and block the port.
             using var probe = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
             probe.Bind(new IPEndPoint(IPAddress.Loopback, port));
             return true;

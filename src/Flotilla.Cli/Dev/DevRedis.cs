@@ -7,18 +7,20 @@ using Flotilla.Contracts.Http;
 namespace Flotilla.Cli.Dev;
 
 /// <summary>
-/// The ports of a development cluster for Redis clients. Another program may have one, or take it at any moment. So each node tries its
-/// ports itself, and says afterwards which ones it has.
+/// The Redis ports of a development cluster. Another program may be using one, or take it at any moment. So each node tries to bind its
+/// ports itself, and reports afterwards which ones it got.
 /// </summary>
 /// <param name="firstPort">Node i gets this port + i, and its other ports at fixed offsets above; null for none.</param>
 /// <param name="needed">The other ports of the cluster.</param>
 /// <param name="masterName">The master's name for clients of Redis Sentinel; null for the default.</param>
 internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string? masterName)
 {
-    /// <summary>How far the cluster port is above the other one.</summary>
+    /// <summary>The offset of a node's Redis Cluster port from its standalone Redis port.</summary>
     public const int ClusterOffset = 100;
 
-    /// <summary>How far the Sentinel port is above the first one. So it is not 26379, which a Redis Sentinel on this machine has.</summary>
+    /// <summary>
+    /// The offset of a node's Sentinel port from its standalone Redis port. It avoids 26379, which a local Redis Sentinel would use.
+    /// </summary>
     private const int SentinelOffset = 200;
 
     private const string SingleFlag = "--resp";
@@ -26,13 +28,13 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string?
 
     private readonly Dictionary<string, NodeDocument> _known = new(StringComparer.Ordinal);
 
-    /// <summary>The same node with the flags for its Redis ports.</summary>
+    /// <summary>Adds the flags for its Redis ports to a node's command line.</summary>
     public DevProcess Serve(DevProcess node)
     {
         var ports = PortsOf(node).FindAll(one => !needed.Contains(one.Port));
         if (!ports.Exists(static one => one.Flag == SingleFlag))
         {
-            ports.RemoveAll(static one => one.Flag == SentinelFlag); // A node refuses that flag without the other.
+            ports.RemoveAll(static one => one.Flag == SentinelFlag); // A node refuses a Sentinel port without a standalone port.
         }
 
         if (ports.Count == 0)
@@ -62,7 +64,7 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string?
         }
     }
 
-    /// <summary>The address of a node that looks like a single Redis; null for none.</summary>
+    /// <summary>The address at which a node acts as a standalone Redis; null for none.</summary>
     public HostPort? SingleOf(DevProcess node) => _known.GetValueOrDefault(node.Name)?.Resp is { } text ? HostPort.Parse(text) : null;
 
     /// <summary>The address of a node that speaks Redis Cluster; null for none.</summary>
@@ -73,7 +75,7 @@ internal sealed class DevRedis(int? firstPort, IReadOnlySet<int> needed, string?
     public HostPort? SentinelOf(DevProcess node) =>
         _known.GetValueOrDefault(node.Name)?.RespSentinel is { } text ? HostPort.Parse(text) : null;
 
-    /// <summary>The ports that a node was meant to have, and does not have.</summary>
+    /// <summary>The ports that a node was assigned, but did not get.</summary>
     public IEnumerable<int> MissingOf(DevProcess node) => !_known.ContainsKey(node.Name) ? []
         : PortsOf(node).Select(static one => one.Port)
             .Where(port => port != SingleOf(node)?.Port && port != ClusterOf(node)?.Port && port != SentinelOf(node)?.Port);

@@ -6,7 +6,7 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Cli.Dev;
 
-/// <summary>The certificates of a development cluster with TLS and rights (<c>flotilla dev --secure</c>).</summary>
+/// <summary>The certificates of a development cluster with TLS and access control (<c>flotilla dev --secure</c>).</summary>
 internal sealed class DevSecurity
 {
     private const string Administrator = "admin";
@@ -46,7 +46,7 @@ internal sealed class DevSecurity
     /// <exception cref="IOException">They can't be written.</exception>
     public static DevSecurity? Make(bool isWanted, string dataDir) => isWanted ? new DevSecurity(dataDir) : null;
 
-    /// <summary>The same process with a certificate of its own.</summary>
+    /// <summary>Gives a process its own certificate.</summary>
     public DevProcess Protect(DevProcess process)
     {
         var isRouter = process.Arguments[0] is "router";
@@ -62,7 +62,7 @@ internal sealed class DevSecurity
         };
     }
 
-    /// <summary>Makes the token, unless an earlier start did. Returns why it could not.</summary>
+    /// <summary>Creates the token, unless an earlier start did. Returns null, or the reason for a failure.</summary>
     public async Task<string?> MakeTokenAsync(FlotillaClientOptions options, CancellationToken stop)
     {
         if (File.Exists(TokenFile))

@@ -6,8 +6,8 @@ using Flotilla.Storage.Identity;
 namespace Flotilla.Cli.Dev;
 
 /// <summary>
-/// Distinguishes the development clusters of one machine, which otherwise begin with the same flags. So a node refuses a data
-/// directory of another cluster. The token is drawn at the first start and kept beside the data directories.
+/// Distinguishes the development clusters of one machine, which would otherwise be bootstrapped with identical flags. With the token, a
+/// node refuses another cluster's data directory. It is generated at the first start and stored beside the data directories.
 /// </summary>
 internal static class DevToken
 {
@@ -17,8 +17,8 @@ internal static class DevToken
     private const string FileName = "cluster-token";
 
     /// <summary>
-    /// The token of the cluster in a directory. Draws one if there is no cluster yet; null for a cluster that began without one.
-    /// Writes nothing.
+    /// The token of the cluster in a directory. Generates one if there is no cluster yet; null for a cluster that was bootstrapped without
+    /// one. Writes nothing.
     /// </summary>
     public static string? Of(string dataDir)
     {

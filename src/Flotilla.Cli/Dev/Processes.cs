@@ -34,7 +34,7 @@ internal static class Processes
     /// <summary>Lets a paused process continue, if it exists.</summary>
     public static void Resume(int id) => Signal(id, ContinueSignal, static process => _ = NtResumeProcess(process.SafeHandle));
 
-    /// <summary>Asks a process to end, if it exists. Windows has no such request, so there it is killed.</summary>
+    /// <summary>Asks a process to exit, if it exists. Windows has no such request, so there it is killed.</summary>
     public static void Terminate(int id) => Signal(id, TerminateSignal, static process => process.Kill());
 
     /// <summary>Kills a process, if it exists.</summary>
@@ -55,7 +55,7 @@ internal static class Processes
         }
         catch (Exception gone) when (gone is ArgumentException or InvalidOperationException or Win32Exception)
         {
-            // The process has ended first.
+            // The process has already exited.
         }
     }
 

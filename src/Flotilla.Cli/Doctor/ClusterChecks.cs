@@ -10,7 +10,7 @@ using static Flotilla.Cli.Doctor.Diagnosis;
 
 namespace Flotilla.Cli.Doctor;
 
-/// <summary>Judges what a cluster tells. Pure functions.</summary>
+/// <summary>Evaluates what a cluster reports. Pure functions.</summary>
 internal static class ClusterChecks
 {
     private const double HighMemory = 0.85;
@@ -18,7 +18,7 @@ internal static class ClusterChecks
     /// <summary>The first syncs of a node are slow on any disk, because they create its log.</summary>
     private const int EnoughSyncs = 200;
 
-    /// <summary>The finding about a cluster that has told nothing.</summary>
+    /// <summary>The diagnosis for a cluster that has not responded.</summary>
     public static Diagnosis Unreachable(CallError? error) => Bad(
         "status",
         $"Nothing of the cluster was checked: {error?.Message.TrimEnd('.')}. " + error switch
@@ -138,7 +138,7 @@ internal static class ClusterChecks
             var share => Ok("memory", $"{id} uses {share:P0} of its working memory."),
         };
 
-        // A certificate that expires soon is among the problems of the status.
+        // The status already lists a certificate that expires soon among its problems.
         var left = facts["certificate_expires_seconds"];
         if (left >= RenewAhead.TotalSeconds)
         {

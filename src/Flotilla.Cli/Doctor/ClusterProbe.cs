@@ -6,9 +6,9 @@ using Flotilla.Contracts.Http;
 
 namespace Flotilla.Cli.Doctor;
 
-/// <summary>What a cluster tells about itself.</summary>
-/// <param name="Status">The answer of one process, with the problems of all.</param>
-/// <param name="Nodes">What each node tells at its own address.</param>
+/// <summary>What a cluster reports about itself.</summary>
+/// <param name="Status">The response of one process, which includes the problems of all processes.</param>
+/// <param name="Nodes">What each node reports when it is queried directly.</param>
 internal sealed record ClusterFacts(StatusDocument Status, IReadOnlyList<NodeFacts> Nodes);
 
 /// <summary>The metrics of a node, or the reason why there are none.</summary>
@@ -20,7 +20,7 @@ internal sealed record NodeFacts(NodeDocument Node, IReadOnlyDictionary<string, 
     public double? this[string metric] => Metrics.TryGetValue($"flotilla_{metric}", out var value) ? value : null;
 }
 
-/// <summary>Asks a cluster, and only reads. <see cref="ClusterChecks"/> judges the result.</summary>
+/// <summary>Queries a cluster without changing it. <see cref="ClusterChecks"/> evaluates the result.</summary>
 internal static class ClusterProbe
 {
     public static async Task<DocumentResult<ClusterFacts>> MeasureAsync(FlotillaClientOptions options, CancellationToken stop)

@@ -2,10 +2,10 @@ using static Flotilla.Cli.Doctor.Diagnosis;
 
 namespace Flotilla.Cli.Doctor;
 
-/// <summary>Judges what is measured both on this machine and by the nodes of a cluster.</summary>
+/// <summary>Checks that apply both to this machine's measurements and to those of a cluster's nodes.</summary>
 internal static class CommonChecks
 {
-    /// <summary>From here on <c>status</c> and the alerts warn, too.</summary>
+    /// <summary>How long before its expiry a certificate causes a warning. <c>status</c> and the alerts use the same threshold.</summary>
     public static readonly TimeSpan RenewAhead = TimeSpan.FromDays(14);
 
     private const int SlowSyncMs = 10;

@@ -9,7 +9,7 @@ namespace Flotilla.Cli.Doctor;
 /// <param name="Command">A command line that helps; null if there is none.</param>
 internal sealed record Diagnosis(string Check, string Level, string Text, string? Command = null)
 {
-    /// <summary>A command line that only looks, and comes first because <see cref="Command"/> can't be undone; else null.</summary>
+    /// <summary>A read-only command to run first, because <see cref="Command"/> can't be undone; otherwise null.</summary>
     public string? LookFirst { get; init; }
 
     public static Diagnosis Ok(string check, string text) => new(check, "ok", text);

@@ -7,7 +7,7 @@ using Flotilla.Storage.Identity;
 
 namespace Flotilla.Cli.Doctor;
 
-/// <summary>Measures a data directory. It never takes the lock, which would stop a node that starts, and leaves no file behind.</summary>
+/// <summary>Measures a data directory. It leaves no file behind, and never takes the lock, which would keep a node from starting.</summary>
 internal static class DiskProbe
 {
     private const int MaxSyncs = 50;
@@ -30,7 +30,7 @@ internal static class DiskProbe
             return facts with { Failure = e };
         }
 
-        // Step by step, so that a failure keeps what is known until then.
+        // Stores each result at once, so that a failure keeps the earlier ones.
         void Measure()
         {
             var path = Existing(wanted);
@@ -50,7 +50,7 @@ internal static class DiskProbe
         : File.Exists(path) ? throw new IOException($"{path} is not a directory")
         : Existing(Path.GetDirectoryName(path)!);
 
-    // The id may be another process's by now. Only the end of the path is compared, because of links and mounts.
+    // The process ID may have been reused. Only the end of the path is compared, because of links and mounts.
     private static RunningNode? ProcessIn(FileDisk disk)
     {
         var hint = disk.PathOf(DataDirectory.PidName);
@@ -71,7 +71,7 @@ internal static class DiskProbe
         var name = $"doctor-{Guid.NewGuid():n}";
         using var file = disk.Open(name);
         disk.Delete(name);
-        Sync(); // The first one allocates the page.
+        Sync(); // The first write allocates the page.
         var (began, count) = (time.GetTimestamp(), 0);
         do
         {

@@ -82,7 +82,7 @@ internal static class MachineChecks
         var found = node is null ? $"A node started from here may open {limit} files."
             : $"The node uses {node.OpenFiles} of {limit} files.";
 
-        // Clients get three quarters at most.
+        // A node gives clients at most three quarters of the limit.
         return limit is null ? Unchecked("open-files", "/proc does not report the limit. See ulimit -n.")
             : limit < EnoughFiles || node?.OpenFiles > limit / 2 ? Warning("open-files", found + Remedy)
             : Ok("open-files", found);

@@ -10,10 +10,10 @@ internal sealed record MachineFacts(NodeSettings Settings)
 
     public bool? IsClockSynchronized { get; init; }
 
-    /// <summary>The limit of the running node, or else that of this process.</summary>
+    /// <summary>The open file limit of the running node, or else that of this process.</summary>
     public long? MaxOpenFiles { get; init; }
 
-    /// <summary>Likewise.</summary>
+    /// <summary>The memory limit of the running node, or else that of this process.</summary>
     public long? MemoryBytes { get; init; }
 
     public IReadOnlyList<PortFacts> Ports { get; init; } = [];
@@ -30,10 +30,10 @@ internal sealed record MachineFacts(NodeSettings Settings)
 /// <summary>The data directory, or the nearest directory above it that exists.</summary>
 internal sealed record DiskFacts(string Path)
 {
-    /// <summary>The node whose data it holds.</summary>
+    /// <summary>The node whose data the directory holds.</summary>
     public string? Owner { get; init; }
 
-    /// <summary>The process that uses it.</summary>
+    /// <summary>The process that uses the directory.</summary>
     public RunningNode? Process { get; init; }
 
     public string? FileSystem { get; init; }
@@ -46,7 +46,7 @@ internal sealed record DiskFacts(string Path)
     /// <summary>The error that has ended the measurements.</summary>
     public Exception? Failure { get; init; }
 
-    /// <summary>This user may not look into it, or not write there.</summary>
+    /// <summary>Whether this user lacks the permission to read or write the directory.</summary>
     public bool IsDenied => Failure is UnauthorizedAccessException or { InnerException: UnauthorizedAccessException };
 }
 

@@ -57,7 +57,7 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
         ? new(end - time.GetUtcNow(), authorityEnd - time.GetUtcNow(), set.OwnRefusal())
         : null;
 
-    // It does not listen. So a node that starts at this moment still gets its port: .NET sets SO_REUSEADDR for both.
+    // Binds without listening, so a node that starts at this moment still gets its port: .NET sets SO_REUSEADDR on both sockets.
     private async Task<PortFacts> BindAsync(string flag, HostPort address)
     {
         try
@@ -89,7 +89,7 @@ internal sealed class MachineProbe(TimeProvider time, CancellationToken stop)
         }
     }
 
-    // Linux can't cancel the question to a silent name server.
+    // Linux can't cancel a query to an unresponsive name server.
     private async Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancel)
     {
         try

@@ -13,19 +13,19 @@ internal sealed record NodeSettings
     /// <summary>Why the node would not start.</summary>
     public string? Refusal { get; init; }
 
-    /// <summary>The warnings with which it would start.</summary>
+    /// <summary>The warnings that the node would print at startup.</summary>
     public IReadOnlyList<string> Warnings { get; init; } = [];
 
     /// <summary>The data directory, which may be known without <see cref="Options"/>.</summary>
     public string? DataDir { get; init; }
 
-    /// <summary><c>--memory</c>, likewise.</summary>
+    /// <summary>The value of <c>--memory</c>, which may be known without <c>Options</c>.</summary>
     public long? Memory { get; init; }
 
-    /// <summary>Reads them.</summary>
+    /// <summary>Reads the settings.</summary>
     /// <param name="invocation">The command line.</param>
     /// <param name="flags">The flags of a node.</param>
-    /// <param name="file">Stands in for the environment, since a service does not see that of the operator; null for none.</param>
+    /// <param name="file">Replaces the environment, because a service does not see the operator's variables; null for none.</param>
     public static NodeSettings Read(Invocation invocation, IReadOnlyList<Flag> flags, Variables? file)
     {
         using var warnings = new StringWriter();

@@ -44,7 +44,7 @@ internal sealed class ConfigFile
         }
         catch (Exception problem) when (problem is JsonException or InvalidOperationException)
         {
-            // InvalidOperationException: text that is not UTF-8, or cut inside a character.
+            // InvalidOperationException: the text is not UTF-8, or is truncated inside a character.
             throw new UsageException($"{path} is not JSON: {problem.Message}");
         }
         catch (Exception problem) when (problem is IOException or UnauthorizedAccessException)

@@ -18,7 +18,10 @@ internal abstract class Flag(string name, string help, bool hidden)
     /// <summary>True if help does not show it.</summary>
     public bool Hidden { get; } = hidden;
 
-    /// <summary>Counts only on the command line, since a variable that is meant for another command would delete records here.</summary>
+    /// <summary>
+    /// Whether the flag is read only from the command line. A variable that is intended for another command could otherwise do harm, such
+    /// as deleting records.
+    /// </summary>
     public bool IsOnlyTyped { get; init; }
 
     /// <summary>The environment variable.</summary>

@@ -170,7 +170,7 @@ internal static class Readers
     }
 
     /// <summary>
-    /// The same for clients, which can also use <c>https://</c>: for all addresses, or for none. A URL without a port has the usual
+    /// Addresses for clients, separated by commas. Either all or none may begin with <c>https://</c>. A URL without a port has the usual
     /// one, 80 or 443.
     /// </summary>
     public static bool Endpoints(string text, out IReadOnlyList<HostPort> value, out string expected)

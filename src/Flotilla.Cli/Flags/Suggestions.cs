@@ -20,15 +20,15 @@ internal static class Suggestions
     public static string Clause(string word, IReadOnlyCollection<string> names)
     {
         var isLongEnough = word.TrimStart('-').Length >= FewestLetters;
-        var meant = Nearest(word, names)
+        var suggestion = Nearest(word, names)
             ?? (isLongEnough
                 ? names.Where(name => name.StartsWith(word, StringComparison.Ordinal)).MinBy(static name => name.Length)
                 : null);
-        return meant is null ? "" : Clause(meant);
+        return suggestion is null ? "" : Clause(suggestion);
     }
 
     /// <summary>"; did you mean …?"</summary>
-    public static string Clause(string meant) => $"; did you mean '{meant}'?";
+    public static string Clause(string suggestion) => $"; did you mean '{suggestion}'?";
 
     /// <summary>The number of insertions, deletions, replacements and swaps of neighbours between two words.</summary>
     public static int Distance(string a, string b)

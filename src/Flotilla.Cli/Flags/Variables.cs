@@ -26,9 +26,9 @@ internal sealed partial class Variables
     /// <summary>The text of a variable, or null.</summary>
     public string? Find(string name) => _values.GetValueOrDefault(name);
 
-    /// <summary>The variables that set nothing, each with the setting that was probably meant, or null.</summary>
+    /// <summary>The variables that match no setting, each with the setting that was probably intended, or null.</summary>
     /// <param name="known">The variables of all settings.</param>
-    public IEnumerable<(string Name, string? Meant)> Unknown(IReadOnlyCollection<string> known) =>
+    public IEnumerable<(string Name, string? Suggestion)> Unknown(IReadOnlyCollection<string> known) =>
         _values.Keys.Except(known, StringComparer.Ordinal).Order(StringComparer.Ordinal)
             .Select(name => (name, Suggestions.Nearest(name[Prefix.Length..], known.Select(static k => k[Prefix.Length..])) is { } near
                 ? Prefix + near : null));

@@ -8,14 +8,14 @@ using Flotilla.Server.Requests;
 namespace Flotilla.Cli.FromRedis;
 
 /// <summary>
-/// Compares Flotilla with a Redis in two walks, so that neither side's keys must fit in memory. The walk through Flotilla finds
-/// surplus records and other times of expiry, which only listings show. The walk through Redis finds missing keys and other values.
+/// Compares Flotilla with a Redis in two scans, so that neither side's keys must fit in memory. The scan of Flotilla finds extra records
+/// and differing expiry times, which only listings show. The scan of Redis finds missing keys and differing values.
 /// </summary>
 /// <param name="source">The Redis.</param>
 /// <param name="reader">Reads its keys.</param>
 /// <param name="client">Flotilla.</param>
-/// <param name="retries">Repeats calls, and shows the progress.</param>
-/// <param name="toleranceMs">By how much the times of expiry may differ.</param>
+/// <param name="retries">Retries calls, and shows the progress.</param>
+/// <param name="toleranceMs">By how much the expiry times may differ.</param>
 internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries, long toleranceMs)
 {
     private const string Surplus = "only in Flotilla";
@@ -81,7 +81,8 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         {
             var page = await retries.ReadAsync(() => client.ListAsync(matching, 1000, cursor, retries.Stop));
             var records = page.Items.Select(static item => (Key: RecordBytes.KeyOf(item), Item: item))
-                .Where(record => !prefix.IsEmpty || RedisDatabase.PrefixLength(record.Key) == 0) // Other databases are no surplus.
+                // Records of other databases are not extra records.
+                .Where(record => !prefix.IsEmpty || RedisDatabase.PrefixLength(record.Key) == 0)
                 .Where(record => Glob.Matches(source.Match, record.Key.AsSpan(prefix.Length)));
             foreach (var owned in records.GroupBy(record => isEmpty ? null : source.OwnerOf(database, record.Key[prefix.Length..])))
             {
@@ -110,7 +111,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         while (cursor is not null);
     }
 
-    // A record that was written since it was listed stays.
+    // A record is not deleted if it was written after it was listed.
     private async Task DeleteAsync(List<(byte[] Key, RecordDocument Item)> extra)
     {
         var results = await SendAsync(extra.ConvertAll(record => BatchCommand.Delete(record.Key, record.Item.Version)));
@@ -133,7 +134,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
                     NotCopied.Add(loss, RecordKeyOf(master, key));
                 }
 
-                // Also those that can't be copied: an earlier copy may have left a value.
+                // Also compare keys whose values can't be copied, because an earlier copy may have left a value.
                 await CompareAsync(master, group.FindAll(key => reader.KeyRefusal(master, key.Key) is null));
                 Interlocked.Add(ref _compared, group.Count);
             }
@@ -188,7 +189,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         }
         catch (CopyException refusal) when (here.Type == RecordType.Stream && refusal.Exit == ExitCode.Failed)
         {
-            // No command lists consumers page by page. A refusal with another cause comes again.
+            // No command lists consumers page by page, so the reply may be too large. A refusal for any other reason will recur.
             var ours = await (here with { CountsConsumers = true }).DigestAsync();
             var theirs = await (there with { CountsConsumers = true }).DigestAsync();
             retries.Say($"{Findings.Show(here.Key)} has too many consumers to list, so those without pending entries are only counted");

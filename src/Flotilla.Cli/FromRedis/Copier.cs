@@ -6,8 +6,8 @@ using Flotilla.Redis;
 namespace Flotilla.Cli.FromRedis;
 
 /// <summary>
-/// Puts the keys of a Redis into Flotilla, in rounds. A round ends when all its puts are acknowledged, and then its place is saved.
-/// Keys that can't be copied are passed over: <see cref="Comparison"/> finds them, also those before an interruption.
+/// Copies the keys of a Redis into Flotilla, in rounds. A round ends when all its puts are acknowledged, and then the position is saved.
+/// Keys that can't be copied are skipped: <see cref="Comparison"/> reports them, including those skipped before an interruption.
 /// </summary>
 internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClient client, CopyRetries retries)
 {
@@ -22,14 +22,14 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     /// <summary>Keys stored in this run.</summary>
     public long Copied => Interlocked.Read(ref _copied);
 
-    /// <summary>The progress file has a place from which to continue.</summary>
+    /// <summary>Whether the progress file has a position from which to resume.</summary>
     public bool IsUnfinished { get; private set; }
 
     /// <summary>Copies all keys, or the rest of them. Deletes the progress file at the end.</summary>
     /// <param name="name">Names the source and the pattern.</param>
     /// <param name="path">The progress file.</param>
-    /// <param name="force">Also if Flotilla has records that the copy may replace.</param>
-    /// <param name="isFinal">Whether to begin anew after an interrupted copy, whose keys may have changed since.</param>
+    /// <param name="force">Copies even if Flotilla has records that the copy may replace.</param>
+    /// <param name="isFinal">Whether to start over after an interrupted copy, whose keys may have changed since.</param>
     public async Task RunAsync(string name, string path, bool force, bool isFinal)
     {
         var copy = $"{name} into {(await retries.ReadAsync(() => client.StatusAsync(retries.Stop))).ClusterId}";
@@ -92,7 +92,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         while (cursor is not null);
     }
 
-    // Returns the place behind the round; null if no keys are left.
+    // Returns the position after the round; null if no keys are left.
     private async Task<ScanPosition?> RoundAsync(IAsyncEnumerator<(RedisLink Master, byte[][] Keys, ScanPosition Next)> pages)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
@@ -120,7 +120,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         }
         catch (OperationCanceledException) when (halt.IsCancellationRequested)
         {
-            // The reason follows below.
+            // The reason is thrown below.
         }
         finally
         {

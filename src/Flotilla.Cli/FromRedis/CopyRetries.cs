@@ -4,9 +4,9 @@ using Flotilla.Client;
 
 namespace Flotilla.Cli.FromRedis;
 
-/// <summary>Repeats the calls of a copy while they may still succeed, and tells the user how it goes.</summary>
+/// <summary>Retries the calls of a copy while they may still succeed, and reports the progress.</summary>
 /// <param name="shell">The command's shell.</param>
-/// <param name="giveUpAfter">How long to repeat a call.</param>
+/// <param name="giveUpAfter">How long to retry a call.</param>
 internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);

@@ -16,7 +16,7 @@ internal sealed class Findings
     private readonly Lock _gate = new();
     private readonly SortedDictionary<string, Finding> _found = new(StringComparer.Ordinal);
 
-    /// <summary>All, in the order of their reasons.</summary>
+    /// <summary>All findings, sorted by reason.</summary>
     public IReadOnlyList<Finding> All => [.. _found.Values];
 
     /// <summary>A key as messages show it.</summary>

@@ -9,13 +9,13 @@ namespace Flotilla.Cli.FromRedis;
 
 /// <summary>A key of Redis as a record of Flotilla.</summary>
 /// <param name="Key">The key.</param>
-/// <param name="Value">The value, of a hash as Flotilla encodes it. Empty for a collection.</param>
-/// <param name="ExpiresAtMs">When it expires, in milliseconds since 1970 by this machine's clock; 0 for never.</param>
-/// <param name="Refusal">Why it can't be copied, and has no value here; null if it can.</param>
-/// <param name="Type">Its type.</param>
+/// <param name="Value">The value. A hash is in Flotilla's encoding. Empty for a collection.</param>
+/// <param name="ExpiresAtMs">When the key expires, in milliseconds since 1970 by this machine's clock; 0 for never.</param>
+/// <param name="Refusal">Why the key can't be copied, in which case it has no value here; otherwise null.</param>
+/// <param name="Type">The key's type.</param>
 internal sealed record SourceKey(byte[] Key, byte[] Value, long ExpiresAtMs = 0, string? Refusal = null, RecordType Type = default)
 {
-    /// <summary>It is no single value, and its elements must still be read.</summary>
+    /// <summary>Whether the key is a collection, whose elements must still be read.</summary>
     public bool IsCollection => Type != RecordType.String && Value.Length == 0;
 }
 
@@ -52,7 +52,9 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         });
     }
 
-    /// <summary>What programs would miss in Flotilla: keys with a refusal, and what does not work in those that are copied.</summary>
+    /// <summary>
+    /// What applications would lose in Flotilla: keys that can't be copied, and features of copied keys that do not work.
+    /// </summary>
     public static async Task<List<(string Loss, byte[] Key)>> LossesAsync(RedisLink link, List<SourceKey> keys)
     {
         var losses = new List<(string, byte[])>();
@@ -87,7 +89,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
     /// <summary>Why Flotilla can't have a string or an element of this length; null if it can.</summary>
     public string? ValueRefusal(long bytes) => bytes > maxValueBytes ? "value over --max-value" : null;
 
-    /// <summary>Reads keys. Leaves out those that are deleted meanwhile, or get another type.</summary>
+    /// <summary>Reads keys. Leaves out those that are deleted or change their type meanwhile.</summary>
     public async IAsyncEnumerable<List<SourceKey>> ReadAsync(RedisLink link, byte[][] keys)
     {
         // A value of unknown size is fetched alone.
@@ -98,7 +100,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         }
     }
 
-    // Null for a server without this command, which has no such fields.
+    // Returns null if the server lacks this command, and so has no fields that expire.
     private static async Task<List<byte[]>?> WithExpiringFieldAsync(RedisLink link, List<(byte[] Key, ReadOnlyMemory<byte>[] Names)> hashes)
     {
         var left = await link.CallOptionalAsync("HPTTL", hashes.Select(static byte[][] (one) =>
@@ -122,11 +124,11 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
         return false;
     }
 
-    // TYPE calls it a string. Its bytes are copied, but PFADD and PFCOUNT know only the format of Redis.
+    // TYPE reports Garnet's HyperLogLog as a string. Its bytes are copied, but PFADD and PFCOUNT know only the format of Redis.
     private static bool IsGarnetHyperLogLog(byte[] value) =>
         value is { Length: >= 16 } and [0, 0, 0, 0 or 1, (byte)'L', (byte)'L', (byte)'Y', (byte)'H', ..];
 
-    // Only a group of one key may weigh more than the limit.
+    // A group may exceed the limit only if it has a single key.
     private static IEnumerable<List<Measured>> Groups(List<Measured> keys, Func<Measured, long> weightOf, long limit)
     {
         for (int start = 0, end; start < keys.Count; start = end)
@@ -164,13 +166,13 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
             (key.Bytes, key.Refusal) = (length.Integer, ValueRefusal(length.Integer));
         }
 
-        // A field takes two lengths and a name. Counting the bytes of millions of fields would block Redis.
+        // A field takes at least 3 bytes: two lengths and a name. Counting the bytes of millions of fields would block Redis.
         foreach (var (key, count) in await CallOptionalAsync(link, keys.FindAll(static key => key.IsWanted && key.IsHash), "HLEN"))
         {
             (key.Fields, key.IsPaged) = (count.Integer, count.Integer * 3 > maxValueBytes);
         }
 
-        // The memory of a hash is not its size, so it excludes no key. It only saves asking for each field of a small hash.
+        // A hash's memory usage is not its encoded size, so it can't rule out a key. It only saves measuring each field of a small hash.
         var hashes = keys.FindAll(static key => key.IsWanted && key.Fields > 0);
         foreach (var (key, memory) in await CallOptionalAsync(link, hashes, "MEMORY USAGE", AllFields))
         {
@@ -235,22 +237,22 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
                 read.Add(new SourceKey(key.Key, refusal is null && !key.IsPaged ? key.Value! : [], expiresAtMs, refusal, key.Type));
             }
 
-            // The keys of a whole page stay in memory, and their values must not.
+            // The keys of a whole page stay in memory, so release their values.
             key.Value = null;
         }
 
         return read;
     }
 
-    // For servers that tell no size, or forbid HGETALL. It stops at the limit. A field may come twice.
+    // For servers that report no size, or forbid HGETALL. Stops at the size limit. HSCAN may return a field twice.
     private async Task ScanFieldsAsync(RedisLink link, Measured key)
     {
         var (fields, names, cursor) = (new List<HashField>(), new HashSet<string>(StringComparer.Ordinal), "0");
         key.Bytes = 0;
         do
         {
-            if ((await link.CallOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")])).Items is not [var next,
-                var page])
+            if ((await link.CallOneAsync("HSCAN", [key.Key, .. RedisLink.Command($"{cursor} COUNT 100")])).Items
+                is not [var next, var page])
             {
                 return;
             }
@@ -277,7 +279,7 @@ internal sealed class KeyReader(RedisSource source, long maxKeyBytes, long maxVa
 
         public bool IsHash => Type == RecordType.Hash;
 
-        // It will be read page by page, not here.
+        // Whether the key will be read later, page by page.
         public bool IsPaged { get; set; }
 
         public long Fields { get; set; }

@@ -14,12 +14,12 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Cli.FromRedis;
 
 /// <summary>
-/// Sends reads to one run of one Redis server. After a broken or silent connection it connects again and repeats them. One caller
-/// at a time.
+/// Sends reads to one Redis server, as long as it does not restart. If the connection breaks or stalls, the link reconnects and retries
+/// them. One caller at a time.
 /// </summary>
 /// <param name="url">The server.</param>
 /// <param name="tls">The certificates; null for a plain connection.</param>
-/// <param name="silence">A connection counts as broken if no byte moves for this long.</param>
+/// <param name="silence">A connection counts as broken if no byte is transferred for this long.</param>
 /// <param name="retries">Decides how long to try.</param>
 internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence, CopyRetries retries) : IDisposable
 {
@@ -51,7 +51,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     /// <summary>Sends a command, and returns its reply.</summary>
     public async Task<RespReply> CallOneAsync(string words, params byte[][] arguments) => (await CallAsync([Command(words, arguments)]))[0];
 
-    /// <summary>Sends commands together, and returns their replies. The only errors among them say that a key has changed.</summary>
+    /// <summary>Pipelines commands, and returns their replies. An error among the replies always means that a key has changed.</summary>
     /// <exception cref="CopyException">The server refuses, has restarted, or has not answered for too long.</exception>
     public Task<RespReply[]> CallAsync(IReadOnlyList<byte[][]> commands) =>
         retries.RepeatAsync(() => TryCallAsync(commands, isOptional: false));
@@ -59,7 +59,10 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
     /// <summary>Sends a command that the server may lack or forbid. Null if it does.</summary>
     public async Task<RespReply?> CallOneOptionalAsync(string words) => (await CallOptionalAsync(words, [[]]))?[0];
 
-    /// <summary>Sends such a command once for each list of arguments. Null if the server refuses it, or has done so before.</summary>
+    /// <summary>
+    /// Sends a command that the server may lack or forbid, once for each list of arguments. Returns null if the server refuses it, or has
+    /// done so before.
+    /// </summary>
     public async Task<RespReply[]?> CallOptionalAsync(string words, IEnumerable<byte[][]> arguments)
     {
         if (_refused.Contains(words))
@@ -179,7 +182,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
 
         await ExchangeAsync(commands, isOptional: false);
 
-        // Without a run_id, any new connection may be to another run.
+        // Without a run_id, assume that the server has restarted whenever the link reconnects.
         var reported = Field((await ExchangeAsync([Command("INFO server")], isOptional: true))[0], "run_id");
         RunId = RunId is "" || RunId == reported ? reported ?? Guid.NewGuid().ToString()
             : throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", ExitCode.Unavailable)

@@ -8,10 +8,10 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;
 
-/// <summary>A place in the keys of a Redis. All keys before it were returned.</summary>
+/// <summary>A position in a scan of a Redis. All keys before it have been returned.</summary>
 /// <param name="Master">The index of the server, or of the database.</param>
 /// <param name="Cursor">The cursor of <c>SCAN</c> there.</param>
-/// <param name="Keys">The number of keys before it.</param>
+/// <param name="Keys">The number of keys before the position.</param>
 internal sealed record ScanPosition(int Master = 0, string Cursor = "0", long Keys = 0);
 
 /// <summary>The keys of the databases of a Redis server, or of all masters of a Redis Cluster. One caller at a time.</summary>
@@ -29,10 +29,12 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     /// <summary>Only keys that match this pattern count.</summary>
     public byte[] Match => match;
 
-    /// <summary>The runs of the servers, and their slots. A <see cref="ScanPosition"/> is valid only while this stays the same.</summary>
+    /// <summary>
+    /// The run IDs of the servers, and their slots. A <see cref="ScanPosition"/> is valid only while these are unchanged.
+    /// </summary>
     public string Layout { get; private set; } = "";
 
-    /// <summary>The databases that the copy is about, empty ones too.</summary>
+    /// <summary>The databases that the copy covers, including empty ones.</summary>
     public List<int> Databases { get; } = [url.Database];
 
     /// <summary>The error for a Redis Cluster in which <c>SCAN</c> could miss keys.</summary>
@@ -53,7 +55,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
             foreach (var number in Databases.Skip(1).Where(number => keyspace.GetValueOrDefault(number) > 0))
             {
                 _masters.Add(linkTo(url with { Database = number }));
-                await _masters[^1].CallAsync([]); // It connects now, so that it notices a restart.
+                await _masters[^1].CallAsync([]); // Connect now, so that a later restart is detected.
             }
         }
 
@@ -69,8 +71,8 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         }
     }
 
-    /// <summary>Returns the number of keys in the databases, matching or not; 0 if Redis does not tell it.</summary>
-    /// <param name="notCopied">Gets what Redis has besides these keys; null if that is of no interest.</param>
+    /// <summary>Returns the number of keys in the databases, matching or not; 0 if Redis does not report it.</summary>
+    /// <param name="notCopied">Receives what Redis has besides these keys; null if that is of no interest.</param>
     public async Task<long> CountAsync(Findings? notCopied = null)
     {
         var keys = 0L;
@@ -103,7 +105,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     public ReadOnlyMemory<byte> PrefixOf(int database) =>
         (database == url.Database ? into : RedisDatabase.Named($"{database}"))?.Prefix ?? default;
 
-    /// <summary>Tells the user of losses that no key shows.</summary>
+    /// <summary>Warns about losses that can't be attributed to a key.</summary>
     public async Task WarnAsync()
     {
         foreach (var master in _masters)
@@ -116,7 +118,7 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         }
     }
 
-    /// <summary>Returns pages of keys, each with its server and the place behind it. A key may come twice.</summary>
+    /// <summary>Returns pages of keys, each with its server and the position after it. A key may be returned twice.</summary>
     public IAsyncEnumerable<(RedisLink Master, byte[][] Keys, ScanPosition Next)> ScanAsync(ScanPosition at) => ScanAsync(at, match);
 
     /// <summary>The server that has a key, if any does.</summary>
@@ -126,13 +128,13 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
     /// <summary>Closes the connections.</summary>
     public void Dispose() => _masters.ForEach(static master => master.Dispose());
 
-    // Each of these commands may be turned off. A cluster that was taken for one server would be copied in part.
+    // Any of these commands may be disabled. A cluster that was mistaken for a single server would be copied only in part.
     private static async Task<bool> IsClusterAsync(RedisLink server) =>
         RedisLink.Field(await server.CallOneOptionalAsync("INFO cluster"), "cluster_enabled") is { } enabled ? enabled is "1"
         : ValueOf("mode", await server.CallOneOptionalAsync("HELLO")) is { } mode ? mode is "cluster"
         : await server.CallOneOptionalAsync("CLUSTER SLOTS") is not null;
 
-    // The lines are like "db0:keys=3,expires=1". Garnet has this section only for those who name it.
+    // The lines are like "db0:keys=3,expires=1". Garnet returns this section only if it is requested by name.
     private static async Task<Dictionary<int, long>> KeyspaceAsync(RedisLink server)
     {
         var keys = new Dictionary<int, long>();
@@ -149,13 +151,13 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         return keys;
     }
 
-    // In a list of names, each with its value behind it.
+    // Looks up a name in a list of alternating names and values.
     private static string? ValueOf(string name, RespReply? pairs) =>
         pairs?.Items.Chunk(2).FirstOrDefault(pair => pair[0].Text == name)?[^1].Text;
 
     private static async Task<IEnumerable<string>> SlotsOfAsync(RedisLink master)
     {
-        // The slots follow eight other words. Only a server's own line shows those that move, in brackets.
+        // The slots follow eight other fields. Only a server's own line shows migrating slots, in brackets.
         var nodes = (await master.CallOneOptionalAsync("CLUSTER NODES"))?.Text.Split('\n') ?? [];
         return Array.Find(nodes, static line => line.Contains("myself,", StringComparison.Ordinal))?.Split(' ').Skip(8)
             ?? (await master.CallOneAsync("CLUSTER SLOTS")).Items.Select(static range => range.Items)
@@ -187,13 +189,13 @@ internal sealed class RedisSource(RedisUrl url, byte[] match, RedisDatabase? int
         _masters.Clear();
         foreach (var range in ranges.Select(static range => range.Items).OrderBy(static range => range[0].Integer))
         {
-            // A master that should be known by its name and has none is called "?".
+            // Redis reports "?" for a master that is configured to announce a host name, but has none.
             var (host, more) = (range[2].Items[0].Text, range[2].Items.ElementAtOrDefault(3));
             host = host is "?" ? ValueOf("ip", more) ?? "" : host;
             var address = new HostPort(host is "" ? url.Address.Host : host, (int)range[2].Items[1].Integer);
             if (_masters.Find(master => master.Address == address) is not { } owner)
             {
-                // Masters often tell their addresses, and share a certificate that has only the cluster's name.
+                // Masters often announce IP addresses, but share a certificate that has only the cluster's name.
                 string[] names = [host, ValueOf("hostname", more) ?? "", .. url.TlsNames];
                 names = Array.FindAll(names, static name => name is not "");
                 _masters.Add(owner = linkTo(url with { Address = address, TlsNames = names }));

@@ -6,7 +6,7 @@ using Flotilla.Contracts;
 
 namespace Flotilla.Cli.FromRedis;
 
-/// <summary>Where a Redis is, and who signs in there.</summary>
+/// <summary>The address of a Redis, and the credentials for it.</summary>
 /// <param name="Address">The server, or any server of a Redis Cluster.</param>
 /// <param name="IsTls">The scheme is <c>rediss</c>.</param>
 /// <param name="Database">The number of the database.</param>

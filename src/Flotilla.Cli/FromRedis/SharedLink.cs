@@ -4,7 +4,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;
 
-/// <summary>Reads several collections over one link. The commands that wait are sent together, which saves round trips.</summary>
+/// <summary>Reads several collections over one link. Pending commands are pipelined, which saves round trips.</summary>
 internal static class SharedLink
 {
     /// <summary>Works on some keys at a time. Nobody else may use the link meanwhile.</summary>

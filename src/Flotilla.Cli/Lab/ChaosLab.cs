@@ -13,12 +13,12 @@ internal sealed record LabNode(
 /// <summary>The state of the lab: <c>Lab</c> in console/src/contract.ts.</summary>
 internal sealed record LabState(IReadOnlyList<LabNode> Nodes, LabCounts Clients);
 
-/// <summary>Makes nodes of a development cluster fail on purpose while clients count. Thread-safe.</summary>
+/// <summary>Injects faults into the nodes of a development cluster while clients increment counters. Thread-safe.</summary>
 /// <param name="cluster">The cluster.</param>
-/// <param name="clients">The clients that count.</param>
+/// <param name="clients">The clients that increment the counters.</param>
 internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
 {
-    private readonly ConcurrentDictionary<string, bool> _cutOff = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, bool> _partitioned = new(StringComparer.Ordinal);
     private readonly ConcurrentDictionary<string, bool> _starting = new(StringComparer.Ordinal);
 
     /// <summary>The present state.</summary>
@@ -53,21 +53,23 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
         {
             case "kill":
                 cluster.Kill(running);
-                _ = _cutOff.TryRemove(name, out _);
+                _ = _partitioned.TryRemove(name, out _);
                 return null;
             case "pause" or "resume":
                 running.Pause(deed == "pause");
                 return null;
             case "cut" or "heal":
                 running.Tell(deed == "cut" ? LabLink.CutWord : LabLink.HealWord);
-                _cutOff[name] = deed == "cut";
+                _partitioned[name] = deed == "cut";
                 return null;
             default:
                 return $"There is no action '{deed}'. Use kill, pause, resume, restart, cut or heal.";
         }
     }
 
-    /// <summary>Applies or ends a fault at all nodes of a zone. Returns null if one of them could take it, or else why not.</summary>
+    /// <summary>
+    /// Applies or ends a fault at all nodes of a zone. Returns null if that worked for at least one node, or else the reason.
+    /// </summary>
     public string? DoInZone(string deed, string zone)
     {
         var problems = cluster.Nodes.Where(node => node.Zone == zone).Select(node => Do(deed, node.Name)).ToList();
@@ -96,7 +98,7 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
 
     private string? Restart(DevProcess node)
     {
-        _ = _cutOff.TryRemove(node.Name, out _);
+        _ = _partitioned.TryRemove(node.Name, out _);
         _starting[node.Name] = true;
         cluster.Start(node);
         _ = WaitAsync(node);
@@ -115,6 +117,6 @@ internal sealed class ChaosLab(DevCluster cluster, LabClients clients)
         null => node.Pid is not { } pid ? "dead" : NodeDirectory.IsPaused(pid) ? "paused" : "running",
         { IsPaused: true } => "paused",
         _ when _starting.ContainsKey(node.Name) => "starting",
-        _ => _cutOff.GetValueOrDefault(node.Name) ? "cut-off" : "running",
+        _ => _partitioned.GetValueOrDefault(node.Name) ? "cut-off" : "running",
     };
 }

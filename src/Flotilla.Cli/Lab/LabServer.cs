@@ -16,9 +16,9 @@ using Microsoft.Extensions.DependencyInjection;
 namespace Flotilla.Cli.Lab;
 
 /// <summary>
-/// Serves the lab to the console's page, on a loopback port of its own because any node may be down. It applies the nodes' rules
-/// for browsers (<see cref="BrowserRules"/>): only pages of this cluster may use it. Where the nodes check rights, it wants a key, which
-/// they tell to users with the right <c>operate</c>.
+/// Serves the lab to the console's page, on its own loopback port because any node may be down. It applies the nodes' rules for browsers
+/// (<see cref="BrowserRules"/>): only pages of this cluster may use it. If the nodes check permissions, it requires a key, which they give
+/// to users with the <c>operate</c> permission.
 /// </summary>
 internal sealed class LabServer : IAsyncDisposable
 {
@@ -46,15 +46,15 @@ internal sealed class LabServer : IAsyncDisposable
     /// <summary>The address of the lab.</summary>
     public HostPort Address { get; private set; }
 
-    /// <summary>What every request must show as a bearer token; null for nothing.</summary>
+    /// <summary>The bearer token that every request must present; null if none is required.</summary>
     public string? Key { get; }
 
     /// <summary>Starts to listen.</summary>
     /// <param name="lab">The lab.</param>
-    /// <param name="clients">The clients that count.</param>
+    /// <param name="clients">The clients that increment counters.</param>
     /// <param name="pages">The addresses where the nodes and the router serve the console.</param>
     /// <param name="allowed">Other host names for them: <c>--allowed-hosts</c>.</param>
-    /// <param name="isSecure">The nodes check rights.</param>
+    /// <param name="isSecure">Whether the nodes check permissions.</param>
     public static async Task<LabServer> StartAsync(
         ChaosLab lab, LabClients clients, Func<IEnumerable<HostPort>> pages, IReadOnlyList<HostPort> allowed, bool isSecure)
     {

@@ -1,13 +1,14 @@
 namespace Flotilla.Cli.Load;
 
-/// <summary>A place in the input. Everything before it is done.</summary>
+/// <summary>A position in the input. Everything before it is done.</summary>
 /// <param name="Line">The last line that is done.</param>
 /// <param name="Records">Records stored up to there.</param>
 /// <param name="Digest">Checksum of all records up to there.</param>
 internal readonly record struct LoadPosition(long Line, long Records, uint Digest);
 
 /// <summary>
-/// Records are sent in order and acknowledged in any order. This class finds the place before which all are acknowledged. Thread-safe.
+/// Tracks the position before which all records are acknowledged. Records are sent in order, but may be acknowledged in any order.
+/// Thread-safe.
 /// </summary>
 internal sealed class AckTracker
 {
@@ -16,10 +17,10 @@ internal sealed class AckTracker
     private LoadPosition _done;
     private long _records;
 
-    /// <summary>Continues at the place where an earlier load stopped.</summary>
+    /// <summary>Resumes at the position where an earlier load stopped.</summary>
     public AckTracker(LoadPosition begin) => _done = begin;
 
-    /// <summary>The place before which everything is acknowledged.</summary>
+    /// <summary>The position before which everything is acknowledged.</summary>
     public LoadPosition Done
     {
         get
@@ -31,7 +32,7 @@ internal sealed class AckTracker
         }
     }
 
-    /// <summary>Records acknowledged in this run, at any place.</summary>
+    /// <summary>Records acknowledged in this run, at any position.</summary>
     public long Acknowledged => Interlocked.Read(ref _records);
 
     /// <summary>Adds a line before it is sent or skipped. Pass the result to <see cref="Complete"/>.</summary>

@@ -18,19 +18,19 @@ internal readonly record struct OutgoingRecord(byte[] Key, byte[] Value, long Ex
 }
 
 /// <summary>
-/// Puts many records into a cluster. Each of several workers sends the records that arrived during its last batch. Records with
-/// the same key keep their order, because one worker has them all and no batch has a key twice. A put with an unknown outcome or
-/// a temporary error is repeated until it is settled: the same value twice is the same as once.
+/// Puts many records into a cluster. Each of several workers sends the records that arrived during its last batch. Records with the same
+/// key keep their order, because one worker has them all and no batch has a key twice. A put with an unknown outcome or a temporary error
+/// is retried until its outcome is definite, because writing the same value twice is harmless.
 /// </summary>
 /// <param name="client">The cluster.</param>
-/// <param name="workers">Number of batches under way at a time.</param>
-/// <param name="budget">Stop if nothing could be stored for this long.</param>
+/// <param name="workers">Number of batches in flight at a time.</param>
+/// <param name="budget">Stops the workers if nothing could be stored for too long.</param>
 /// <param name="ended">Called for each record that is stored (no error) or refused for good. Returning false stops the workers.</param>
 /// <param name="halt">When cancelled, the workers only wait for requests that were already sent.</param>
 internal sealed class BulkPuts(
     FlotillaClient client, int workers, RetryBudget budget, Func<OutgoingRecord, CallError?, bool> ended, CancellationTokenSource halt)
 {
-    // Single puts that a worker has under way where a batch can't be used.
+    // The number of single puts that a worker has in flight when it can't use a batch.
     private const int SinglesAtOnce = 64;
 
     private const int MaxBatchRecords = 500;
@@ -53,13 +53,13 @@ internal sealed class BulkPuts(
         MaxIdleConnections = workers * SinglesAtOnce, // A new connection for each put would use up this machine's ports.
     };
 
-    /// <summary>Whether an expiry is later than a put can set it. Only a Redis command can.</summary>
+    /// <summary>Whether an expiry is too far in the future for a put, so that only a Redis command can set it.</summary>
     public static bool IsFar(long expiresAtMs, long nowMs) => expiresAtMs - nowMs > RecordRules.MaxTtlMs;
 
     /// <summary>Called for each record that is left out because it has expired.</summary>
     public Action<OutgoingRecord>? LeftOut { get; init; }
 
-    /// <summary>No key is added twice. Then the workers share one queue, so that records arrive in about their order.</summary>
+    /// <summary>Whether no key is added twice. If so, the workers share one queue, so that records arrive roughly in order.</summary>
     public bool HasDistinctKeys { get; init; }
 
     /// <summary>Records stored.</summary>
@@ -162,7 +162,7 @@ internal sealed class BulkPuts(
         {
             if (results[i].Outcome == CallOutcome.Ok && IsFar(batch[i].ExpiresAtMs, now))
             {
-                // The modes quorum and async have no such command. There the record is stored, with the longest expiry of a put.
+                // The quorum and async modes lack this command. In those modes the record keeps the longest expiry that a put allows.
                 var extended = await ExpireAsync(batch[i]);
                 results[i] = extended.Error?.Code is "unsupported_in_mode" ? results[i] : extended;
             }

@@ -52,7 +52,7 @@ internal sealed record Checkpoint(long Line, long Records, uint? Digest = null, 
     /// <summary>Replaces the file in one step, so an interruption or a loss of power leaves the old or the new checkpoint.</summary>
     public void Write(string path) => WholeFile.Write(path, JsonSerializer.Serialize(this, CheckpointJson.Default.Checkpoint));
 
-    /// <summary>Reads up to this place. False if the input differs from what was loaded.</summary>
+    /// <summary>Reads up to this checkpoint. False if the input differs from what was loaded.</summary>
     public async Task<bool> GoToAsync(RecordReader reader, CancellationToken cancel)
     {
         for (var line = 0L; line < Line;)

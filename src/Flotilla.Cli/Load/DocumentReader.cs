@@ -72,7 +72,7 @@ internal sealed class DocumentReader(InputText text) : RecordReader
         }
 
         var end = begin.IndexOfAny("\r\n"u8);
-        return (true, end < 0 || !IsCutOff(begin[..end]));
+        return (true, end < 0 || !IsTruncated(begin[..end]));
     }
 
     /// <inheritdoc/>
@@ -97,14 +97,14 @@ internal sealed class DocumentReader(InputText text) : RecordReader
     }
 
     /// <summary>True if a line is the beginning of a JSON value and lacks its end.</summary>
-    private static bool IsCutOff(ReadOnlySpan<byte> line)
+    private static bool IsTruncated(ReadOnlySpan<byte> line)
     {
         var reader = new Utf8JsonReader(line, isFinalBlock: false, new JsonReaderState(Options));
         try
         {
             while (reader.Read())
             {
-                // To the end.
+                // Read to the end.
             }
 
             return reader.CurrentDepth > 0 || reader.TokenType is JsonTokenType.StartObject or JsonTokenType.StartArray;

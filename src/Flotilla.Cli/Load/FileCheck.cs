@@ -15,7 +15,7 @@ internal sealed class FileCheck(Stream file, string name, string? encoding, long
     /// <summary>The first line with an error after the lines that are done, or null.</summary>
     public InputRecord? Bad { get; private set; }
 
-    /// <summary>What the number of <see cref="Bad"/> counts: see <see cref="RecordReader.Unit"/>.</summary>
+    /// <summary>The unit of the line number in <see cref="Bad"/>: see <see cref="RecordReader.Unit"/>.</summary>
     public string Unit { get; private set; } = "line";
 
     /// <summary>A warning if only an empty row suggests that the quotes are a spreadsheet's; otherwise null.</summary>

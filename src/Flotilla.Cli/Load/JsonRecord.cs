@@ -87,7 +87,7 @@ internal static class JsonRecord
     private static bool HasLease(JsonElement root) =>
         root.TryGetProperty("lease", out var lease) && lease.ToString() is not ("" or "0");
 
-    /// <summary>True for what redis-dump writes of another database than the first.</summary>
+    /// <summary>True for a redis-dump record from a database other than 0.</summary>
     private static bool IsOfOtherDatabase(JsonElement root) =>
         root.TryGetProperty("db", out var number) && number.ToString() is not ("" or "0")
         && root.TryGetProperty("ttl", out _) && root.TryGetProperty("type", out _);

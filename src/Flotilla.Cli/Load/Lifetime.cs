@@ -9,32 +9,35 @@ namespace Flotilla.Cli.Load;
 /// <summary>What a point in a number means in an input.</summary>
 internal enum PointMeaning
 {
-    /// <summary>It begins a fraction, as in a number of JSON.</summary>
+    /// <summary>The point is a decimal point, as in a JSON number.</summary>
     Fraction,
 
-    /// <summary>It begins a fraction, unless the text is from a country that writes 3.600 for 3600.</summary>
+    /// <summary>The point is a decimal point, unless the text is from a country that writes 3.600 for 3600.</summary>
     LikelyFraction,
 
-    /// <summary>Either. Spreadsheets separate cells by semicolons where fractions have a comma, and thousands often a point.</summary>
+    /// <summary>
+    /// The point may be a decimal point or a thousands separator. Spreadsheets separate cells by semicolons in locales with a decimal
+    /// comma, where a point often separates thousands.
+    /// </summary>
     Unknown,
 }
 
 /// <summary>When a record expires; by default never.</summary>
 /// <param name="Ms">Milliseconds since 1970, or from now.</param>
-/// <param name="IsFromNow">Which of the two.</param>
+/// <param name="IsFromNow">Whether the time is relative to now.</param>
 internal readonly record struct Expiry(long Ms, bool IsFromNow)
 {
-    /// <summary>In milliseconds since 1970; 0 for never.</summary>
+    /// <summary>The expiry in milliseconds since 1970; 0 for never.</summary>
     public long At(TimeProvider time) => IsFromNow ? time.UtcMs() + Ms : Ms;
 }
 
 /// <summary>How long a record lives, from a member or column such as <c>ttlSeconds</c>, <c>ttl</c> or <c>expiresAtMs</c>.</summary>
 internal static class Lifetime
 {
-    // Times since 1970 have this many seconds from the year 2001 on, and a hundred times as many milliseconds from 1973 on.
+    // Unix times in seconds exceed this number from 2001 on. Unix times in milliseconds exceed 100 times this number from 1973 on.
     private const long SecondsOfDates = 1_000_000_000;
 
-    /// <summary>True if a name speaks of a lifetime. Upper case, spaces, <c>-</c> and <c>_</c> in it do not count.</summary>
+    /// <summary>True if a name denotes a lifetime. Case, spaces, <c>-</c> and <c>_</c> are ignored.</summary>
     public static bool IsNamed(string name) =>
         Plain(name) is var plain && (plain is "pttl" || plain.StartsWith("ttl", StringComparison.Ordinal)
             || plain.StartsWith("expir", StringComparison.Ordinal));
@@ -43,8 +46,8 @@ internal static class Lifetime
     /// <param name="name">The name of the member or column.</param>
     /// <param name="text">The number; empty, or -1 as in Redis, for none.</param>
     /// <param name="point">What a point in it means.</param>
-    /// <returns>When the record expires. And a remark, if it may mean something else.</returns>
-    /// <exception cref="FormatException">The value is none, or the name does not say what it means.</exception>
+    /// <returns>When the record expires, and a remark if the value is ambiguous.</returns>
+    /// <exception cref="FormatException">The value is not a lifetime, or the name does not say what it means.</exception>
     public static (Expiry Expiry, string? Remark) Read(string name, string text, PointMeaning point)
     {
         var isNumber = double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out var number);

@@ -16,9 +16,9 @@ internal sealed record LoadReport(
     long Records, long Bad, long Repeated, long ResumedAtLine, double Seconds, double PerSecond, bool Complete, long Expired);
 
 /// <summary>
-/// Puts the records of a file into a cluster, in batches. An attempt that was given up may still take effect seconds later. That
-/// matters only if another write of the same key came in between, from another client or a later line of the file. A client with
-/// idempotency keys prevents this, because all attempts of a call take effect once.
+/// Puts the records of a file into a cluster, in batches. An abandoned attempt may still take effect seconds later. That matters only if
+/// another write of the same key came in between, from another client or a later line of the file. A client with idempotency keys prevents
+/// this, because a call then takes effect only once, however many attempts it makes.
 /// </summary>
 internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, TimeSpan giveUpAfter, Action<string> warn)
 {

@@ -10,7 +10,8 @@ internal sealed class ProgressFile(string? path, FlotillaClient client)
     private string? _cluster;
 
     /// <summary>
-    /// The place where an earlier load into this cluster stopped, or the beginning. Or the error, if the cluster did not answer.
+    /// Returns the position where an earlier load into this cluster stopped, or the beginning. Returns an error if the cluster did not
+    /// answer.
     /// </summary>
     /// <exception cref="IOException">The file is about another cluster, or is not a progress file.</exception>
     public async Task<(Checkpoint Begin, CallOutcome Outcome, CallError? Error)> ReadAsync(CancellationToken cancel)
@@ -33,7 +34,7 @@ internal sealed class ProgressFile(string? path, FlotillaClient client)
         return (begin, status.Outcome, status.Error);
     }
 
-    /// <summary>Stores a place.</summary>
+    /// <summary>Stores a position.</summary>
     public async Task SaveAsync(LoadPosition done)
     {
         if (path is null || done.Line == 0)

@@ -43,7 +43,7 @@ internal sealed class ProgressLine(Shell shell, long total, long alreadyDone, st
         }
     }
 
-    /// <summary>Prints a line of its own, and not into the middle of this one.</summary>
+    /// <summary>Prints a message on its own line, without garbling the progress line.</summary>
     public void Say(string message)
     {
         lock (_gate)

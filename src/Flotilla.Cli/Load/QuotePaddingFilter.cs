@@ -3,8 +3,8 @@ using System.Text;
 namespace Flotilla.Cli.Load;
 
 /// <summary>
-/// Passes a table on without the spaces and tabs around its quoted cells, as in <c>a, "b, c"</c>. The parser's own trimming would also
-/// take the spaces of cells without quotes, which belong to their values.
+/// Removes the spaces and tabs around the quoted cells of a table, as in <c>a, "b, c"</c>. The parser's own trimming would also remove the
+/// spaces of unquoted cells, which belong to their values.
 /// </summary>
 /// <param name="table">The table. It is disposed of with the filter.</param>
 /// <param name="separator">See <see cref="TableHeader.Separator"/>.</param>

@@ -34,14 +34,19 @@ internal enum RecordFormat
 internal readonly record struct InputRecord(
     long Line, byte[] Key, byte[] Value, string? Problem = null, Expiry Expiry = default, string? Remark = null)
 {
-    /// <summary>In every format, what a scan shows of a collection must not become a string.</summary>
+    /// <summary>
+    /// The error, or null. In every format, the summary that a scan prints for a collection is an error, so that it is not stored as a
+    /// string.
+    /// </summary>
     public string? Problem { get; init; } = Problem ?? (ShownValue.IsSummary(Value) ? $"it {TypeNotice.OnlySummary}" : null);
 }
 
 /// <summary>Reads the records of a text one by one. Memory is bounded by the longest record allowed.</summary>
 internal abstract class RecordReader : IDisposable
 {
-    /// <summary>The longest line of a record: JSON takes at most six bytes for one, and seven for the JSON of a hash in it.</summary>
+    /// <summary>
+    /// The longest line of a record. JSON escapes a byte in at most six bytes, or seven inside the nested JSON of a hash.
+    /// </summary>
     internal const int MaxLineBytes = (7 * (ReplicaOptions.LongestKeyBytes + ReplicaOptions.LongestValueBytes)) + 4096;
 
     private readonly Dictionary<string, long> _remarks = [];
@@ -63,7 +68,7 @@ internal abstract class RecordReader : IDisposable
     /// <summary>What <see cref="InputRecord.Line"/> counts.</summary>
     public virtual string Unit => "line";
 
-    /// <summary>What could have been read differently, for people.</summary>
+    /// <summary>Notes for the user about input that could have been read differently.</summary>
     public virtual IEnumerable<string> Remarks
     {
         get

@@ -31,7 +31,7 @@ internal sealed record TableHeader(string Separator, int Key, int Value, string[
     /// <summary>The number of lines above the names, such as a title, and their length in bytes.</summary>
     public (int Lines, int Bytes) Above { get; private init; }
 
-    /// <summary>What was passed over, for people; null for nothing.</summary>
+    /// <summary>A note for the user about the skipped lines; null if there is none.</summary>
     public string? Remark { get; private init; }
 
     /// <summary>Reads the first lines of a text. Null if none names the columns.</summary>

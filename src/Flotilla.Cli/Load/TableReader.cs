@@ -24,7 +24,8 @@ internal sealed class TableReader : RecordReader
         _isBelowNames = !header.HasNames;
         Form = $"{text.Encoding}, {Name(header.Separator)}-separated";
 
-        text.All.ReadExactly(new byte[header.Above.Bytes]); // In memory already, as part of the head.
+        // Skips the lines above the header. They are already in memory, as part of the head.
+        text.All.ReadExactly(new byte[header.Above.Bytes]);
 
         // Decode each byte as one character, so that cells come out as the original bytes.
         var bytes = new StreamReader(text.All, Encoding.Latin1, detectEncodingFromByteOrderMarks: false, BufferBytes);

@@ -8,7 +8,7 @@ internal sealed class Grid(string title, params string[] columns)
 {
     private readonly List<string[]> _rows = [];
 
-    /// <summary>Columns to hide on a narrow terminal, the first ones first.</summary>
+    /// <summary>Columns to hide on a narrow terminal, in the order in which they are hidden.</summary>
     public IReadOnlyList<string> Spare { get; init; } = [];
 
     /// <summary>A line below the table on a terminal; null for none.</summary>

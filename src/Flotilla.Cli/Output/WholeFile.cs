@@ -39,8 +39,8 @@ internal sealed class WholeFile : IDisposable
     }
 
     /// <summary>
-    /// Writes files of one folder that are useless without each other, such as a key and its certificate. They get their names in the
-    /// given order, and only after the disk has taken all of them.
+    /// Writes files of one folder that are useless without each other, such as a key and its certificate. They get their names in the given
+    /// order, and only after all of them are durable.
     /// </summary>
     /// <exception cref="IOException">A text can't be written, or there is a file that must not be replaced.</exception>
     public static void SaveTogether(bool replaces, params (WholeFile File, string Text)[] files)

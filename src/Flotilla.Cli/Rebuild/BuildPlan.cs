@@ -30,10 +30,13 @@ internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expir
     private const int PartialLifeMs = 3_600_000;
     private const int ShortestPartialKey = 12;
 
-    // The default of --max-key, which has room for the longest prefix of a right.
+    // The default of --max-key, which is long enough for the longest prefix of a permission.
     private const int LongestPartialKey = 4 << 10;
 
-    /// <summary>A key in the same slot that begins alike, so that the same rights hold. A later run finds the same one.</summary>
+    /// <summary>
+    /// The temporary key under which a collection is built. It has the same slot and prefix as the final key, so that the same permissions
+    /// apply. A later run derives the same key.
+    /// </summary>
     public static byte[] PartialKeyOf(byte[] key, int maxKeyBytes)
     {
         var slot = KeySlot.Of(key);

@@ -15,15 +15,15 @@ internal delegate ValueTask<GetResult> SendRedis(
 /// <summary>Builds collections in a cluster with Redis commands, and reads them. Thread-safe.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>The first transaction deletes its key first. So it may be repeated.</item>
-/// <item>Each further one requires the version that the one before has written. So none runs twice, and none is missing. If the version
-/// differs, as after a lost answer, the collection begins anew.</item>
-/// <item>A collection that needs several grows under a <see cref="BuildPlan.PartialKeyOf">partial key</see>, which expires. It is renamed
-/// when all commands have succeeded.</item>
+/// <item>The first transaction begins by deleting its key, so it is safe to retry.</item>
+/// <item>Each further transaction requires the version that the previous one wrote, so none runs twice, and none is skipped. If the
+/// version differs, for example after a lost response, the build starts over.</item>
+/// <item>A collection that needs several transactions is built under a <see cref="BuildPlan.PartialKeyOf">partial key</see>, which
+/// expires. The key is renamed when all commands have succeeded.</item>
 /// </list>
 /// </remarks>
-/// <param name="send">Reaches the cluster.</param>
-/// <param name="budget">Decides how long to repeat a request.</param>
+/// <param name="send">Sends commands to the cluster.</param>
+/// <param name="budget">Decides how long to retry a request.</param>
 internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
 {
     /// <summary>How many collections to work on at a time.</summary>
@@ -67,14 +67,14 @@ internal sealed class ClusterCollections(SendRedis send, RetryBudget budget)
         string? version = null;
         await foreach (var part in parts.WithCancellation(stop))
         {
-            // A node would close the connection while a body of many megabytes is being sent.
+            // Fail locally, because a node would close the connection in the middle of a body of many megabytes.
             var result = part.IsTooLarge
                 ? new GetResult(CallOutcome.Failed, default, null, new("too_large", "an element has over 4 MiB or 24,998 fields", 0))
                 : await SendAsync(part.Key, part.Commands, version, stop);
             version = result.Error is null ? result.Version ?? version : version;
             if (ErrorOf(result) is { } error)
             {
-                // The other commands of a transaction take effect in spite of an error.
+                // Delete the key, because the other commands of a transaction take effect despite an error.
                 _ = version is null ? default : await SendAsync(part.Key, [Command("DEL", part.Key)], version, stop);
                 return error;
             }

@@ -19,7 +19,9 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     private const int PendingCount = 200;
     private const int PageBytes = 256 << 10;
 
-    /// <summary>For a digest: sends no command that lists all consumers of a group, and gives their number as the only name.</summary>
+    /// <summary>
+    /// Whether to count a group's consumers instead of listing them. The count is returned as the only name, which is enough for a digest.
+    /// </summary>
     public bool CountsConsumers { get; init; }
 
     /// <summary>Whether a reply is an error because another client has removed or replaced what was to be read.</summary>
@@ -84,7 +86,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
         }
     }
 
-    /// <summary>The pending entries of a group, up to the one that is its last now.</summary>
+    /// <summary>The pending entries of a group, up to its current last one.</summary>
     public async IAsyncEnumerable<PendingState> PendingAsync(GroupState group)
     {
         var last = CountsConsumers ? "+" : await LastPendingAsync(group);
@@ -105,7 +107,10 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
         }
     }
 
-    /// <summary>A digest that is the same for equal collections, and 0 if it is gone; and the length of its longest string.</summary>
+    /// <summary>
+    /// Returns a digest, which is equal for equal collections and 0 for one that no longer exists, and the length of the collection's
+    /// longest string.
+    /// </summary>
     public async Task<(UInt128 Digest, int LongestBytes)> DigestAsync()
     {
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
@@ -138,7 +143,7 @@ internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall C
     private async Task<string?> LastPendingAsync(GroupState group) =>
         await RequestAsync("XPENDING", group.Name) is [{ Integer: > 0 }, _, var last, _] ? last.Text : null;
 
-    /// <summary>The items of the reply to a command about it. None if it is gone.</summary>
+    /// <summary>Runs a command on the collection, and returns the items of the reply; none if the collection no longer exists.</summary>
     private async Task<IReadOnlyList<RespReply>> RequestAsync(string name, params ReadOnlyMemory<byte>[] arguments)
     {
         var reply = await Call([.. ElementPage.Command(name, Key), .. arguments]);

@@ -8,6 +8,6 @@ internal sealed class CopyException(string message, int exitCode = ExitCode.Fail
     /// <summary>The exit code of the command.</summary>
     public int Exit { get; } = exitCode;
 
-    /// <summary>The reason is that Redis has restarted, so that its cursors mean nothing any more.</summary>
+    /// <summary>Whether the cause is a restart of Redis, which invalidates its cursors.</summary>
     public bool IsRestart { get; init; }
 }

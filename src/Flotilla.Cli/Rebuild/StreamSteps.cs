@@ -11,7 +11,7 @@ namespace Flotilla.Cli.Rebuild;
 /// </remarks>
 internal static class StreamSteps
 {
-    /// <summary>Reads the stream up to the entry that is its last one now.</summary>
+    /// <summary>Reads the stream up to its current last entry.</summary>
     public static async IAsyncEnumerable<BuildStep> ReadAsync(ICollectionSource source)
     {
         if (await source.StreamAsync() is not { } stream)
@@ -79,7 +79,7 @@ internal static class StreamSteps
             return [new("XGROUP CREATE", [group.Name, .. Words(group.LastId)], read)];
         }
 
-        // A group that reads the last entry takes over the stream's number of added entries.
+        // An overflowed counter can't be set directly. But a group that reads the last entry inherits the stream's entries-added counter.
         return
         [
             new("XGROUP CREATE", [group.Name, .. Words("0")]),
@@ -92,7 +92,7 @@ internal static class StreamSteps
         ];
     }
 
-    // Gives an empty stream its number of added entries.
+    // Sets the entries-added counter of an empty stream.
     private static IEnumerable<BuildStep> CountAdded(long added)
     {
         yield return new("XSETID", Words($"0 ENTRIESADDED {Settable(added)}"));
@@ -104,6 +104,6 @@ internal static class StreamSteps
         yield return new("XSETID", Words("0"));
     }
 
-    // No option takes a counter that has overflowed. It is set to the highest number, and overflows again.
+    // No option accepts a counter that has overflowed. So it is set to the maximum, and then made to overflow again.
     private static long Settable(long counter) => counter < 0 ? long.MaxValue : counter;
 }

@@ -46,7 +46,7 @@ internal sealed record ClusterInfo(
 /// <param name="Replicas">Number of its replicas.</param>
 internal sealed record NodeInfo(string Name, string? Http, int Leads, int Replicas)
 {
-    /// <summary>Its RPC address, or null if unknown.</summary>
+    /// <summary>The node's RPC address, or null if unknown.</summary>
     public HostPort? Rpc { get; init; }
 
     /// <summary>True if it answers.</summary>
@@ -63,7 +63,7 @@ internal sealed record NodeInfo(string Name, string? Http, int Leads, int Replic
 /// <param name="Number">Its number.</param>
 internal sealed record ShardInfo(int Number)
 {
-    /// <summary>Its voters.</summary>
+    /// <summary>The shard's voters.</summary>
     public IReadOnlyList<string> Voters { get; init; } = [];
 
     /// <summary>True if it has a leader.</summary>
@@ -77,12 +77,12 @@ internal sealed record ShardInfo(int Number)
 }
 
 /// <summary>The load of the cluster in one period.</summary>
-/// <param name="Requests">Requests a second of all nodes together, including those that the load keeps from an answer.</param>
+/// <param name="Requests">Requests per second of all nodes together, including those that get no answer because of the load.</param>
 /// <param name="P99">The 99th percentile of the latency of reads or writes, whichever is higher.</param>
-/// <param name="Keys">Number of records, without their copies; null while all replicas of a shard are silent.</param>
-/// <param name="MemoryUsed">Memory that data takes on a node beside its cache, in bytes, on average.</param>
-/// <param name="MemoryBudget">Memory that data may take on a node, in bytes.</param>
-/// <param name="DiskShare">The share of their room on the disks that the records take.</param>
+/// <param name="Keys">Number of records, without their copies; null while no replica of some shard responds.</param>
+/// <param name="MemoryUsed">The average working memory in use on a node, excluding its cache, in bytes.</param>
+/// <param name="MemoryBudget">The limit for a node's working memory, in bytes.</param>
+/// <param name="DiskShare">The fraction of the usable disk capacity that the records take.</param>
 internal sealed record LoadInfo(
     double Requests, TimeSpan P99 = default, long? Keys = 0, double MemoryUsed = 0, double MemoryBudget = 0, double DiskShare = 0);
 

@@ -5,12 +5,12 @@ using Flotilla.Contracts;
 namespace Flotilla.Cli.Scaling;
 
 /// <summary>
-/// Starts and ends nodes through an operator's command. The command gets the wanted number of nodes, not "one more", so it may be
-/// called twice. It is repeated after a minute, and after a failure it is not called at all for that time.
+/// Starts and stops nodes through an operator's command. The command gets the desired number of nodes, not "one more", so it is safe to
+/// call twice. The same call is repeated only after a minute, and after a failure no call at all is made for a minute.
 /// </summary>
 /// <param name="command">
 /// A shell command, called with the number of nodes as its last argument and in <c>FLOTILLA_NODES</c>. <c>FLOTILLA_REMOVED</c>
-/// names the node to end, and is empty if nodes should be added.
+/// names the node to stop, and is empty if nodes should be added.
 /// </param>
 /// <param name="say">Receives the command's output.</param>
 /// <param name="time">The clock.</param>
@@ -19,13 +19,13 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
     private static readonly TimeSpan Again = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan Longest = TimeSpan.FromMinutes(10);
 
-    /// <summary>How long to wait for the command before the cluster is looked at again.</summary>
+    /// <summary>How long to wait for the command before polling the cluster again.</summary>
     private static readonly TimeSpan Wait = TimeSpan.FromSeconds(10);
 
     /// <summary>The last call that has ended.</summary>
     private (int Total, long EndedAt, string? Problem)? _last;
 
-    /// <summary>A call that went on for longer than <see cref="Wait"/>. There is no second one beside it.</summary>
+    /// <summary>A call that is still running after <see cref="Wait"/>. No second call is started meanwhile.</summary>
     private (int Total, Task<string?> Run)? _running;
 
     /// <inheritdoc/>
@@ -37,7 +37,7 @@ internal sealed class CommandFleet(string command, TextWriter say, TimeProvider 
 
     private async Task<string?> RunAsync(int total, string? removed, CancellationToken stop)
     {
-        // A cloud that refuses because of too many calls must not get more of them, whatever the total is by now.
+        // Back off after a failure even if the total has changed, because the cloud provider may be rate limiting the calls.
         if (_running is null && _last is { } last && (last.Total == total || last.Problem is not null)
             && time.GetElapsedTime(last.EndedAt) < Again)
         {

@@ -9,9 +9,8 @@ internal static class NodeDirectory
 {
     /// <summary>The process that uses the directory; null if none runs.</summary>
     /// <param name="directory">The data directory.</param>
-    /// <param name="argument">
-    /// Text that the process's command line must contain on Linux, because the id of an ended process may belong to another one now.
-    /// </param>
+    /// <param name="argument">Text that the process's command line must contain on Linux, because a process ID may have been
+    /// reused.</param>
     public static int? PidIn(string directory, string argument)
     {
         try
@@ -33,7 +32,7 @@ internal static class NodeDirectory
         }
     }
 
-    /// <summary>Whether a process was stopped by a signal, and has not been continued. Only Linux tells that.</summary>
+    /// <summary>Whether a process was stopped by a signal, and has not been continued. Only Linux reports that.</summary>
     public static bool IsPaused(int pid)
     {
         try
@@ -42,7 +41,7 @@ internal static class NodeDirectory
         }
         catch (IOException)
         {
-            return false; // It is gone.
+            return false; // The process has exited.
         }
     }
 
@@ -66,7 +65,7 @@ internal static class NodeDirectory
         Directory.Move(directory, old);
     }
 
-    // A process that has inherited the id of an ended node has started after that node wrote the file.
+    // A process that has reused the ID of an exited node must have started after that node wrote the file.
     private static bool MayHaveWritten(int pid, string path)
     {
         try

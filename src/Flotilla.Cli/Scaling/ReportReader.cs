@@ -39,7 +39,7 @@ internal sealed class ReportReader(ReportSection report)
     private long LastOf(Func<IncidentPart, bool> counts) =>
         report.Timeline.Where(counts).Select(static incident => incident.Time).DefaultIfEmpty().Max();
 
-    /// <summary>Since when a node has reported; 0 if it has for as long as any other node.</summary>
+    /// <summary>When a node began to report; 0 if it has reported for as long as any other node.</summary>
     private long CameMs(NodePart node)
     {
         var reads = report.Past.Nodes.TryGetValue(node.Id, out var past) ? past["reads"] : [];

@@ -8,29 +8,28 @@ namespace Flotilla.Cli.Scaling;
 internal readonly record struct ScaleWish(int Nodes, int Shards);
 
 /// <summary>
-/// Decides how many nodes and shards a cluster should have. A pure function: two controllers that see the same cluster decide the
-/// same, and a restarted one continues where the cluster stands.
+/// Decides how many nodes and shards a cluster should have. A pure function: two controllers that see the same cluster make the same
+/// decision, and a restarted controller continues from the cluster's current state.
 /// </summary>
 /// <remarks>
 /// <list type="number">
 /// <item>Nothing begins while another change is unfinished or there is a problem.</item>
-/// <item>Nodes are added only if every period that counts needs them. Nodes are removed only if no period needs them, even with the
-/// limits multiplied by <see cref="KeepShare"/>. The gap between the two prevents a steady load from adding and removing a node in
-/// turn.</item>
+/// <item>Nodes are added only if every evaluated period needs them. Nodes are removed only if no period needs them, even with the
+/// limits multiplied by <see cref="KeepShare"/>. This hysteresis keeps a steady load from adding and removing a node in turn.</item>
 /// <item>If some nodes lack shards, the cluster is growing or shrinking, and the change is finished without a pause. A change of
 /// direction waits for a cool-down, because an operator may have made the last change.</item>
 /// <item>The number of copies never falls: there are never fewer nodes than a shard has replicas, and no node is removed while a
 /// shard lacks a replica.</item>
 /// </list>
 /// </remarks>
-/// <param name="Wish">The wanted size; null to leave the cluster as it is.</param>
+/// <param name="Wish">The desired size; null to leave the cluster as it is.</param>
 /// <param name="Why">The reason in one sentence. If nothing is done, the text stays the same as long as the reason does.</param>
 internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
 {
     /// <summary>Nodes are removed only if the remaining ones would stay below this share of each limit.</summary>
     private const double KeepShare = 0.6;
 
-    // Leaders look for missing replicas once a second. Until then a shard that has lost a member looks complete.
+    // Leaders check for missing replicas once a second. Until then, a shard that has lost a member appears complete.
     private const int SettleMs = 5000;
 
     /// <summary>The number of nodes that a load needs, the limit that requires it, and the reason in words.</summary>
@@ -109,7 +108,7 @@ internal sealed record ScaleDecision(ScaleWish? Wish, string Why)
         int Clamp(int needed) => Math.Clamp(needed, rules.MinNodes, rules.MaxNodes);
     }
 
-    /// <summary>True if a shard lacks a replica and some node could hold it.</summary>
+    /// <summary>A shard that lacks a replica which some node could hold; null if there is none.</summary>
     private static ShardInfo? ThinShard(ClusterInfo info) =>
         info.Shards.FirstOrDefault(shard =>
             shard.Voters.Count < Math.Min(info.Replicas, info.Nodes.Count(static node => !node.IsDrained)));

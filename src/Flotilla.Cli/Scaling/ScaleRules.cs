@@ -18,10 +18,10 @@ internal sealed record ScaleRules
     /// <summary>The limit for the 99th percentile of the latency.</summary>
     public TimeSpan? P99 { get; init; }
 
-    /// <summary>The share of its memory for data that a node may use, from 0 to 1.</summary>
+    /// <summary>The fraction of its working memory that a node may use, from 0 to 1.</summary>
     public double? Memory { get; init; }
 
-    /// <summary>The share of their room on the disks that the records may take, from 0 to 1.</summary>
+    /// <summary>The fraction of the usable disk capacity that the records may take, from 0 to 1.</summary>
     public double? Disk { get; init; }
 
     /// <summary>Records in each shard.</summary>

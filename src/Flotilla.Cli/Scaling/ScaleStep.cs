@@ -12,7 +12,7 @@ internal abstract record ScaleStep
     /// <summary>Remove a shard; its slots go to the others.</summary>
     internal sealed record RemoveShard(int Number) : ScaleStep;
 
-    /// <summary>Remove a node from its shards, and end it once other nodes have its replicas.</summary>
+    /// <summary>Remove a node from its shards, and stop it once other nodes have its replicas.</summary>
     internal sealed record EndNode(NodeInfo Node, int Left) : ScaleStep;
 
     /// <summary>
@@ -29,8 +29,8 @@ internal abstract record ScaleStep
 
         if (shards.Count < wish.Shards)
         {
-            // Replicas count before leaders, because old nodes also lead nothing while the leaders are together.
-            // Choose among equal nodes by name, so that a second controller asks for the same shard at the same node.
+            // Sort by replicas before leaderships, because old nodes also lead nothing while the leaders are concentrated on other nodes.
+            // Break ties by name, so that a second controller asks for the same shard at the same node.
             var idle = nodes.OrderBy(static node => node.IsDrained).ThenBy(static node => node.Replicas)
                 .ThenBy(static node => node.Leads).ThenBy(static node => node.Name, NodeOrder.Instance).First();
             return new AddShard(info.NextShard, idle);

@@ -3,12 +3,12 @@ using System.Globalization;
 namespace Flotilla.Cli.Scaling;
 
 /// <summary>
-/// Reads the state of a cluster, decides, and takes one step at a time. It keeps no state except its last message. So a
-/// controller that replaces it, or runs beside it, sees the same cluster.
+/// Reads the state of a cluster, decides, and takes one step at a time. It keeps no state except its last message, so a controller that
+/// replaces it, or runs beside it, sees the same cluster.
 /// </summary>
 /// <param name="cluster">The cluster.</param>
 /// <param name="rules">When the cluster gets more or fewer nodes.</param>
-/// <param name="fleet">Starts and ends nodes; null to report decisions only.</param>
+/// <param name="fleet">Starts and stops nodes; null to report decisions only.</param>
 /// <param name="log">Receives each decision, and the reason for doing nothing whenever it changes.</param>
 internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fleet, TextWriter log)
 {
@@ -20,7 +20,7 @@ internal sealed class Scaler(ScaledCluster cluster, ScaleRules rules, IFleet? fl
     /// <summary>Whether a final refusal ends the run. A controller inside <c>dev</c> or <c>master</c> only logs it.</summary>
     public bool EndsWhenRefused { get; init; }
 
-    /// <summary>Runs until it is told to stop.</summary>
+    /// <summary>Runs until it is asked to stop.</summary>
     /// <exception cref="RefusedException">Only with <see cref="EndsWhenRefused"/>.</exception>
     public async Task RunAsync(CancellationToken stop)
     {

@@ -15,7 +15,7 @@ internal sealed record ClusterOverview(
     /// <summary>What is wrong with the cluster and its processes, by what all of them say.</summary>
     public IReadOnlyList<StatusProblem> Problems { get; init; } = [];
 
-    /// <summary>The last backup; null if the asked process can't tell.</summary>
+    /// <summary>The last backup; null if the queried process does not know it.</summary>
     public LastBackupDocument? LastBackup { get; init; }
 
     /// <summary>Where the replicas are going; null if no node has a zone, and none is being removed.</summary>
@@ -24,17 +24,18 @@ internal sealed record ClusterOverview(
     /// <summary>The quotas with their use; null if there is none.</summary>
     public IReadOnlyList<QuotaDocument>? Quotas { get; init; }
 
-    /// <summary>What the asked process has answered. Not a part of the JSON.</summary>
+    /// <summary>The response of the queried process. Not part of the JSON.</summary>
     internal StatusDocument? Status { get; init; }
 
     /// <summary>
-    /// Asks one endpoint for the cluster, then every node for its replicas, all at once. The endpoint forwards these requests; a
-    /// node from which it brings nothing is also asked directly.
+    /// Asks one endpoint for the cluster's status, then all nodes in parallel for their replicas. The endpoint forwards these requests; a
+    /// node is also queried directly if forwarding brings no response.
     /// </summary>
-    /// <param name="client">Reaches the cluster.</param>
+    /// <param name="client">The client for the cluster.</param>
     /// <param name="cancel">Cancels the requests.</param>
     /// <param name="waitsForSlowNodes">
-    /// A node that the cluster hears gets the rest of the client's timeout, and any other a tenth of it. Otherwise each gets a second.
+    /// If true, a node that the cluster considers alive gets the rest of the client's timeout, and any other node a tenth of it.
+    /// Otherwise each node gets one second.
     /// </param>
     public static async Task<DocumentResult<ClusterOverview>> CollectAsync(
         FlotillaClient client, CancellationToken cancel, bool waitsForSlowNodes = false)
@@ -79,7 +80,7 @@ internal sealed record ClusterOverview(
                 Problems = ClusterProblems.Of(
                     cluster with
                     {
-                        // A node that answers here is not down, whatever the asked node hears.
+                        // A node that responds to this client is not down, even if the queried node does not hear from it.
                         Nodes = [.. answers.Select(static a => a.Node with { Alive = a.Node.Alive || a.Runs })],
                         Shards = [.. cluster.Shards.Zip(shards, static (shard, overview) => shard with { Leader = overview.Leader })],
                     },
@@ -94,7 +95,7 @@ internal sealed record ClusterOverview(
             null);
     }
 
-    // Earlier releases tell no commands.
+    // Earlier releases report only warnings, without suggested commands.
     private static IEnumerable<StatusProblem> ReportedBy(IReadOnlyList<StatusProblem>? problems, IReadOnlyList<string>? warnings) =>
         problems ?? (warnings ?? []).Select(static text => new StatusProblem(StatusProblem.Warning, text));
 
@@ -115,10 +116,10 @@ internal sealed record ClusterOverview(
 internal sealed record NodeOverview(
     string Id, string? Http, string? Rpc, bool Alive, bool Answers, int Leads, int Replicas, long Keys, bool Approximate)
 {
-    /// <summary>Its memory for data; null if it did not report it.</summary>
+    /// <summary>The node's working memory; null if the node did not report it.</summary>
     public MemoryDocument? Memory { get; init; }
 
-    /// <summary>Its release; null if the node that was asked does not know it.</summary>
+    /// <summary>The node's release; null if the queried node does not know it.</summary>
     public string? Release { get; init; }
 
     /// <summary>The node's zone; null if it has none.</summary>

@@ -6,7 +6,7 @@ namespace Flotilla.Cli.Status;
 /// <summary>The cluster's record of its last backup.</summary>
 internal static class LastBackup
 {
-    /// <summary>Reports a backup that is safely stored. A failure is only a warning, since the backup is good all the same.</summary>
+    /// <summary>Reports a backup that is safely stored. A failure is only a warning, because the backup is still valid.</summary>
     public static async Task ReportAsync(
         Shell shell, FlotillaClient client, BegunBackupDocument backup, long bytes, string? series, string? replaces)
     {

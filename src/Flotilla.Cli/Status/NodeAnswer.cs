@@ -38,7 +38,10 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         _ => null,
     };
 
-    /// <summary>Asks through the client's endpoint, and soon also directly. It waits for a second, even if less is allowed.</summary>
+    /// <summary>
+    /// Queries a node through the client's endpoint, and also directly if that brings no quick response. Waits at least one second, even if
+    /// less is allowed.
+    /// </summary>
     public static async Task<NodeAnswer> QueryAsync(
         FlotillaClient client, string clusterId, NodeDocument node, TimeSpan allowed, CancellationToken cancel)
     {
@@ -49,7 +52,7 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         await ((Task)requested[0]).WaitAsync(EndpointFirst, time, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!(requested[0].IsCompleted && await requested[0] is { Raft: not null }) && HostPort.TryParse(node.Http, out var address, out _))
         {
-            // A node that the cluster does not hear may have been bootstrapped again, with the same name and address.
+            // A node that the cluster does not hear from may have been bootstrapped again, with the same name and address.
             var toVerify = node.Alive ? null : clusterId;
             requested.Add(
                 AnswerAsync(node, () => QueryDirectlyAsync(address, toVerify, client.Options, timeout, enough.Token), isDirect: true));
@@ -68,7 +71,7 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
             if (answer.Refusal is not null)
             {
                 best = answer;
-                enough.Restart(MinTimeout); // The node is not slow, so the endpoint needs no more time either.
+                enough.Restart(MinTimeout); // The node refused and is not just slow, so don't wait long for the endpoint.
             }
         }
 
@@ -98,7 +101,7 @@ internal sealed record NodeAnswer(NodeDocument Node, RaftStatusDocument? Raft, s
         return replicas;
     }
 
-    // Another node may answer at the address.
+    // Checks the node's name in the response, because another node may be listening at the address.
     private static async Task<NodeAnswer> AnswerAsync(
         NodeDocument node, Func<ValueTask<DocumentResult<RaftStatusDocument>>> send, bool isDirect)
     {

@@ -6,15 +6,15 @@ using Flotilla.Topology.Ownership;
 
 namespace Flotilla.Cli.Status;
 
-/// <summary>What an upgrade of the ring would move, and whether the nodes have enough room for it.</summary>
+/// <summary>What an upgrade of the ring would move, and whether the nodes have enough free space for it.</summary>
 /// <param name="Shards">Changes by shard.</param>
-/// <param name="Nodes">Room by node.</param>
+/// <param name="Nodes">Needed and free space by node.</param>
 internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyList<NodeOutlook> Nodes)
 {
     /// <summary>Total number of slots that would move.</summary>
     public int Moving => Shards.Sum(static flow => flow.Out.Slots);
 
-    /// <summary>Asks the nodes for the size of their replicas and their room.</summary>
+    /// <summary>Asks the nodes for the size of their replicas and their free space.</summary>
     public static async Task<RingOutlook> CollectAsync(
         FlotillaClient client, StatusDocument status, CancellationToken cancel)
     {
@@ -53,11 +53,11 @@ internal sealed record RingOutlook(IReadOnlyList<ShardFlow> Shards, IReadOnlyLis
 
 /// <summary>A node.</summary>
 /// <param name="Node">Its name.</param>
-/// <param name="Needs">The most room that it needs for moves, in bytes, beyond what it uses now.</param>
+/// <param name="Needs">The most space that it needs for moves, in bytes, beyond what it uses now.</param>
 /// <param name="Free">Bytes by which its data may grow; null if it did not report that.</param>
 internal sealed record NodeOutlook(string Node, long Needs, long? Free)
 {
-    /// <summary>Whether it has the room, in words.</summary>
+    /// <summary>Whether the node has enough free space, in words.</summary>
     public string Fits =>
         Free is not { } free
             ? "unknown: it does not answer"

@@ -36,13 +36,13 @@ internal sealed record ShardOverview(
     int Slots, ulong CommitIndex, long Keys, long Bytes, bool Approximate, IReadOnlyList<ReplicaOverview> Replicas,
     IReadOnlyList<MoveDocument> Moves)
 {
-    /// <summary>What its leader is sending; null for nothing.</summary>
+    /// <summary>The transfers that the shard's leader is sending; null for none.</summary>
     public IReadOnlyList<TransferDocument>? Transfers { get; init; }
 
-    /// <summary>Its Redis databases; null for none.</summary>
+    /// <summary>The shard's Redis databases; null for none.</summary>
     public IReadOnlyList<DatabaseDocument>? Databases { get; init; }
 
-    /// <summary>Its transactions of several shards; null if it has seen none.</summary>
+    /// <summary>The shard's cross-shard transactions; null if it has seen none.</summary>
     public TransactionsDocument? Transactions { get; init; }
 
     /// <summary>Combines what the asked node reports about a shard with what its replicas report.</summary>

@@ -7,12 +7,12 @@ using Flotilla.Wire.Backups;
 namespace Flotilla.Cli.Backup.Format;
 
 /// <summary>
-/// Writes a backup from front to back, so that it can go into a pipe or an object store. An incremental backup walks through the index
-/// of its base beside the records, and keeps what differs. Memory does not grow with the data. Not thread-safe.
+/// Writes a backup sequentially, so that it can go into a pipe or an object store. An incremental backup compares the records with the
+/// index of its base, and stores only the differences. Memory use does not grow with the data. Not thread-safe.
 /// </summary>
 internal sealed class BackupWriter : IDisposable
 {
-    /// <summary>So many images may fail at most after a part of them was written, since that part stays in the file.</summary>
+    /// <summary>The maximum number of images that may fail after being partly written. The written part stays in the file.</summary>
     private const int MaxAbandoned = 16;
 
     private readonly ulong _id = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong)));
@@ -53,7 +53,7 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Whether the images may hold half of a transaction.</summary>
     public bool IgnoresTransactions { get; set; }
 
-    /// <summary>How many values the present image has yet to fetch.</summary>
+    /// <summary>How many values the current image has yet to fetch.</summary>
     public long MissingValues => _changed?.Values ?? 0;
 
     /// <summary>The salt of the <see cref="Fingerprints"/>.</summary>
@@ -101,7 +101,7 @@ internal sealed class BackupWriter : IDisposable
     /// <summary>Adds a block that comes before the records.</summary>
     public ValueTask AddHeadAsync(ReadOnlyMemory<byte> block, CancellationToken stop) => _section.AddAsync(block, stop);
 
-    /// <summary>Adds a record, whose key is the highest so far.</summary>
+    /// <summary>Adds a record. Keys must come in ascending order.</summary>
     public async ValueTask AddAsync(Change record, CancellationToken stop)
     {
         var image = await MoveToAsync(record, stop);
@@ -134,7 +134,7 @@ internal sealed class BackupWriter : IDisposable
         _image = null;
     }
 
-    /// <summary>Abandons the present image, although nothing has failed.</summary>
+    /// <summary>Abandons the current image without counting that as a failure.</summary>
     public void DropImage() => _image = null;
 
     /// <summary>Abandons all images.</summary>

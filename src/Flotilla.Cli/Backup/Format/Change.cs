@@ -15,19 +15,19 @@ internal readonly record struct Change(byte[] Bytes)
     /// <summary>The key.</summary>
     public ReadOnlySpan<byte> Key => Bytes.AsSpan(sizeof(ushort)..KeyEnd);
 
-    /// <summary>All before the body.</summary>
+    /// <summary>The key with its length prefix, which is everything before the body.</summary>
     public ReadOnlySpan<byte> KeyWithLength => Bytes.AsSpan(..KeyEnd);
 
-    /// <summary>Whether it has no body.</summary>
+    /// <summary>Whether the item has no body, which means that the key was deleted.</summary>
     public bool IsDeletion => Bytes.Length == KeyEnd;
 
-    /// <summary>Of a record: when it expires, or 0.</summary>
+    /// <summary>When the record expires, or 0. Valid only for a record.</summary>
     public long ExpiresAtMs => BinaryPrimitives.ReadInt64LittleEndian(Bytes.AsSpan(KeyEnd));
 
-    /// <summary>Of a record: its value.</summary>
+    /// <summary>The record's value. Valid only for a record.</summary>
     public ReadOnlySpan<byte> Value => Bytes.AsSpan(KeyEnd + sizeof(long));
 
-    /// <summary>Of an item of an index.</summary>
+    /// <summary>The record's fingerprint. Valid only for an item of an index.</summary>
     public ulong Fingerprint => BinaryPrimitives.ReadUInt64LittleEndian(Bytes.AsSpan(KeyEnd));
 
     private int KeyEnd => sizeof(ushort) + BinaryPrimitives.ReadUInt16LittleEndian(Bytes);

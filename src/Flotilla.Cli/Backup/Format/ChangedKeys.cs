@@ -8,8 +8,8 @@ namespace Flotilla.Cli.Backup.Format;
 internal delegate IAsyncEnumerable<byte[]> ValueSource(ReadOnlyMemory<byte> request);
 
 /// <summary>
-/// The changes of one image whose values are still at the node: deletions, and records with a fingerprint as their value. They wait in a
-/// temporary file until all fingerprints have come, because a view has one reader at a time.
+/// The changes of one image whose values have not been fetched yet: deletions, and records with a fingerprint as their value. They wait in
+/// a temporary file until all fingerprints have arrived, because a backup snapshot allows only one reader at a time.
 /// </summary>
 internal sealed class ChangedKeys(ValueSource source, Fingerprints fingerprints) : IDisposable
 {

@@ -2,16 +2,16 @@ using System.Text.Json.Serialization;
 
 namespace Flotilla.Cli.Backup.Format;
 
-/// <summary>The table of contents at the end of a backup (docs/internals/backups.md). Its names are part of the format.</summary>
-/// <param name="Salt">Of all fingerprints. An incremental backup has that of its base.</param>
+/// <summary>The table of contents at the end of a backup (docs/internals/backups.md). The property names are part of the format.</summary>
+/// <param name="Salt">The salt of all fingerprints. An incremental backup uses the salt of its base.</param>
 /// <param name="ModeEpoch">The highest mode epoch of the records' versions.</param>
 /// <param name="Base">The backup whose records this one changes; null for a full backup.</param>
 /// <param name="Images">The images of shards. Bytes outside their sections are left over from attempts that failed.</param>
-/// <param name="IgnoresTransactions">The shards were read without a view, so a transaction may be in only some of them.</param>
+/// <param name="IgnoresTransactions">The shards were read without a backup snapshot, so a transaction may be in only some of them.</param>
 internal sealed record Contents(
     ulong Salt, uint ModeEpoch, BaseBackup? Base, IReadOnlyList<StoredImage> Images, bool IgnoresTransactions = false);
 
-/// <summary>Another backup in the same folder.</summary>
+/// <summary>The base of an incremental backup, which is in the same folder.</summary>
 internal sealed record BaseBackup(string Name, ulong Id);
 
 /// <summary>A shard at one moment.</summary>

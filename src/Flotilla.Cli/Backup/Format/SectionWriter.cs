@@ -6,9 +6,9 @@ using Flotilla.Wire.Backups;
 
 namespace Flotilla.Cli.Backup.Format;
 
-/// <summary>Writes a section: items, each behind its length, cut into chunks that are compressed one by one.</summary>
-/// <param name="id">The backup's id. The checksums begin with it, so that no section fits into another file.</param>
-/// <param name="write">Takes the frames.</param>
+/// <summary>Writes a section: length-prefixed items, split into chunks that are compressed separately.</summary>
+/// <param name="id">The backup's ID. It seeds the checksums, so that a section from another file is rejected.</param>
+/// <param name="write">Writes the frames.</param>
 internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, CancellationToken, ValueTask> write)
 {
     /// <summary>The longest chunk before compression. If it can't be compressed, it still fits into a frame.</summary>
@@ -33,7 +33,7 @@ internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, Cancell
         await AppendAsync(item, stop);
     }
 
-    /// <summary>Writes the rest, and begins the next section. Returns the length of the one that has ended.</summary>
+    /// <summary>Flushes the buffered bytes, and begins the next section. Returns the length of the finished section.</summary>
     public async ValueTask<long> EndAsync(CancellationToken stop)
     {
         await FlushAsync(stop);
@@ -42,7 +42,7 @@ internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, Cancell
         return bytes;
     }
 
-    /// <summary>Forgets the rest, and begins the next section.</summary>
+    /// <summary>Discards the buffered bytes, and begins the next section.</summary>
     public void Reset() => (_filled, _bytes, _frames.Checksum) = (0, 0, (uint)id);
 
     private async ValueTask AppendAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)

@@ -11,32 +11,32 @@ namespace Flotilla.Cli.Backup.Format;
 /// <summary>An open backup of any format, with the backups that it builds on. Owns their files.</summary>
 internal sealed class StoredBackup : IDisposable
 {
-    /// <summary>Each section that is being read takes a few MiB.</summary>
+    /// <summary>Limits memory use, because each section that is being read takes a few MiB.</summary>
     private const int MaxOpenSections = 64;
 
     private readonly IStoredFile _file;
 
     private StoredBackup(string path, IStoredFile file) => (Path, _file) = (path, file);
 
-    /// <summary>How the user names it.</summary>
+    /// <summary>The backup's path or URL, as the user would write it.</summary>
     public string Path { get; }
 
-    /// <summary>Its name in its folder.</summary>
+    /// <summary>The backup's file name.</summary>
     public string Name => System.IO.Path.GetFileName(Path);
 
-    /// <summary>The length of its own file.</summary>
+    /// <summary>The length of the backup's file, without its bases.</summary>
     public long Bytes => _file.Bytes;
 
-    /// <summary>Where it came from.</summary>
+    /// <summary>The header, which says where the backup came from.</summary>
     public BackupHead Head { get; private set; }
 
-    /// <summary>A random number that tells it from all other backups.</summary>
+    /// <summary>A random number that distinguishes this backup from all others.</summary>
     public ulong Id { get; private set; }
 
-    /// <summary>Null before format 4.</summary>
+    /// <summary>The table of contents; null before format 4.</summary>
     public Contents? Contents { get; private set; }
 
-    /// <summary>The backup whose records it changes; null for a full backup.</summary>
+    /// <summary>The backup that this incremental backup builds on; null for a full backup.</summary>
     public StoredBackup? Base { get; private set; }
 
     /// <summary>The most images whose records may be read together.</summary>
@@ -119,7 +119,7 @@ internal sealed class StoredBackup : IDisposable
         }
     }
 
-    /// <summary>Names this file as the damaged one, unless another one is named.</summary>
+    /// <summary>Attributes the damage to this file, unless the exception already names a file.</summary>
     public BackupDamagedException Named(BackupDamagedException damage) =>
         damage.File is null ? new(damage.What, damage.Offset) { File = (Path, Bytes) } : damage;
 
@@ -162,7 +162,7 @@ internal sealed class StoredBackup : IDisposable
         }
     }
 
-    // The section is one of so many that are read together from this file.
+    // `together` is the number of sections of this file that are read at the same time.
     private async IAsyncEnumerable<T> ItemsOf<T>(
         Section section, int together, Func<byte[], T> parse, [EnumeratorCancellation] CancellationToken stop)
     {

@@ -23,7 +23,7 @@ internal sealed class FileUpload : IUpload
         _file.SetLength(0);
     }
 
-    /// <summary>Reads the whole file before it gets its name, and throws if it must not.</summary>
+    /// <summary>Verifies the whole file before it gets its final name. Throws to prevent the rename.</summary>
     public Func<IStoredFile, Task> Check { get; init; } = static _ => Task.CompletedTask;
 
     /// <summary>Prints a warning if the file system can't make the file durable.</summary>
@@ -46,7 +46,7 @@ internal sealed class FileUpload : IUpload
                 Warn($"the file system of {folder} does not support syncs, so a loss of power may damage the backup");
             }
 
-            // A folder that fails its syncs must show that before an older backup is replaced.
+            // If the folder can't be synced, find that out before an older backup is replaced.
             _ = SyncFolder(folder);
         }
         catch (IOException problem)
@@ -74,7 +74,7 @@ internal sealed class FileUpload : IUpload
     private static StoreException NotTaken(IOException cause) =>
         new($"the backup could not be written to disk, so it is not recorded, and older backups are kept: {cause.Message}");
 
-    /// <summary>Gives the file its name durably. If the sync of the folder fails, the name goes back to the older backup.</summary>
+    /// <summary>Renames the file durably. If the folder's sync fails, the older backup gets its name back.</summary>
     private void Publish(string folder)
     {
         var older = $"{_path}.older{Partial}";
@@ -119,7 +119,7 @@ internal sealed class FileUpload : IUpload
     {
         if (OperatingSystem.IsWindows())
         {
-            return false; // Windows has no sync of a folder that could fail.
+            return false; // Windows does not sync folders, so there is no failure to undo.
         }
 
         try

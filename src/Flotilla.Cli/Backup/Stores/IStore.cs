@@ -1,9 +1,9 @@
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>A folder for backups: on a disk, or in an object store. A file in it is whole or missing. For one caller at a time.</summary>
+/// <summary>A folder for backups, on a disk or in an object store. A file in it is either complete or absent. Not thread-safe.</summary>
 internal interface IStore : IDisposable
 {
-    /// <summary>How the user names a file of this folder.</summary>
+    /// <summary>The path or URL of a file in this folder, as the user would write it.</summary>
     string PathOf(string name);
 
     /// <summary>The files, in any order. A missing folder has none.</summary>
@@ -25,14 +25,14 @@ internal interface IStore : IDisposable
     /// <summary>Deletes a file, if it is there.</summary>
     Task DeleteAsync(string name, CancellationToken stop);
 
-    /// <summary>Deletes what killed processes have left of the files with some names.</summary>
+    /// <summary>Deletes the unfinished files that killed processes left behind, if their names match the predicate.</summary>
     Task DeleteUnfinishedAsync(Func<string, bool> which, CancellationToken stop);
 }
 
 /// <summary>A complete file.</summary>
 internal interface IStoredFile : IDisposable
 {
-    /// <summary>Its length.</summary>
+    /// <summary>The file's length.</summary>
     long Bytes { get; }
 
     /// <summary>How many reads may be under way at a time.</summary>
@@ -42,7 +42,7 @@ internal interface IStoredFile : IDisposable
     Task ReadAsync(long offset, Memory<byte> into, CancellationToken stop);
 }
 
-/// <summary>A file that is being written. If it is disposed before it is complete, nothing stays that looks whole.</summary>
+/// <summary>A file that is being written. Disposing it early leaves nothing that could be mistaken for a complete file.</summary>
 internal interface IUpload : IAsyncDisposable
 {
     /// <summary>Appends bytes.</summary>
@@ -52,7 +52,9 @@ internal interface IUpload : IAsyncDisposable
     Task CompleteAsync(CancellationToken stop);
 }
 
-/// <summary>An object store or a pipe has failed. No <see cref="IOException"/>, since a broken pipe ends other commands with 0.</summary>
+/// <summary>
+/// An object store or a pipe has failed. This is not an <see cref="IOException"/>, because other commands exit with 0 on a broken pipe.
+/// </summary>
 internal sealed class StoreException(string message, int exit = ExitCode.Failed) : Exception(message)
 {
     /// <summary>The command's exit code.</summary>

@@ -1,6 +1,6 @@
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>Writes to standard output. Nothing can be taken back there, so an unfinished backup only lacks its end.</summary>
+/// <summary>Writes to standard output. Output can't be taken back, so an unfinished backup is simply truncated.</summary>
 internal sealed class PipeUpload(Stream pipe) : IUpload
 {
     /// <inheritdoc/>

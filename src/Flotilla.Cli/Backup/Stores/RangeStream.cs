@@ -1,6 +1,6 @@
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>Reads a part of a file in large pieces, since each may be a request to an object store.</summary>
+/// <summary>Reads a range of a file in large chunks, because each read may be a request to an object store.</summary>
 internal sealed class RangeStream(IStoredFile file, long offset, long end) : Stream
 {
     private const int MaxChunkBytes = 4 << 20;
@@ -11,10 +11,10 @@ internal sealed class RangeStream(IStoredFile file, long offset, long end) : Str
     private ArraySegment<byte> _unread;
     private long _next = offset;
 
-    /// <summary>Whether later pieces are requested while this one is used, as far as the file allows. Disposal cancels them.</summary>
+    /// <summary>Whether later chunks are prefetched, as far as the file allows. Disposing the stream cancels these reads.</summary>
     public bool ReadsAhead { get; init; }
 
-    /// <summary>How many such streams are read at a time. The more they are, the shorter their pieces.</summary>
+    /// <summary>How many such streams are read at the same time. More streams use smaller chunks.</summary>
     public int Together { get; init; } = 1;
 
     /// <inheritdoc/>

@@ -6,7 +6,9 @@ using Flotilla.Cli.Flags;
 
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>Flags for an object store. Endpoint and key are given, unless <c>--s3-cloud-credentials</c> looks for a key.</summary>
+/// <summary>
+/// Flags for an object store. The endpoint and the key must be given, unless <c>--s3-cloud-credentials</c> searches for a key.
+/// </summary>
 internal static class S3Flags
 {
     private static readonly Flag<string> Endpoint = new(
@@ -88,7 +90,7 @@ internal static class S3Flags
         }
     }
 
-    // Otherwise the SDK would use a path, and not say so.
+    // For other names, the SDK would silently fall back to path-style addressing.
     private static bool FitsHostName(string bucket, Uri endpoint) => endpoint.HostNameType == UriHostNameType.Dns
         && bucket.Length is >= 3 and <= 63 && bucket.All(static c => char.IsAsciiLetterLower(c) || char.IsAsciiDigit(c) || c == '-');
 

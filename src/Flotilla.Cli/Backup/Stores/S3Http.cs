@@ -5,7 +5,9 @@ using Amazon.S3.Util;
 
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>Sees what the SDK hides of an object store's answers: that a slow one is still arriving, and where a redirect leads.</summary>
+/// <summary>
+/// Exposes what the SDK hides about an object store's responses: that a slow one is still arriving, and where a redirect leads.
+/// </summary>
 internal sealed class S3Http : HttpClientFactory
 {
     /// <summary>If a caller of the SDK sets this, the answer is read here, and the action is called whenever some bytes arrive.</summary>
@@ -36,7 +38,7 @@ internal sealed class S3Http : HttpClientFactory
             return answer;
         }
 
-        // Amazon redirects requests for a new bucket. Records are sent to no other address than the user has named.
+        // Amazon redirects requests for a new bucket. Apart from that, records go only to the address that the user named.
         private static bool IsFollowedBySdk(HttpResponseMessage answer) =>
             answer is { StatusCode: HttpStatusCode.TemporaryRedirect, Headers.Location: { IsAbsoluteUri: true } location }
             && location.Host.EndsWith(".amazonaws.com", StringComparison.Ordinal) && AmazonS3Uri.IsAmazonS3Endpoint(location);

@@ -15,7 +15,10 @@ internal sealed class S3Replacement(S3Store store, string name, string? temporar
 {
     private const int CopyBytes = 8 << 20;
 
-    /// <summary>Begins the upload. It gets the final name at once if that is free, or if the key has no rights for another one.</summary>
+    /// <summary>
+    /// Begins the upload. Writes directly to the final name if no object has it yet, or if the access key has no permission for a temporary
+    /// name.
+    /// </summary>
     public static async Task<IUpload> BeginAsync(
         S3Store store, string name, long expectedBytes, Func<IStoredFile, Task> check, CancellationToken stop)
     {
@@ -23,7 +26,8 @@ internal sealed class S3Replacement(S3Store store, string name, string? temporar
         try
         {
             using var older = await store.OpenAsync(name, stop);
-            await store.DeleteAsync(temporary, stop); // Without this right, each backup would leave an object behind.
+            // Without the permission to delete, each backup would leave a temporary object behind.
+            await store.DeleteAsync(temporary, stop);
             return new S3Replacement(store, name, temporary, await store.CreateAsync(temporary, expectedBytes, stop), check);
         }
         catch (FileNotFoundException)

@@ -10,12 +10,13 @@ using Flotilla.Server;
 namespace Flotilla.Cli.Backup.Stores;
 
 /// <summary>
-/// Repeats requests to an object store. The SDK's own retries are off: they end within seconds, and wait for ever for a silent server.
+/// Retries requests to an object store. The SDK's own retries are off, because they give up within seconds, but wait forever for an
+/// unresponsive server.
 /// </summary>
-/// <param name="server">Its address, for messages.</param>
+/// <param name="server">The store's address, for messages.</param>
 /// <param name="timeout">How long one request may keep failing.</param>
 /// <param name="time">The clock.</param>
-/// <param name="warn">Hears of one failure a minute.</param>
+/// <param name="warn">Reports failures, at most one a minute.</param>
 internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider time, Action<string> warn)
 {
     private static readonly TimeSpan LongestPause = TimeSpan.FromSeconds(2);

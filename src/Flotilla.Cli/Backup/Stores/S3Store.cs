@@ -19,7 +19,7 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
     /// <summary>The length of an upload's parts; null to choose it by the expected length of the file.</summary>
     public int? PartBytes { get; init; }
 
-    /// <summary>Hears if the store does not confirm the encryption, or refuses a temporary object.</summary>
+    /// <summary>Called if the store does not confirm the encryption, or refuses a temporary object.</summary>
     public required Action<string> Warn { get; init; }
 
     /// <inheritdoc/>
@@ -64,7 +64,7 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
     /// <inheritdoc/>
     public async Task DeleteUnfinishedAsync(Func<string, bool> which, CancellationToken stop)
     {
-        // One page of a thousand is enough: the next backup goes on.
+        // One page of a thousand uploads is enough, because the next backup continues the cleanup.
         var page = await retries.SendAsync(
             $"list the uploads in {PathOf("")}", (_, cancel) => client.ListMultipartUploadsAsync(bucket, folder, cancel), stop);
         foreach (var upload in (page.MultipartUploads ?? []).Where(upload => which(NameOf(upload.Key))))
@@ -91,7 +91,7 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
         return new StoredObject(this, name, found.ContentLength);
     }
 
-    // Null if a page is cut and has no new token, as from a store that knows only the first version of ListObjects.
+    // Returns null if a truncated page has no new continuation token, as with a store that supports only version 1 of ListObjects.
     private async Task<List<S3Object>?> ListByTokenAsync(CancellationToken stop)
     {
         var files = new List<S3Object>();
@@ -140,7 +140,7 @@ internal sealed class S3Store(AmazonS3Client client, S3Retries retries, string b
         }
         catch (FileNotFoundException)
         {
-            // An attempt whose answer was lost has deleted it.
+            // An earlier attempt, whose response was lost, has already deleted the object.
         }
     }
 

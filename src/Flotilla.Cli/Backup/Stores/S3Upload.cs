@@ -6,7 +6,7 @@ using Flotilla.Contracts;
 
 namespace Flotilla.Cli.Backup.Stores;
 
-/// <summary>A multipart upload. One part is on its way while the next one fills. The object appears only at the end.</summary>
+/// <summary>A multipart upload. One part is uploaded while the next one is filled. The object appears only at the end.</summary>
 internal sealed class S3Upload(
     AmazonS3Client client, S3Retries retries, string bucket, string key, string id, Func<CancellationToken, Task<IStoredFile>> open)
     : IUpload
@@ -30,7 +30,9 @@ internal sealed class S3Upload(
     /// <summary>The length of all parts but the last. Some stores refuse parts that differ.</summary>
     public required int PartBytes { get; init; }
 
-    /// <summary>A length of parts with which a file may become four times as long as expected. A power of two, from 16 MiB on.</summary>
+    /// <summary>
+    /// Chooses a part size that lets the file grow to four times its expected length: a power of two, and at least 16 MiB.
+    /// </summary>
     public static int PartBytesFor(long expectedBytes) =>
         (int)BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(expectedBytes / (MaxParts / 4), 16 << 20, MaxPartBytes));
 
@@ -63,10 +65,10 @@ internal sealed class S3Upload(
         }
         catch (FileNotFoundException)
         {
-            // An attempt whose answer was lost may have ended the upload.
+            // An earlier attempt, whose response was lost, may have completed the upload.
         }
 
-        // S3 answers 200 before it knows the outcome, so an answer that was cut looks like success.
+        // S3 sends status 200 before it knows the outcome, so a truncated response looks like success.
         if (!await IsStoredAsync(stop))
         {
             throw new StoreException($"the object store has not completed {key}");
@@ -83,7 +85,7 @@ internal sealed class S3Upload(
         _abandoned.Dispose();
         if (!_isComplete)
         {
-            // If this fails, the parts stay out of sight until a later backup with --keep deletes them.
+            // If this fails, the parts remain, invisible in listings, until a later backup with --keep deletes them.
             using var limit = new TimeLimit(AbortTimeout, retries.Time, default);
             Task aborting = client.AbortMultipartUploadAsync(bucket, key, id, limit.Token);
             await aborting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -131,7 +133,7 @@ internal sealed class S3Upload(
         _parts.Add(new PartETag(number, stored.ETag));
     }
 
-    // The end of a backup has its random id.
+    // Compares the end of the object, because a backup ends with its random ID.
     private async Task<bool> IsStoredAsync(CancellationToken stop)
     {
         using var stored = await open(stop);

@@ -137,8 +137,9 @@ public sealed class FlotillaWatch : IDisposable
                         yield return (new WatchedChange(reported.Event, record, Cursor!), false);
                     }
 
-                    bool? isLed =
-                        reported.Event == "heartbeat" ? reported.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal) : null;
+                    bool? isLed = reported.Event == "heartbeat"
+                        ? reported.Data.Contains("\"leaderless\":[]", StringComparison.Ordinal)
+                        : null;
                     retryPolicy.Heard(_time.GetElapsedTime(began), isLed);
                     if (isLed is not null)
                     {
@@ -159,8 +160,8 @@ public sealed class FlotillaWatch : IDisposable
                 }
             }
 
-            if (retryPolicy.Lost(
-                _time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch was disconnected", 0)) is { } over)
+            if (retryPolicy.Lost(_time.GetElapsedTime(began), error ?? new CallError("broken_connection", "the watch was disconnected", 0))
+                is { } over)
             {
                 throw over;
             }

@@ -149,7 +149,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
             return false;
         }
 
-        leaf.CellAt(index).Mark(isUsed: true); // No borrower reads the mark, so this is no change that ends loans.
+        leaf.CellAt(index).Mark(isUsed: true); // Borrowers never read the mark, so setting it does not end their loans.
         return true;
     }
 
@@ -165,10 +165,10 @@ public sealed class BTree : IRecordStore, IKeyIndex
         return [.. leaf.Key(leaf.Count - 1), 0];
     }
 
-    /// <summary>Removes the first records of a range, as far as they lie in one leaf. Returns the range that it has passed.</summary>
+    /// <summary>Removes the first records of a range, from one leaf at most. Returns the range that the sweep covered.</summary>
     /// <param name="range">The range.</param>
-    /// <param name="maxBytes">It stops once it has removed records of this size.</param>
-    /// <param name="sparesUsed">Marked records lose only their mark.</param>
+    /// <param name="maxBytes">The sweep stops once it has removed this many bytes of records.</param>
+    /// <param name="sparesUsed">Whether marked records are kept and only lose their mark.</param>
     internal KeyRange Sweep(KeyRange range, int maxBytes, bool sparesUsed)
     {
         ThrowIfVisited();
@@ -247,7 +247,7 @@ public sealed class BTree : IRecordStore, IKeyIndex
             _path.Insert(index, draft);
         }
 
-        FreeValue(oldValue); // Only now, since the new value may be a part of it.
+        FreeValue(oldValue); // Free the old value last, because the new value may be a slice of it.
         if (draft.Length != old.Length)
         {
             _path.Rebalance();

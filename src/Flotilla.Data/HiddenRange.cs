@@ -5,11 +5,11 @@ public static class HiddenRange
 {
     private static readonly byte[] End = [.. Mark[..^1], (byte)(Mark[^1] + 1)];
 
-    /// <summary>What they begin with: a byte that no text has, and 15 random ones.</summary>
+    /// <summary>The prefix of all hidden keys: a byte that never occurs in UTF-8 text, followed by 15 random bytes.</summary>
     public static ReadOnlySpan<byte> Mark =>
         [0xFF, 0xE3, 0x1A, 0x9C, 0x44, 0xD0, 0x6B, 0x85, 0x2F, 0xB7, 0x58, 0xC1, 0x0E, 0x96, 0x3D, 0xA2];
 
-    /// <summary>The first key behind them.</summary>
+    /// <summary>The first key after all hidden keys.</summary>
     public static ReadOnlySpan<byte> Behind => End;
 
     /// <summary>Whether a key is hidden.</summary>

@@ -1,6 +1,6 @@
 namespace Flotilla.Data;
 
-/// <summary>Ordered keys that follow from the records. Its writer knows which keys it has, so no change waits for the disk.</summary>
+/// <summary>An ordered set of keys derived from the records. The writer knows which keys exist, so no change waits for the disk.</summary>
 public interface IKeyIndex : IRecordView
 {
     /// <summary>Adds a key that is missing.</summary>
@@ -9,6 +9,6 @@ public interface IKeyIndex : IRecordView
     /// <summary>Deletes a key that is there.</summary>
     void Delete(ReadOnlySpan<byte> key);
 
-    /// <summary>Gives up all keys, without visiting them. Nobody may look for them again, since a disk may still have them.</summary>
+    /// <summary>Drops all keys without visiting them. They must not be looked up again, because the disk may still have them.</summary>
     void Clear();
 }

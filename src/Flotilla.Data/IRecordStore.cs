@@ -44,10 +44,10 @@ public interface IRecordView
     /// <summary>Whether a key may be used now. If not, its record is requested from the disk: ask again after the next answer.</summary>
     bool Fetch(ReadOnlySpan<byte> key) => true;
 
-    /// <summary>The same without a request.</summary>
+    /// <summary>Whether a key may be used now. Unlike <c>Fetch</c>, this never requests a disk read.</summary>
     bool Knows(ReadOnlySpan<byte> key) => true;
 
-    /// <summary>A caller that waits for the disk will visit these records again. They stay in memory until the next answer.</summary>
+    /// <summary>Pins records in memory until the next disk read completes, because a waiting caller will visit them again.</summary>
     void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before)
     {
     }

@@ -18,7 +18,7 @@ internal readonly record struct KeyRange(byte[] From, byte[]? To)
     /// <summary>Whether a key lies before the end.</summary>
     public bool Reaches(ReadOnlySpan<byte> key) => To is null || key.SequenceCompareTo(To) < 0;
 
-    /// <summary>The part before a key, or all for null.</summary>
+    /// <summary>The part of this range before a key; the whole range if the key is null.</summary>
     public KeyRange Before(byte[]? key) => key is not null && Reaches(key) ? this with { To = key } : this;
 
     /// <summary>Visits the records of a view in this range. Returns false if the visitor has stopped.</summary>

@@ -3,7 +3,7 @@ namespace Flotilla.Data;
 /// <summary>The range of the keys that begin with the same bytes.</summary>
 public static class Prefixes
 {
-    /// <summary>The first key behind all that have a prefix; null if there is none.</summary>
+    /// <summary>The first key after all keys with a prefix; null if there is none.</summary>
     public static byte[]? Behind(ReadOnlySpan<byte> prefix) =>
         prefix.TrimEnd(byte.MaxValue) is [.. var stem, var last] ? [.. stem, (byte)(last + 1)] : null;
 }

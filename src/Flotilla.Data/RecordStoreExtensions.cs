@@ -1,6 +1,6 @@
 namespace Flotilla.Data;
 
-/// <summary>What every store can do.</summary>
+/// <summary>Helper methods for any record store.</summary>
 public static class RecordStoreExtensions
 {
     /// <summary>Puts a record that a store has handed out. A long value is shared, since it never changes.</summary>

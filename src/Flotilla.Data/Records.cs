@@ -90,8 +90,8 @@ public readonly record struct Record(ReadOnlyMemory<byte> Key, ReadOnlyMemory<by
     public const int LongBytes = 64 << 10;
 
     /// <summary>
-    /// The value, to keep for as long as one likes. No store writes to a long value again, nor to one that is a whole array, so
-    /// these are not copied.
+    /// Returns the value in memory that the caller may keep indefinitely. Long values and values that are a whole array are not copied,
+    /// because no store ever overwrites them.
     /// </summary>
     public ReadOnlyMemory<byte> KeepValue()
     {

@@ -4,7 +4,7 @@ namespace Flotilla.Data;
 public sealed class SameBytes
     : IEqualityComparer<ReadOnlyMemory<byte>>, IAlternateEqualityComparer<ReadOnlySpan<byte>, ReadOnlyMemory<byte>>
 {
-    /// <summary>It has no state.</summary>
+    /// <summary>The shared instance. The comparer is stateless.</summary>
     public static SameBytes Instance { get; } = new();
 
     /// <inheritdoc/>

@@ -44,7 +44,7 @@ public abstract class Executor : PipeScheduler, INotifyCompletion, IDisposable
     /// <inheritdoc/>
     public void OnCompleted(Action continuation) => Post(continuation);
 
-    /// <summary>Ends its thread after the work that waits. Later work runs on the thread pool.</summary>
+    /// <summary>Stops the executor's thread after the queued work. Work that is scheduled later runs on the thread pool.</summary>
     public void Dispose()
     {
         End();

@@ -13,9 +13,9 @@ using Microsoft.AspNetCore.Hosting.Server;
 namespace Flotilla.Machines;
 
 /// <summary>
-/// All that a process takes from its machine: time, chance, threads, connections, disk, memory and load. The program runs on
+/// Everything that a process gets from its machine: time, randomness, threads, connections, disk, memory and load. The program runs on
 /// <see cref="RealMachine"/>. The simulator gives each of its processes a machine of its own, and runs them all on one thread
-/// (docs/internals/simulator.md). An analyzer bans every other way to these things from the node (<c>BannedSymbols.Machine.txt</c>).
+/// (docs/internals/simulator.md). An analyzer bans all other access to these resources from the node (<c>BannedSymbols.Machine.txt</c>).
 /// Thread-safe.
 /// </summary>
 /// <remarks>Timestamps are nanoseconds since about the start of the process, including times when the machine was suspended.</remarks>
@@ -45,29 +45,29 @@ public abstract class Machine : TimeProvider
     /// <summary>The thread pool.</summary>
     public abstract Executor Pool { get; }
 
-    /// <summary>The threads of <see cref="Pool"/>, and the pieces of work that wait for one.</summary>
+    /// <summary>The number of threads in <see cref="Pool"/>, and the number of queued work items.</summary>
     public abstract (int Threads, long Waiting) PoolLoad { get; }
 
-    /// <summary>The loops for connections that belong to no node, such as those of a router. They run until the process ends.</summary>
+    /// <summary>The loops for connections that belong to no node, such as those of a router. They run until the process exits.</summary>
     public EventLoops SharedLoops =>
         LazyInitializer.EnsureInitialized(ref _sharedLoops, ref _sharedGate, static () => new EventLoops(EventLoops.UsualCount));
 
-    /// <summary>The machine's name, and the number of the process on it.</summary>
+    /// <summary>The host name and the process id.</summary>
     public abstract (string Host, int Id) Process { get; }
 
-    /// <summary>How many processors the process may use. In a container that can be a fraction.</summary>
+    /// <summary>How many cores the process may use. In a container that can be a fraction.</summary>
     public abstract double Cores { get; }
 
     /// <summary><see cref="Cores"/>, rounded up.</summary>
     public abstract int ProcessorCount { get; }
 
-    /// <summary>The processor time of the process so far.</summary>
+    /// <summary>The CPU time of the process so far.</summary>
     public abstract (TimeSpan User, TimeSpan System) CpuTime { get; }
 
-    /// <summary>The ticks for which the machine's processors were busy with any process, and all their ticks; 0 if unknown.</summary>
+    /// <summary>The ticks for which the machine's CPUs were busy with any process, and their total ticks; 0 if unknown.</summary>
     public abstract (long Busy, long All) CpuTicks { get; }
 
-    /// <summary>How long the calling thread has had a processor.</summary>
+    /// <summary>The CPU time of the calling thread so far.</summary>
     public abstract TimeSpan ThreadTime { get; }
 
     /// <summary>How long the garbage collector has stopped all threads.</summary>
@@ -100,17 +100,19 @@ public abstract class Machine : TimeProvider
     /// <summary>A random number that practically never repeats, on any machine. Never 0.</summary>
     public ulong UniqueNumber() => BitConverter.ToUInt64(Secret(sizeof(ulong))) is not 0 and var number ? number : UniqueNumber();
 
-    /// <summary>Starts a thread for work that waits for the disk. Once it is disposed, it ends after the work that waits.</summary>
+    /// <summary>
+    /// Starts a thread for blocking disk I/O. After the executor is disposed, the thread finishes its queued work and exits.
+    /// </summary>
     public abstract Executor StartThread(string name);
 
-    /// <summary>Calls a function for all items on all processors, and waits. Throws the first exception as it is.</summary>
+    /// <summary>Calls a function for all items in parallel on all cores, and waits. Rethrows the first exception unwrapped.</summary>
     public abstract TResult[] Map<T, TResult>(IEnumerable<T> items, Func<T, TResult> map);
 
-    /// <summary>Cancels at once, and continues no task inside this call.</summary>
+    /// <summary>Cancels immediately, without running any task continuations inside this call.</summary>
     public abstract Task CancelAsync(CancellationTokenSource source);
 
-    /// <summary>The addresses of a name.</summary>
-    /// <exception cref="SocketException">It has none.</exception>
+    /// <summary>Resolves a host name to its addresses.</summary>
+    /// <exception cref="SocketException">The name has no address.</exception>
     public abstract Task<IPAddress[]> ResolveAsync(string host, CancellationToken cancellation);
 
     /// <summary>Connects. The time limit holds also while the thread pool is overloaded.</summary>
@@ -129,14 +131,14 @@ public abstract class Machine : TimeProvider
     public abstract Task<IHttpListener> ServeAsync<T>(HttpPort port, IHttpApplication<T> application, CancellationToken cancellation)
         where T : notnull;
 
-    /// <summary>What sends HTTP requests.</summary>
-    /// <param name="settings">How it makes and keeps connections. The result owns it.</param>
-    /// <param name="timeout">The time for a connection.</param>
+    /// <summary>Creates a handler that sends HTTP requests.</summary>
+    /// <param name="settings">How connections are opened and pooled. The result owns this object.</param>
+    /// <param name="timeout">The connect timeout.</param>
     public abstract HttpMessageHandler HttpHandler(SocketsHttpHandler settings, TimeSpan timeout);
 
-    /// <summary>A client for other nodes. Each request needs a <see cref="TimeLimit"/>.</summary>
-    /// <param name="timeout">The time for a connection.</param>
-    /// <param name="credentials">What it shows and trusts; null for no TLS.</param>
+    /// <summary>Creates an HTTP client for other nodes. Each request needs a <see cref="TimeLimit"/>.</summary>
+    /// <param name="timeout">The connect timeout.</param>
+    /// <param name="credentials">The certificate that the client presents, and the CAs that it trusts; null for no TLS.</param>
     public HttpClient HttpClient(TimeSpan timeout, Credentials? credentials) =>
         DirectHttp.Client(timeout, Timeout.InfiniteTimeSpan, credentials, this, settings => HttpHandler(settings, timeout));
 
@@ -144,26 +146,30 @@ public abstract class Machine : TimeProvider
     /// <exception cref="IOException">It can't be used.</exception>
     public abstract IDirectory OpenDirectory(string path);
 
-    /// <summary>A file for lines, which is opened at the first one.</summary>
+    /// <summary>Creates a rotating log file, which is opened when the first line is written.</summary>
     /// <param name="path">The file.</param>
-    /// <param name="maxBytes">At this length it is full, and is renamed.</param>
-    /// <param name="kept">How many full files are kept.</param>
+    /// <param name="maxBytes">The size at which the file is rotated.</param>
+    /// <param name="kept">How many rotated files are kept.</param>
     public abstract ILogFile OpenLog(string path, long maxBytes, int kept);
 
     /// <summary>Begins to measure the memory.</summary>
     /// <param name="records">Returns the approximate bytes of the records on the heap.</param>
     public abstract IMemoryMeter MeasureMemory(Func<long> records);
 
-    /// <summary>The framework drops fractions of a millisecond, so a loop that waits for a deadline would spin at its end.</summary>
+    /// <summary>
+    /// Rounds up to whole milliseconds. .NET drops fractions, so a loop that waits for a deadline would spin just before it.
+    /// </summary>
     internal static TimeSpan RoundedUp(TimeSpan time) => TimeSpan.FromMilliseconds(Math.Ceiling(time.TotalMilliseconds));
 
     /// <summary>Starts loops.</summary>
     protected internal abstract EventLoop[] StartLoops(int count);
 
-    /// <summary>A task with the same end, whose continuations all stay on this machine: see <see cref="Waits"/>.</summary>
+    /// <summary>
+    /// A task with the same outcome as the given one, whose continuations all run on this machine: see <see cref="Waits"/>.
+    /// </summary>
     protected internal abstract Task Follow(Task task);
 
-    /// <summary>Makes a machine the one of this thread; null for the real one. Returns the one before.</summary>
+    /// <summary>Sets the current machine of this thread; null for the real one. Returns the previous machine.</summary>
     protected static Machine? Switch(Machine? machine)
     {
         (var before, _current) = (_current, machine);

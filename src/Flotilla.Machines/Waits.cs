@@ -3,8 +3,8 @@ using System.Runtime.CompilerServices;
 namespace Flotilla.Machines;
 
 /// <summary>
-/// The ways to wait for tasks. The framework's own ones use the system's timers. They also continue on the system's thread pool if the
-/// task was made with <see cref="TaskCreationOptions.RunContinuationsAsynchronously"/>, which would leave the simulator.
+/// Helpers for awaiting tasks. The framework's equivalents use the system's timers. They also continue on the system's thread pool if the
+/// task was created with <see cref="TaskCreationOptions.RunContinuationsAsynchronously"/>, which would escape the simulator.
 /// </summary>
 public static class Waits
 {

@@ -17,7 +17,7 @@ internal static class NodeMetrics
 
     private static volatile int _loopLagMs;
 
-    /// <summary>How late this process reacts.</summary>
+    /// <summary>The event loop lag of this process.</summary>
     public static readonly ObservableGauge<double> LoopLagSeconds = Meter.CreateObservableGauge(
         "flotilla_lateness_seconds",
         static () => _loopLagMs / 1000.0,
@@ -34,7 +34,7 @@ internal static class NodeMetrics
 
     private static double _longestSync;
 
-    /// <summary>The longest of them since the start.</summary>
+    /// <summary>The longest write and sync of a batch of the write-ahead log since the process started.</summary>
     public static readonly ObservableGauge<double> LongestSyncSeconds = Meter.CreateObservableGauge(
         "flotilla_wal_longest_sync_seconds",
         static () => Volatile.Read(ref _longestSync),
@@ -98,7 +98,7 @@ internal static class NodeMetrics
     public static readonly Counter<long> Calls = Meter.CreateCounter<long>(
         "flotilla_calls_total", "{call}", "Reads, writes and scans that this process handled, by kind and outcome.");
 
-    /// <summary>Retries of writes that got no answer, under the same name.</summary>
+    /// <summary>Retries of writes that got no response. A retry keeps the identity of the original write.</summary>
     public static readonly Counter<long> WriteRetries = Counter(
         "flotilla_write_retries_total",
         "{attempt}",
@@ -148,7 +148,7 @@ internal static class NodeMetrics
     public static readonly Counter<long> MovedRecords = Counter(
         "flotilla_moved_records_total", "{record}", "Records received in slot moves by shards that this node leads.");
 
-    /// <summary>What the pace of bulk work was paid.</summary>
+    /// <summary>Bytes charged to the throttle of bulk work, weighted by cost.</summary>
     public static readonly Counter<long> BulkBytes = Counter(
         "flotilla_bulk_work_bytes_total", "By", "Bytes of throttled work (snapshots, slot moves and backups), weighted by cost.");
 
@@ -208,8 +208,7 @@ internal static class NodeMetrics
     public static void SawDisk(long freeBytes, long reserveBytes, bool isLow) => _disk = new DiskSpace(freeBytes, reserveBytes, isLow);
 
     /// <summary>
-    /// Shows each counter as 0 for all its labels, until it counts: <c>increase()</c> of Prometheus misses the first event of a
-    /// series that begins with it.
+    /// Initializes each counter to 0 for all its labels. Otherwise Prometheus's <c>increase()</c> misses the event that creates a series.
     /// </summary>
     public static void ShowCounters()
     {

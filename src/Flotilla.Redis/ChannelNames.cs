@@ -3,7 +3,8 @@ using Flotilla.Data;
 namespace Flotilla.Redis;
 
 /// <summary>
-/// The names under which nodes pass on what is no message of an ordinary channel. They begin like hidden keys, so no client can use them.
+/// Reserved pub/sub channel names, under which nodes forward keyspace notifications and messages of sharded channels. They have the prefix
+/// of hidden keys, so no client can use them.
 /// </summary>
 public static class ChannelNames
 {
@@ -12,7 +13,7 @@ public static class ChannelNames
     /// <summary>The channel whose messages are lists of keyspace notifications.</summary>
     public static ReadOnlyMemory<byte> Notifications { get; } = (byte[])[.. HiddenRange.Mark, (byte)'n'];
 
-    /// <summary>Whether a name is one of these.</summary>
+    /// <summary>Whether a channel name is reserved.</summary>
     public static bool IsReserved(ReadOnlySpan<byte> name) => HiddenRange.Contains(name);
 
     /// <summary>The name for a channel of <c>SPUBLISH</c>, which has other subscribers than the same one of <c>PUBLISH</c>.</summary>

@@ -21,14 +21,14 @@ public abstract record CommandSpec(string Name, int Arity)
     /// <summary>Whether the command can have this number of arguments.</summary>
     public bool Accepts(int count) => Arity < 0 ? count >= -Arity : count == Arity;
 
-    /// <summary>Finds the keys if other arguments say where they are. It must bear any arguments of an accepted number.</summary>
+    /// <summary>Finds the keys if their positions depend on other arguments. Must handle any arguments whose count is accepted.</summary>
     public Func<IReadOnlyList<ReadOnlyMemory<byte>>, KeyPositions>? FindKeys { get; init; }
 
     /// <summary>Where the keys are among the arguments.</summary>
     public KeyPositions KeysAmong<TArguments>(TArguments arguments)
         where TArguments : IReadOnlyList<ReadOnlyMemory<byte>> => FindKeys is null ? KeysAmong(arguments.Count) : FindKeys(arguments);
 
-    /// <summary>The same for a command without <see cref="FindKeys"/>.</summary>
+    /// <summary>The positions of the keys among this many arguments, for a command without <see cref="FindKeys"/>.</summary>
     public KeyPositions KeysAmong(int count) =>
         FirstKey == 0 ? default : new(FirstKey, LastKey < 0 ? count + LastKey : Math.Min(LastKey, count - 1), KeyStep);
 }

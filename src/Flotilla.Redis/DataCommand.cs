@@ -2,45 +2,47 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis;
 
-/// <summary>What a command does. Clients that ask (<c>COMMAND INFO</c>) are told the names of Redis.</summary>
+/// <summary>The properties of a command. <c>COMMAND INFO</c> reports them under the names that Redis uses.</summary>
 [Flags]
 public enum DataFlags
 {
-    /// <summary>It only reads.</summary>
+    /// <summary>The command only reads.</summary>
     None = 0,
 
-    /// <summary>It may write: <c>write</c>.</summary>
+    /// <summary>The command may write: <c>write</c>.</summary>
     Write = 1,
 
-    /// <summary>It may need more memory, so a full node refuses it: <c>denyoom</c>.</summary>
+    /// <summary>The command may need more memory, so a full node refuses it: <c>denyoom</c>.</summary>
     Grows = 2,
 
-    /// <summary>Its time does not depend on the number of elements: <c>fast</c>.</summary>
+    /// <summary>The command's run time does not depend on the number of elements: <c>fast</c>.</summary>
     Fast = 4,
 
-    /// <summary>Its reply may be as long as a value.</summary>
+    /// <summary>The command's reply may be as long as a value.</summary>
     Returns = 8,
 
-    /// <summary>Outside of transactions and scripts it may wait for elements: <c>blocking</c>.</summary>
+    /// <summary>Outside of transactions and scripts, the command may wait for elements: <c>blocking</c>.</summary>
     Blocks = 16,
 
-    /// <summary>It may write all elements of its collections again. Redis has no name for this.</summary>
+    /// <summary>The command may rewrite all elements of its collections. Redis has no name for this.</summary>
     Copies = 32,
 
-    /// <summary>It writes nothing of what a record had before. Only logs below <see cref="FormatLevel.WholeTransactions"/> care.</summary>
+    /// <summary>
+    /// The command writes none of a record's previous content. This matters only to logs below <see cref="FormatLevel.WholeTransactions"/>.
+    /// </summary>
     Overwrites = 64,
 
-    /// <summary>With keys of several slots it runs as a transaction, although it can't be split (<see cref="Joining"/>).</summary>
+    /// <summary>The command can't be split (<see cref="Joining"/>), but runs as a transaction if its keys are in several slots.</summary>
     Spans = 128,
 }
 
 /// <summary>How the replies for single keys become one, if a command may be split because its keys have several slots.</summary>
 public enum Joining
 {
-    /// <summary>It can't be split.</summary>
+    /// <summary>The command can't be split.</summary>
     None,
 
-    /// <summary>Their sum.</summary>
+    /// <summary>The reply is the sum of the replies for the single keys.</summary>
     Sum,
 
     /// <summary>An array of the values.</summary>
@@ -64,7 +66,7 @@ public sealed record DataCommand : CommandSpec
     /// <summary>See <see cref="DataFlags"/>.</summary>
     public DataFlags Flags { get; }
 
-    /// <summary>Whether it may write. Then it goes into the log.</summary>
+    /// <summary>Whether the command may write. Writes go into the log.</summary>
     public bool IsWrite => (Flags & DataFlags.Write) != DataFlags.None;
 
     /// <summary>See <see cref="DataFlags.Blocks"/>.</summary>
@@ -76,16 +78,16 @@ public sealed record DataCommand : CommandSpec
     /// <summary>Whether its keys may have several slots outside of a <c>MULTI</c>.</summary>
     public bool MaySpanSlots => Joining != Joining.None || (Flags & DataFlags.Spans) != DataFlags.None;
 
-    /// <summary>It is <c>EVAL</c> or one of its forms.</summary>
+    /// <summary>Whether the command is <c>EVAL</c> or one of its variants.</summary>
     public bool IsScript { get; init; }
 
-    /// <summary>It goes to the leader and into the log. A script does so even if it only reads.</summary>
+    /// <summary>Whether the command goes to the leader and into the log. A script does so even if it only reads.</summary>
     public bool IsLogged => IsWrite || IsScript;
 
-    /// <summary>Its category in Redis, such as <c>hash</c>.</summary>
+    /// <summary>The command's category in Redis, such as <c>hash</c>.</summary>
     public string Group { get; init; } = "";
 
-    /// <summary>The lowest format level at which replicas know it.</summary>
+    /// <summary>The lowest format level at which replicas know the command.</summary>
     public int Level { get; init; } = FormatLevel.RedisCommands;
 
     /// <summary>See <see cref="Joining"/>.</summary>
@@ -97,13 +99,13 @@ public sealed record DataCommand : CommandSpec
     /// <summary>The index of its first option, if <c>MATCH</c> is among them; else 0.</summary>
     public int MatchFrom { get; init; }
 
-    /// <summary>Finds what the keys begin with that it reads beside those that it names. The user must be allowed to read them.</summary>
+    /// <summary>Finds the prefixes of keys that the command reads without naming them. The user needs permission to read them.</summary>
     public Func<IReadOnlyList<ReadOnlyMemory<byte>>, IEnumerable<ReadOnlyMemory<byte>>>? FindPrefixes { get; init; }
 
     /// <summary>For a write that only reads its other keys: finds the index of the key that it may change, or 0 for none.</summary>
     public Func<IReadOnlyList<ReadOnlyMemory<byte>>, int>? FindDestination { get; init; }
 
-    /// <summary>It names no keys, but works on all of a <see cref="RedisDatabase"/>.</summary>
+    /// <summary>Whether the command names no keys, and works on a whole <see cref="RedisDatabase"/> instead.</summary>
     public bool IsOfDatabase => FirstKey == 0 && FindKeys is null;
 
     /// <summary>Whether it may add a record. RENAME does so too, although it needs no more memory.</summary>

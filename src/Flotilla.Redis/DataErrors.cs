@@ -21,6 +21,9 @@ public static class DataErrors
     /// <summary>For too few or too many arguments.</summary>
     public static string WrongCount(string command) => $"ERR wrong number of arguments for '{command}' command";
 
-    /// <summary>A defect. It spoils one collection, which can still be deleted, instead of stopping all replicas at each start.</summary>
+    /// <summary>
+    /// The error for a missing page, which is a bug. Only that collection fails, and it can still be deleted. A crash would instead stop
+    /// all replicas at each start.
+    /// </summary>
     internal static CommandInterruptedException LostPage() => new("ERR a page of this collection is missing: restore it from a backup");
 }

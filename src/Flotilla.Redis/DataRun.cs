@@ -6,7 +6,7 @@ using Flotilla.Redis.Notifications;
 
 namespace Flotilla.Redis;
 
-/// <summary>The interpreter. It runs one command at a time, and gives it its arguments, the records, and room for its reply.</summary>
+/// <summary>The interpreter. Runs one command at a time, and gives it its arguments, the records, and a buffer for its reply.</summary>
 /// <remarks>Every other method that begins with <c>Try</c> has written the error as the reply if it returns false.</remarks>
 internal sealed class DataRun(IDataRecords records)
 {
@@ -78,13 +78,13 @@ internal sealed class DataRun(IDataRecords records)
     /// <summary>The steps of the last command.</summary>
     public long Steps { get; private set; }
 
-    /// <summary>The bytes of the pages that it has read.</summary>
+    /// <summary>The bytes of the pages that the last command has read.</summary>
     public long ReadBytes { get; private set; }
 
-    /// <summary>The bytes of the pages that it has looked for ahead. Replicas differ in this.</summary>
+    /// <summary>The bytes of the pages that the last command has tried to prefetch. This differs between replicas.</summary>
     public long WantedBytes { get; set; }
 
-    /// <summary>It keeps so much in memory while it waits for the disk that such commands must take turns.</summary>
+    /// <summary>Whether the command pins so much memory while it waits for the disk that such commands must take turns.</summary>
     public bool NeedsMuch => ReadBytes + WantedBytes > MuchBytes;
 
     /// <summary>Runs a command.</summary>
@@ -135,7 +135,9 @@ internal sealed class DataRun(IDataRecords records)
     public bool TryOpen(int at, RecordType type, out Collection collection) =>
         (collection = Open(_arguments[at], type)!) is not null || Fail(DataErrors.WrongType);
 
-    /// <summary>The same for any key, without an error. Null if the record has another type, or is a hash in one value.</summary>
+    /// <summary>
+    /// Opens the collection under any key, and writes no error. Null for another type, or for a hash stored as one value.
+    /// </summary>
     public Collection? Open(ReadOnlyMemory<byte> key, RecordType type)
     {
         if (_opened.TryGetValue(key, out var opened) && (opened.Existed || opened.Type == type))
@@ -156,7 +158,7 @@ internal sealed class DataRun(IDataRecords records)
         return _opened[_arguments[at]] = new Collection(this, _arguments[at], new Root { Type = type }, expiresAtMs);
     }
 
-    /// <summary>An argument as an option in capital letters. Longer ones than all options are cut.</summary>
+    /// <summary>An argument as an option name in upper case. An argument that is longer than all options is truncated.</summary>
     public string Option(int at) =>
         Encoding.Latin1.GetString(_arguments[at].Span[..Math.Min(_arguments[at].Length, LongestWord)]).ToUpperInvariant();
 

@@ -3,10 +3,10 @@ using Flotilla.Data;
 namespace Flotilla.Redis;
 
 /// <summary>Records that a server process has fetched, to run a command that no replica runs for it.</summary>
-/// <remarks>The replica has left out expired ones, by its log time. Others are there, even if the clock here is ahead.</remarks>
+/// <remarks>The replica has left out expired records, by its log time. The others exist, even if the local clock is ahead.</remarks>
 /// <param name="records">The records under the command's keys; those that are missing are left out.</param>
 /// <param name="nowMs">The time in milliseconds since the Unix epoch, which decides how long a record has to live.</param>
-/// <param name="prefix">That of their database.</param>
+/// <param name="prefix">The key prefix of the records' database.</param>
 public sealed class FetchedRecords(IReadOnlyList<Record> records, long nowMs, ReadOnlyMemory<byte> prefix = default) : IDataRecords
 {
     private readonly RecordsByKey _records = new(records);

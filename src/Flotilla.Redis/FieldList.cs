@@ -9,7 +9,7 @@ internal sealed class FieldList
     private readonly List<HashField?> _fields; // null for a removed one
     private readonly Dictionary<ReadOnlyMemory<byte>, int> _indexes;
 
-    /// <summary>Of fields with one name the last counts.</summary>
+    /// <summary>Creates the list. If several fields have the same name, the last one wins.</summary>
     public FieldList(IEnumerable<HashField> fields, int expected = 0)
     {
         (_fields, _indexes) = (new(expected), new(expected, SameBytes.Instance));

@@ -5,8 +5,8 @@ using System.Text;
 namespace Flotilla.Redis;
 
 /// <summary>
-/// A number with decimals, which is added in the same way on every machine. Redis uses the widest binary format of its processor.
-/// Here a sum is exact if both numbers fit a <see cref="decimal"/>, and otherwise that of two <see cref="double"/>.
+/// A number with decimals, whose addition gives the same result on every machine. Redis uses the widest binary format of its CPU. Here a
+/// sum is exact if both numbers fit a <see cref="decimal"/>, and is otherwise computed as a <see cref="double"/>.
 /// </summary>
 internal readonly struct Fraction
 {

@@ -12,7 +12,7 @@ public static class Glob
     /// </summary>
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text) => Matches(pattern, text, long.MaxValue, out _);
 
-    /// <summary>The same, but it counts the bytes of the pattern that it compares, and gives up with false at a limit.</summary>
+    /// <summary>Whether a text matches. Counts the pattern bytes that are compared, and gives up with false at the limit.</summary>
     internal static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, long limit, out long comparisons)
     {
         comparisons = pattern.Length;

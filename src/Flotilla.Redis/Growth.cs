@@ -2,10 +2,10 @@ using System.Text;
 
 namespace Flotilla.Redis;
 
-/// <summary>Which Redis commands a shard without room refuses. Only a leader asks, so this is no part of any format.</summary>
+/// <summary>Which Redis commands a shard without free space refuses. Only a leader checks this, so it is not part of any format.</summary>
 public static class Growth
 {
-    /// <summary>Whether a command may need more room for records. A script is judged by its commands while it runs.</summary>
+    /// <summary>Whether a command may need more space for records. A script is judged by its commands while it runs.</summary>
     /// <param name="command">The command.</param>
     /// <param name="arguments">All arguments, with the name.</param>
     /// <param name="exists">Whether a key certainly has a record.</param>
@@ -32,7 +32,9 @@ public static class Growth
         };
     }
 
-    /// <summary>The keys to which a command may add, each with the key that loses as much if it only moves something.</summary>
+    /// <summary>
+    /// The keys that a command may grow. If it only moves data, each comes with the source key, which shrinks by as much.
+    /// </summary>
     /// <inheritdoc cref="IsPossible"/>
     public static IEnumerable<(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte>? Source)> TargetsOf(
         DataCommand command, ReadOnlyMemory<byte>[] arguments, Func<ReadOnlyMemory<byte>, bool> exists)

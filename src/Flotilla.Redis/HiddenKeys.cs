@@ -37,7 +37,10 @@ public static class HiddenKeys
     /// <summary>A hidden key from its tag on.</summary>
     public static ReadOnlySpan<byte> TagAndNameOf(ReadOnlySpan<byte> key) => key[Math.Min(key.Length, HiddenRange.Mark.Length + 1)..];
 
-    /// <summary>A short tag with its braces, for the slot of a key. In a database it is the prefix, so its size includes them.</summary>
+    /// <summary>
+    /// A short hash tag, with its braces, for the slot of a key. In a database the tag is the database's prefix, so that hidden records
+    /// count towards the database's size.
+    /// </summary>
     public static byte[] TagOf(ReadOnlySpan<byte> key) =>
         RedisDatabase.PrefixLength(key) is > 0 and var length ? key[..length].ToArray() : TagOf(Slot.Of(key));
 

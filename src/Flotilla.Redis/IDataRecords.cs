@@ -15,7 +15,7 @@ internal interface IDataRecords
     /// <summary><see cref="NowMs"/> as clients see it, in milliseconds since the Unix epoch. Streams store this time.</summary>
     long WallMs => Time.ToWall(NowMs);
 
-    /// <summary>They are those of a <see cref="RedisDatabase"/>.</summary>
+    /// <summary>Whether the records belong to a <see cref="RedisDatabase"/>.</summary>
     bool IsDatabase => false;
 
     /// <summary>The format level of the log. A corrected reply or effect must depend on it.</summary>
@@ -27,7 +27,7 @@ internal interface IDataRecords
     /// <summary>The format level allows collections.</summary>
     bool HasCollections => Level >= FormatLevel.Collections;
 
-    /// <summary>No record must come from the disk. Replicas differ in this, so no result may depend on it.</summary>
+    /// <summary>Whether all records are in memory. Replicas differ in this, so no result may depend on it.</summary>
     bool IsInMemory => true;
 
     /// <summary>The milliseconds since an earlier <see cref="WallMs"/>.</summary>

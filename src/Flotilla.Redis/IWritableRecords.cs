@@ -20,7 +20,9 @@ internal interface IWritableRecords : IDataRecords
     /// <summary>Writes a record, or removes it for an empty value. The pages of the old record stay.</summary>
     void PutRoot(ReadOnlyMemory<byte> key, ReadOnlyMemory<byte> value, long expiresAtMs);
 
-    /// <summary>Writes a hidden record by its whole key, or removes it for an empty value. It replaces so many bytes; 0 if new.</summary>
+    /// <summary>
+    /// Writes a hidden record by its full key, or removes it for an empty value. The old size in bytes is 0 for a new record.
+    /// </summary>
     void PutHidden(byte[] key, ReadOnlyMemory<byte> value, long expiresAtMs, int oldBytes);
 
     /// <summary>A new <see cref="Root.Id"/> for the collection under a key.</summary>

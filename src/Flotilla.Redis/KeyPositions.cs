@@ -2,20 +2,22 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis;
 
-/// <summary>The indexes of the keys among the arguments of one command. The default has none.</summary>
-/// <param name="First">That of the first key of a row; 0 for no row.</param>
-/// <param name="Last">The end of the row, inclusive.</param>
+/// <summary>The indexes of the keys among the arguments of one command. The default value has no keys.</summary>
+/// <param name="First">The index of the first key of an evenly spaced sequence; 0 if there is no sequence.</param>
+/// <param name="Last">The index at which the sequence ends, inclusive.</param>
 /// <param name="Step">The distance from one key to the next.</param>
-/// <param name="Other">That of one more key, such as the destination of <c>ZUNIONSTORE</c>; 0 for none.</param>
+/// <param name="Other">The index of one additional key, such as the destination of <c>ZUNIONSTORE</c>; 0 for none.</param>
 public readonly record struct KeyPositions(int First, int Last, int Step = 1, int Other = 0)
 {
     /// <summary>The number of keys.</summary>
     public int Count => (First == 0 || Last < First ? 0 : ((Last - First) / Step) + 1) + (Other == 0 ? 0 : 1);
 
-    /// <summary>The index of a key. The other one comes first.</summary>
+    /// <summary>The argument index of the n-th key. The additional key (<c>Other</c>) comes first.</summary>
     public int this[int number] => Other == 0 ? First + (number * Step) : number == 0 ? Other : First + ((number - 1) * Step);
 
-    /// <summary>The keys behind an argument that counts them. None if it is wrong: the command must then fail without a key.</summary>
+    /// <summary>
+    /// The keys that follow a <c>numkeys</c> argument. None if that is invalid: the command must then fail without a key.
+    /// </summary>
     public static KeyPositions Counted(IReadOnlyList<ReadOnlyMemory<byte>> arguments, int at, int other = 0)
     {
         ArgumentNullException.ThrowIfNull(arguments);

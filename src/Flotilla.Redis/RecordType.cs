@@ -8,7 +8,7 @@ public enum RecordType : byte
     /// <summary>Bytes of a client.</summary>
     String = 0,
 
-    /// <summary>Fields with values: a <see cref="HashValue"/>, or a <see cref="Root"/> as the next ones.</summary>
+    /// <summary>Fields with values: a <see cref="HashValue"/>, or a <see cref="Root"/> like the collection types.</summary>
     Hash = 1,
 
     /// <summary>Items in the order that clients give them.</summary>

@@ -27,7 +27,7 @@ public sealed class RedisDatabase
     /// <summary>What the prefixes of all databases begin with.</summary>
     public static ReadOnlySpan<byte> Mark => "{redis:"u8;
 
-    /// <summary>Its name, which may be a number.</summary>
+    /// <summary>The database's name, which may be a number.</summary>
     public string Name { get; }
 
     /// <summary>What the keys of its records begin with.</summary>
@@ -56,7 +56,9 @@ public sealed class RedisDatabase
     /// <summary>The first key behind all that have a database's prefix: '~' follows '}'.</summary>
     public static byte[] Behind(ReadOnlySpan<byte> prefix) => [.. prefix[..^1], (byte)'~'];
 
-    /// <summary>Where a walk for some slots goes on: at this key, or behind the database or the pages of another slot.</summary>
+    /// <summary>
+    /// Where a scan of some slots continues: at this key, or after the database or the pages that belong to another slot.
+    /// </summary>
     internal static byte[]? SkipOther(byte[]? key, SlotSet slots) =>
         PrefixLength(key) + HiddenKeys.PrefixLength(key) is > 0 and var length && !slots.Contains(Slot.Of(key))
             ? Behind(key.AsSpan(0, length))

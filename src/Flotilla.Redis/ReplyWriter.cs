@@ -31,7 +31,7 @@ internal sealed class ReplyWriter
     /// <summary>The bytes of the kept replies, without their frames.</summary>
     public int KeptBytes { get; private set; }
 
-    /// <summary>The memory that it takes.</summary>
+    /// <summary>The size of the buffer in bytes.</summary>
     public int Capacity => _bytes.Length;
 
     /// <summary>The last reply, until it is kept.</summary>
@@ -44,7 +44,7 @@ internal sealed class ReplyWriter
     public void Begin(int maxBytes) => (_maxBytes, Length, IsTooLong) = (maxBytes, 0, false);
 
     /// <summary>Keeps the last reply, or an empty one if it was too long.</summary>
-    /// <param name="found">In a piece: how many records the command has found.</param>
+    /// <param name="found">In a sub-batch: how many records the command has found.</param>
     public void Keep(int? found = null)
     {
         var length = IsTooLong ? 0 : Length;
@@ -147,7 +147,7 @@ internal sealed class ReplyWriter
     {
         if (_end + replyBytes + FrameBytes is var needed && needed > _bytes.Length)
         {
-            // With room for a line's end, so that a long value does not double it.
+            // Include space for the line ending, so that it does not double the buffer after a long value.
             System.Array.Resize(ref _bytes, Math.Max(needed + 2, Math.Min(2 * _bytes.Length, MaxDoubledBytes)));
         }
     }

@@ -3,13 +3,13 @@ namespace Flotilla.Redis;
 /// <summary>How the run of one command has ended.</summary>
 internal enum RunOutcome
 {
-    /// <summary>It has a reply, which may be an error.</summary>
+    /// <summary>The command has a reply, which may be an error.</summary>
     Done,
 
-    /// <summary>It has run, but its reply is longer than allowed.</summary>
+    /// <summary>The command has run, but its reply is longer than allowed.</summary>
     TooLong,
 
-    /// <summary>It has changed nothing, and must run again once its records have come from the disk.</summary>
+    /// <summary>The command has changed nothing, and must run again once its records have been read from the disk.</summary>
     NotFetched,
 }
 

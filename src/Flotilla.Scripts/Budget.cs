@@ -1,16 +1,16 @@
 namespace Flotilla.Scripts;
 
-/// <summary>The time and memory of one run.</summary>
+/// <summary>The time and memory limits of one script run.</summary>
 /// <remarks>
 /// <list type="number">
 /// <item>The virtual machine calls <see cref="Tick"/> every few instructions. An instruction may read a whole string, so the longer the
-/// longest string is, the fewer they are.</item>
+/// longest string is, the fewer instructions lie between two calls.</item>
 /// <item>Every loop of a library calls <see cref="Spend"/>. Such a loop cannot pause, so a turn has a limit of its own.</item>
 /// <item>Whatever may allocate much calls <see cref="Reserve"/> first. Garbage counts too.</item>
-/// <item>One step may pass all the empty places of a table. So the limits of a script with much memory are looked at more often.</item>
-/// <item>The time between two looks counts as the clock says, but within bounds that follow from its steps. So a script ends under a clock
-/// that stands still, and survives a process that was held up a few times.</item>
-/// <item>A turn ends by the clock. But waits for a processor or for the garbage collector count towards no limit.</item>
+/// <item>One step may scan all empty slots of a table. So the limits of a script with much memory are checked more often.</item>
+/// <item>The time between two checks is taken from the clock, but clamped to bounds that follow from the steps. So a script is stopped even
+/// if the clock does not advance, and survives a few stalls of the process.</item>
+/// <item>A turn ends by the clock. But time spent waiting for a CPU or for the garbage collector counts towards no limit.</item>
 /// </list>
 /// </remarks>
 internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost host)
@@ -31,7 +31,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private const int MaxMetatablesPerLookup = 100;
     private const int SmallBytes = 1 << 20;
 
-    private long _steps; // since the last look
+    private long _steps; // since the last check
     private double _checkedMs;
     private double _workedMs; // in earlier turns
     private double _turnMs;
@@ -39,7 +39,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
     private double _beganMs;
     private (TimeSpan Running, TimeSpan Collecting) _began;
     private int _holdUps;
-    private long _heldBytes; // what the engine knows; 0 for a small script
+    private long _heldBytes; // as last reported to the engine; 0 for a small script
     private long _bytes; // before the mark
     private long _mark;
     private long _longestText = 1;
@@ -48,7 +48,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     public static Budget Current => ScriptRun.Current.Budget;
 
-    /// <summary>Names the run at the engine, which must not keep its memory alive.</summary>
+    /// <summary>Identifies the run to the engine, which must not keep the run's memory alive.</summary>
     public object Holder { get; } = new();
 
     /// <summary>The time of the turns that have ended, with their waits.</summary>
@@ -88,7 +88,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
 
     public void CountMemory() => _mark = GC.GetAllocatedBytesForCurrentThread();
 
-    /// <summary>Counts steps, and looks at the limits without throwing.</summary>
+    /// <summary>Counts steps, and checks the limits without throwing.</summary>
     public void Tick(long steps)
     {
         _steps += steps;
@@ -103,7 +103,7 @@ internal sealed class Budget(ScriptEngine engine, Sandbox sandbox, IScriptHost h
         }
     }
 
-    /// <summary>So many characters are copied, compared or hashed.</summary>
+    /// <summary>Charges the steps for copying, comparing or hashing this many characters.</summary>
     public void SpendText(long length) => Spend(1 + (length / CharactersPerStep));
 
     public void Reserve(long bytes)

@@ -3,7 +3,7 @@ namespace Flotilla.Scripts;
 /// <summary>All that a script can reach. A command is its name and its arguments.</summary>
 public interface IScriptHost
 {
-    /// <summary>The memory that it holds for the script.</summary>
+    /// <summary>The memory that the host holds for the script.</summary>
     long HeldBytes { get; }
 
     /// <summary>The work of the last <see cref="TryCall"/>, in steps of 2 to 200 ns.</summary>
@@ -16,6 +16,6 @@ public interface IScriptHost
     /// <param name="reply">The reply as RESP3, valid until the next call.</param>
     bool TryCall(ReadOnlyMemory<byte>[] command, bool isResp2, bool usesReply, out ReadOnlyMemory<byte> reply);
 
-    /// <summary>Whether the user has the rights for a command; null if there is no such command.</summary>
+    /// <summary>Whether the user has permission to run a command; null if there is no such command.</summary>
     bool? Allows(ReadOnlyMemory<byte>[] command);
 }

@@ -55,7 +55,7 @@ internal sealed class Sandbox
 
     public LuaTable Globals { get; }
 
-    /// <summary>The instructions between two looks at the limits.</summary>
+    /// <summary>The number of instructions between two checks of the limits.</summary>
     public int Interval
     {
         get;
@@ -68,7 +68,9 @@ internal sealed class Sandbox
         }
     }
 
-    /// <summary>Every recursion of the engine calls this, because an overflow of the thread's stack would end the process.</summary>
+    /// <summary>
+    /// Checks the recursion depth. Every recursion of the engine calls this, because a stack overflow would crash the process.
+    /// </summary>
     public static void CheckDepth(int depth, int limit)
     {
         if (depth > limit || !RuntimeHelpers.TryEnsureSufficientExecutionStack())

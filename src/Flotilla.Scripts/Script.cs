@@ -23,7 +23,7 @@ public sealed class Script
     private Script(byte[] text, Prototype code, string[]? flags) =>
         (Text, Sha, Code, _flags, LongestConstant) = (text, ShaOf(text), code, flags, Compiler.LongestConstant(code));
 
-    /// <summary>Its source.</summary>
+    /// <summary>The script's source code.</summary>
     public ReadOnlyMemory<byte> Text { get; }
 
     /// <summary>The name by which clients call it.</summary>
@@ -32,10 +32,10 @@ public sealed class Script
     /// <summary>Whether its first line declares that it writes; null if it has no such line.</summary>
     public bool? Writes => !_flags?.Contains("no-writes");
 
-    /// <summary>Its first line forbids clients of a Redis Cluster to run it.</summary>
+    /// <summary>Whether the script's first line forbids clients of a Redis Cluster to run it.</summary>
     public bool RefusesCluster => _flags?.Contains("no-cluster") == true;
 
-    /// <summary>The script's first line lets it write although the store is low on room.</summary>
+    /// <summary>Whether the script's first line lets it write although the store is low on free space.</summary>
     public bool AllowsOom => _flags?.Contains("allow-oom") == true;
 
     internal Prototype Code { get; }

@@ -12,7 +12,7 @@ public sealed class ScriptEngine
     private const int GenerationBytes = 4 << 20;
     private const int BytesPerScript = 512;
 
-    /// <summary>A script that has not run for so long was dropped with its replica.</summary>
+    /// <summary>A script that has not run for this long is assumed to have been dropped with its replica.</summary>
     private const int AbandonedMs = 30_000;
 
     private readonly Lock _lock = new();
@@ -28,10 +28,10 @@ public sealed class ScriptEngine
     /// <summary>How much a script may allocate. Large ones that run at the same time share this.</summary>
     public long MemoryBytes { get; init; } = DefaultMemoryBytes;
 
-    /// <summary>A monotonic clock. If it stands still, as in a simulation, the steps of a script alone measure its time.</summary>
+    /// <summary>A monotonic clock. If it does not advance, as in a simulation, a script's time is measured by its steps alone.</summary>
     public Func<double> ClockMs { get; init; } = static () => 0;
 
-    /// <summary>The processor time of the calling thread, and the pauses for garbage collection; null if only the clock counts.</summary>
+    /// <summary>The CPU time of the calling thread, and the pauses for garbage collection; null if only the clock counts.</summary>
     public Func<(TimeSpan Running, TimeSpan Collecting)>? ThreadTime { get; init; }
 
     /// <summary>Gets the level, from 0 to 3, and the text of <c>redis.log</c>.</summary>
@@ -40,7 +40,7 @@ public sealed class ScriptEngine
     /// <summary>By <see cref="ClockMs"/>: after a long turn, no replica of the process begins another before this time.</summary>
     public double RestsUntilMs { get; set; }
 
-    /// <summary>A script that was used lately; null for another.</summary>
+    /// <summary>Finds a recently used script by its SHA-1; null if it is not cached.</summary>
     public Script? Find(string sha)
     {
         lock (_lock)
@@ -49,7 +49,7 @@ public sealed class ScriptEngine
         }
     }
 
-    /// <summary>Whether <see cref="Find"/> would succeed. This is no use of the script.</summary>
+    /// <summary>Whether <see cref="Find"/> would succeed. This does not count as a use of the script.</summary>
     public bool Has(string sha)
     {
         lock (_lock)

@@ -7,16 +7,16 @@ namespace Flotilla.Scripts;
 /// <summary>Where <see cref="ScriptRun.Continue"/> has left a script.</summary>
 public enum ScriptState
 {
-    /// <summary>It has had its turn, and can continue at once.</summary>
+    /// <summary>The script has used up its turn, and can continue immediately.</summary>
     Paused,
 
-    /// <summary>Its host could not run a command yet.</summary>
+    /// <summary>The script's host could not run a command yet.</summary>
     Waiting,
 
-    /// <summary>It has returned, or raised an error. As in Redis, its commands count either way.</summary>
+    /// <summary>The script has returned, or raised an error. As in Redis, its commands take effect in both cases.</summary>
     Done,
 
-    /// <summary>It has exceeded a limit. Its commands must be undone.</summary>
+    /// <summary>The script has exceeded a limit. Its commands must be undone.</summary>
     Stopped,
 }
 
@@ -37,10 +37,10 @@ public sealed class ScriptRun
     private ScriptState _state;
 
     /// <summary>Prepares a run.</summary>
-    /// <param name="engine">Has the limits.</param>
+    /// <param name="engine">Provides the limits.</param>
     /// <param name="script">The script.</param>
-    /// <param name="host">Runs its commands.</param>
-    /// <param name="arguments">Its keys, and then its other arguments.</param>
+    /// <param name="host">Runs the script's commands.</param>
+    /// <param name="arguments">The script's keys, followed by its other arguments.</param>
     /// <param name="keys">The number of keys.</param>
     public ScriptRun(ScriptEngine engine, Script script, IScriptHost host, ReadOnlyMemory<ReadOnlyMemory<byte>> arguments, int keys)
     {
@@ -61,7 +61,7 @@ public sealed class ScriptRun
     /// <summary>How long it has run.</summary>
     public double UsedMs => Budget.UsedMs;
 
-    /// <summary>Between two turns: the part of its memory that it may have whatever other scripts use.</summary>
+    /// <summary>Between two turns: the part of the script's memory that it may use regardless of what other scripts use.</summary>
     public long UnsharedBytes => Budget.UnsharedBytes;
 
     /// <summary>The run on this thread. So all runs can share compiled code and libraries.</summary>

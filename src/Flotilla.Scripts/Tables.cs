@@ -9,7 +9,7 @@ internal static class Tables
     private const string IsReadOnly = "Attempt to modify a readonly table";
     private const int ValueBytes = 24;
 
-    /// <summary>LuaCSharp doubles a table's array for an index that is at most so far behind it.</summary>
+    /// <summary>LuaCSharp doubles a table's array for an index that is at most this far beyond its end.</summary>
     private const int GrowingDistance = 4096;
 
     private static readonly LuaValue ContentKey = new LuaTable(0, 0);
@@ -61,8 +61,8 @@ internal static class Tables
     }
 
     /// <summary>
-    /// The same content with no room behind its last item, if there is a nil before that. <see cref="Length"/> then counts up to that
-    /// item, as Lua 5.1 does for <c>{...}</c>.
+    /// A table with the same content and no spare capacity after the last item, if a nil precedes that item. <see cref="Length"/> then
+    /// counts up to the last item, as Lua 5.1 does for <c>{...}</c>.
     /// </summary>
     public static LuaTable Fitted(this LuaTable table)
     {

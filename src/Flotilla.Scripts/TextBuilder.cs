@@ -48,7 +48,7 @@ internal sealed class TextBuilder
         return bits;
     }
 
-    /// <summary>The same for a number with a sign.</summary>
+    /// <summary>Reads a signed number from its bytes.</summary>
     public static long SignedOf(ReadOnlySpan<char> bytes, bool isBigEndian = true)
     {
         var unused = 8 * Math.Max(0, sizeof(long) - bytes.Length);

@@ -108,8 +108,8 @@ public sealed class DataDirectory : IDisposable
     /// <summary>The folder to which this start has moved the data of a rolled-back directory; null if it was not rolled back.</summary>
     public string? MovedAside { get; private init; }
 
-    /// <summary>The directory is where this process opened it. Not after it was deleted, or replaced by another one.</summary>
-    /// <exception cref="IOException">That can't be found out.</exception>
+    /// <summary>Whether the directory is still where this process opened it. False after it was deleted or replaced.</summary>
+    /// <exception cref="IOException">The check itself has failed.</exception>
     public bool IsInPlace => _disk.IsLocked(LockName);
 
     /// <summary>The length of all files in the directory.</summary>
@@ -223,7 +223,7 @@ public sealed class DataDirectory : IDisposable
         {
             if (retired.Contains(group))
             {
-                wal.Forget(group); // Stopped before all of it was removed. Durable with whatever is written next.
+                wal.Forget(group); // The last run stopped before the group was fully removed. This becomes durable with the next write.
             }
             else if (Identity.Level < FormatLevel.RecordsOnDisk && records.StateOf(group) is null)
             {
@@ -236,7 +236,7 @@ public sealed class DataDirectory : IDisposable
             snapshots.Retire(group);
         }
 
-        // The imports of this start need the room of earlier ones.
+        // The imports of this start need the disk space of earlier ones.
         if (snapshots.Groups.Any(group => snapshots.Latest(group) is not null))
         {
             records.Reclaim();

@@ -148,8 +148,8 @@ public sealed partial class Wal : IDisposable
     }
 
     /// <summary>
-    /// As <see cref="Sync"/>, but returns the reason if the batch needs a segment and the disk has no room for one. Nothing of the batch
-    /// is written then, and a later call may succeed.
+    /// As <see cref="Sync"/>, but returns the reason if the batch needs a new segment and the disk has no space for one. Nothing of the
+    /// batch is written then, and a later call may succeed.
     /// </summary>
     public IOException? TrySync()
     {

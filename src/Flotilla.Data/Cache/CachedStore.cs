@@ -5,16 +5,16 @@ namespace Flotilla.Data.Cache;
 /// <summary>The caches of one replica's records and indexes. They share a limit and their checkpoints. Not thread-safe.</summary>
 public sealed class CachedStore
 {
-    /// <summary>If not everything fits, each index gets this part of the memory.</summary>
+    /// <summary>If the data does not fit in memory, each index gets the cache's limit divided by this number.</summary>
     private const int IndexShare = 16;
 
     private readonly RecordCache _expiry;
     private readonly RecordCache _staged;
 
-    /// <summary>Empty caches in front of a store on disk.</summary>
-    /// <param name="number">The store.</param>
-    /// <param name="slabs">Gives the caches their memory.</param>
-    /// <param name="sizes">What it has. A space that is not named is empty.</param>
+    /// <summary>Creates empty caches in front of a store on disk.</summary>
+    /// <param name="number">The store's number.</param>
+    /// <param name="slabs">Provides the memory of the caches.</param>
+    /// <param name="sizes">The size of each key space on disk. A space that is not listed is empty.</param>
     public CachedStore(uint number, SlabPool slabs, params IReadOnlyList<SpaceSize> sizes)
     {
         Number = number;
@@ -27,13 +27,13 @@ public sealed class CachedStore
         }
     }
 
-    /// <summary>The number with which its keys on disk begin.</summary>
+    /// <summary>The store's number, which is the prefix of its keys on disk.</summary>
     public uint Number { get; }
 
     /// <summary>The cache of the records.</summary>
     public RecordCache Records { get; }
 
-    /// <summary>All its caches, in the order of their spaces.</summary>
+    /// <summary>All caches of the store, ordered by key space.</summary>
     public IReadOnlyList<RecordCache> Spaces { get; }
 
     /// <inheritdoc cref="RecordCache.MaxBytes"/>
@@ -57,7 +57,7 @@ public sealed class CachedStore
     /// <inheritdoc cref="RecordCache.UnwrittenBytes"/>
     public long UnwrittenBytes => Records.UnwrittenBytes + _expiry.UnwrittenBytes + _staged.UnwrittenBytes;
 
-    /// <summary>The highest <see cref="MaxBytes"/> with which <see cref="SlabBytes"/> stay within so much memory.</summary>
+    /// <summary>The highest <see cref="MaxBytes"/> that keeps <see cref="SlabBytes"/> within the given amount of memory.</summary>
     public static long MaxBytesWithin(long memoryBytes) => memoryBytes / (Arena.PagesPerHole + 1) * Arena.PagesPerHole;
 
     /// <inheritdoc cref="RecordCache.Evict"/>
@@ -112,10 +112,10 @@ public readonly record struct SpaceSize(KeySpace Space, long Count, long Bytes);
 /// <summary>The checkpoints of all caches of a store, at one moment.</summary>
 public sealed record StoreCheckpoint(CachedStore Store, IReadOnlyList<(RecordCache Cache, RecordCheckpoint Checkpoint)> Spaces)
 {
-    /// <summary>That of the records.</summary>
+    /// <summary>The checkpoint of the record cache.</summary>
     public RecordCheckpoint Records => Spaces[0].Checkpoint;
 
-    /// <summary>Tells the caches that it is durable. Only for their thread.</summary>
+    /// <summary>Notifies the caches that this checkpoint is durable. Call it only on the thread that owns them.</summary>
     public void Committed()
     {
         foreach (var (cache, checkpoint) in Spaces)

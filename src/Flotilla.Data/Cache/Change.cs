@@ -1,8 +1,8 @@
 namespace Flotilla.Data.Cache;
 
-/// <summary>A put or a removal of a record. Its memory stays as it is while it is the last change of its key.</summary>
-/// <param name="Record">The record of a put. That of a removal has only its key.</param>
-/// <param name="IsRemoval">Whether the record is gone.</param>
+/// <summary>A put or a removal of a record. Its memory stays unchanged while it is the last change of its key.</summary>
+/// <param name="Record">The record that was put. For a removal, only the key is set.</param>
+/// <param name="IsRemoval">Whether the record was removed.</param>
 public readonly record struct Change(Record Record, bool IsRemoval)
 {
     /// <summary>The key.</summary>

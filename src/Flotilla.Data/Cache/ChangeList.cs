@@ -14,9 +14,9 @@ internal sealed class ChangeList
 
     private readonly List<byte[]> _pages = [[]];
     private readonly List<Place> _places = [];
-    private readonly List<ReadOnlyMemory<byte>> _outside = [default]; // by the page number in a cell, which begins at 1
+    private readonly List<ReadOnlyMemory<byte>> _outside = [default]; // indexed by the page number in a cell, which starts at 1
     private int _open; // the page that takes the next cells
-    private int _usedBytes; // of that page
+    private int _usedBytes; // bytes used in the open page
 
     public int Count => _places.Count;
 
@@ -49,7 +49,7 @@ internal sealed class ChangeList
         return new PageId(_outside.Count - 1);
     }
 
-    /// <summary>Gives up a kept value. A later change must have replaced it, so that nobody reads it.</summary>
+    /// <summary>Releases a kept value. A later change must have replaced the value, so that nobody reads it.</summary>
     public void Drop(PageId value)
     {
         Bytes -= _outside[value.Number].Length;
@@ -74,7 +74,7 @@ internal sealed class ChangeList
         return key;
     }
 
-    /// <summary>Adds a put in a page of its own, with room to grow. A later put of its key may overwrite that page.</summary>
+    /// <summary>Adds a put in a page of its own, with spare capacity. A later put of the same key may overwrite that page.</summary>
     public byte[] AddReplaceable(in Cell.Draft draft)
     {
         var page = GC.AllocateUninitializedArray<byte>(draft.Length + Math.Max(LeastSpareBytes, draft.Length / 4));

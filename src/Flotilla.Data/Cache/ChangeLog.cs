@@ -5,12 +5,12 @@ using Flotilla.Data.Tree;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// The changes between two checkpoints, in their order. They get an index only when an answer from the disk may need it, so a put to
-/// a cache with room just appends. Once there is a <see cref="Next"/>, any thread may read <see cref="Changes"/>.
+/// The changes between two checkpoints, in order. They are indexed only when a disk read may need the index, so a put to a cache with free
+/// capacity just appends. Once <see cref="Next"/> is set, any thread may read <see cref="Changes"/>.
 /// </summary>
 internal sealed class ChangeLog
 {
-    private const int BytesBesideCell = 80; // in the list, the index and the sort of a checkpoint
+    private const int BytesBesideCell = 80; // overhead per change in the list, the index and a checkpoint's sort
 
     // The counter of a key's version is the number of its last change. Pages grow in large steps, since each leaves garbage.
     private readonly BTree _index = new(new HeapPages(), TreeLimits.Default with { GrowthSteps = 4 });
@@ -22,21 +22,21 @@ internal sealed class ChangeLog
 
     private int _indexed;
 
-    /// <summary>Counts the logs of a cache, from 0.</summary>
+    /// <summary>The sequence number of this log within its cache, starting at 0.</summary>
     public long Number { get; init; }
 
     public ChangeList Changes { get; } = new();
 
-    /// <summary>How often it has changed. A rewrite counts also if it adds nothing to <see cref="Changes"/>.</summary>
+    /// <summary>The number of writes to this log. A rewrite counts even if it adds nothing to <see cref="Changes"/>.</summary>
     public long Writes { get; private set; }
 
-    /// <summary>Its approximate memory.</summary>
+    /// <summary>The approximate memory that this log uses.</summary>
     public long Bytes => Changes.Bytes + ((long)Changes.Count * BytesBesideCell);
 
     /// <summary>The approximate memory of its removals.</summary>
     public long RemovalBytes { get; private set; }
 
-    /// <summary>The later changes; null while this log takes them.</summary>
+    /// <summary>The log with the later changes; null while new changes still go to this log.</summary>
     public ChangeLog? Next { get; set; }
 
     /// <summary>Adds a put, with a copy of its value.</summary>
@@ -70,7 +70,7 @@ internal sealed class ChangeLog
         last = kept;
     }
 
-    /// <summary>Adds a put. If the key's last change is a rewrite too and has room, it takes the place of that one.</summary>
+    /// <summary>Adds a put. If the key's last change is also a rewrite and its page is large enough, the put overwrites it.</summary>
     public void Rewrite(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
     {
         var draft = new Cell.Draft(key, value, version, expiresAtMs);
@@ -93,7 +93,7 @@ internal sealed class ChangeLog
         RemovalBytes += key.Length + BytesBesideCell;
     }
 
-    /// <summary>Adds up to so many changes to the index. Returns their number.</summary>
+    /// <summary>Adds at most the given number of changes to the index. Returns how many were added.</summary>
     public int Index(int maxChanges)
     {
         var count = Math.Min(maxChanges, Changes.Count - _indexed);
@@ -105,7 +105,7 @@ internal sealed class ChangeLog
         return count;
     }
 
-    /// <summary>Repeats the last change of each key of a range in a tree.</summary>
+    /// <summary>Applies the last change of each key in a range to a tree.</summary>
     public void Replay(KeyRange range, BTree tree)
     {
         Index(int.MaxValue);

@@ -3,16 +3,16 @@ using Flotilla.Data.Pages;
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// Evicts by the clock algorithm (Corbató, 1968). A hand goes round the keys, and spares a record once if it was fetched by its key. So a
-/// scan does not displace the records in use. Long values have a lower limit, and a hand of their own.
+/// Evicts by the clock algorithm (Corbató, 1968). A hand cycles through the keys, and spares a record once if it was fetched by its key, so
+/// a scan does not displace the records in use. Long values have a lower limit, and a hand of their own.
 /// </summary>
 /// <param name="cache">The cache, with its size and limits.</param>
-/// <param name="tree">Its records.</param>
+/// <param name="tree">The cached records.</param>
 /// <param name="known">The ranges in which the tree has every record.</param>
-/// <param name="pinned">The ranges that must stay.</param>
+/// <param name="pinned">The ranges that must not be evicted.</param>
 internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, RangeSet pinned)
 {
-    /// <summary>A sweep passes at most one leaf, and so many known ranges.</summary>
+    /// <summary>The most known ranges that one sweep covers. A sweep also covers one leaf at most.</summary>
     private const int RangesPerSweep = 64;
 
     /// <summary>The values of one leaf may be larger than a small cache. So a sweep ends after it has evicted this much.</summary>
@@ -20,10 +20,12 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
 
     private const int SweepsPerCall = 256;
 
-    /// <summary>A cache may exceed its limit by this part, while the hand looks for unused records.</summary>
+    /// <summary>A cache may exceed its limit by the limit divided by this number while the hand searches for unused records.</summary>
     private const int Tolerance = 256;
 
-    /// <summary>In a smaller cache, the page for one known range would count.</summary>
+    /// <summary>
+    /// The smallest cache that keeps its empty tail range known. In a smaller one, the page for that range costs too much.
+    /// </summary>
     private const int LeastBytesForTail = 32 << 10;
 
     private byte[] _hand = [];
@@ -31,7 +33,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
     /// <summary>Evicts until the cache is within its limit, or has only pinned records. Returns false if it has stopped early.</summary>
     public bool EvictRecords()
     {
-        // That no record follows the last one stays known. So rising keys, such as those of a restore, are written without a read.
+        // Remember that no record follows the last one, so that ascending keys, as in a restore, are written without a read.
         var tail = cache.CachedBytes > cache.MaxBytes && cache.MaxBytes >= LeastBytesForTail ? EmptyTail() : null;
         var isDone = MoveHand();
         if (tail is { } range)
@@ -76,14 +78,14 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
 
     private bool MoveHand()
     {
-        // The rest of this round, one that takes all marks, and one that takes their records.
+        // The rest of this round, one round that clears all marks, and one that evicts the records that were marked.
         var rounds = 3;
         var sweeps = 0;
         while (rounds > 0 && cache.CachedBytes > cache.MaxBytes)
         {
             if (sweeps == SweepsPerCall)
             {
-                return !pinned.IsEmpty; // Then an answer from the disk brings the next call.
+                return !pinned.IsEmpty; // If ranges are pinned, a disk read is pending, and its completion triggers the next call.
             }
 
             byte[]? next;
@@ -106,7 +108,7 @@ internal sealed class Eviction(RecordCache cache, BTree tree, RangeSet known, Ra
         return true;
     }
 
-    // Passes the first records of a range, and returns where it has stopped.
+    // Sweeps the first records of a range, and returns the key at which it stopped.
     private byte[]? Sweep(KeyRange range, bool sparesUsed)
     {
         var passed = tree.Sweep(known.Clip(range, RangesPerSweep), BytesPerSweep, sparesUsed);

@@ -1,6 +1,6 @@
 namespace Flotilla.Data.Cache;
 
-/// <summary>The records behind a cache. A call may block, so the cache's thread makes none. It throws if it can't read.</summary>
+/// <summary>The on-disk records behind a cache. Calls may block, so the cache's thread makes none. A failed read throws.</summary>
 public interface IStoredRecords
 {
     /// <summary>Finds a record. Its memory never changes.</summary>

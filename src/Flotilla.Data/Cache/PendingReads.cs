@@ -2,18 +2,20 @@ using System.Runtime.CompilerServices;
 
 namespace Flotilla.Data.Cache;
 
-/// <summary>The reads that a cache waits for, and the changes that each may have missed (<see cref="RecordCache"/>, 3).</summary>
+/// <summary>
+/// The disk reads that a cache waits for, and the changes that each may have missed (invariant 3 of <see cref="RecordCache"/>).
+/// </summary>
 /// <param name="cache">The cache.</param>
-/// <param name="unwritten">Its first changes.</param>
+/// <param name="unwritten">The cache's first change log.</param>
 internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
 {
     private readonly HashSet<RecordRead> _underWay = [];
 
-    // Where the reads for the cache begin. A key does not stand for a range, or its readers could starve a scan.
+    // The start keys of pending reads. Point reads and range reads are tracked separately, or point reads could starve a scan.
     private readonly HashSet<ReadOnlyMemory<byte>> _keys = new(SameBytes.Instance);
     private readonly HashSet<ReadOnlyMemory<byte>> _rangeStarts = new(SameBytes.Instance);
     private readonly List<RecordRead> _new = [];
-    private StrongBox<ChangeLog?> _forReads = new(unwritten); // those that begin now
+    private StrongBox<ChangeLog?> _forReads = new(unwritten); // for reads that start now
     private StrongBox<ChangeLog?> _forEarlierReads = new();
 
     private bool HasCapacity => _underWay.Count < RecordCache.MaxReads;
@@ -76,7 +78,7 @@ internal sealed class PendingReads(RecordCache cache, ChangeLog unwritten)
     /// <summary>Frees the written changes if no read needs them.</summary>
     public void ForgetWritten() => _forEarlierReads.Value = _underWay.Count > 0 ? _forEarlierReads.Value : null;
 
-    /// <summary>The disk has all changes before these.</summary>
+    /// <summary>Records that the disk has all changes that precede the given log.</summary>
     public void NoteWrittenBefore(ChangeLog changes)
     {
         if (_forReads.Value != changes)

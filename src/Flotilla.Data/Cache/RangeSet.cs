@@ -1,10 +1,13 @@
 namespace Flotilla.Data.Cache;
 
-/// <summary>A set of keys, as ranges that neither overlap nor touch.</summary>
-/// <param name="ranges">An empty tree for them. A key there is 0 and the end of a range, or 1 for no end. Its value is the start.</param>
+/// <summary>A set of keys, stored as ranges that neither overlap nor touch.</summary>
+/// <param name="ranges">
+/// An empty tree that stores the ranges. A range's key is the byte 0 followed by its end, or the byte 1 if it has no end. The value is its
+/// start.
+/// </param>
 internal sealed class RangeSet(BTree ranges)
 {
-    /// <summary>It has every key. Its tree is empty then, and takes no memory.</summary>
+    /// <summary>Whether the set contains every key. In that case its tree is empty and takes no memory.</summary>
     public bool HasAll { get; private set; }
 
     public bool IsEmpty => !HasAll && ranges.Count == 0;
@@ -23,7 +26,7 @@ internal sealed class RangeSet(BTree ranges)
     /// <summary>The range with this key; null if there is none.</summary>
     public KeyRange? Around(ReadOnlySpan<byte> key) => AtOrAfter(key) is { } range && key.SequenceCompareTo(range.From) >= 0 ? range : null;
 
-    /// <summary>The beginning of a range that has about so many ranges of this set at most. It is quick to add or remove.</summary>
+    /// <summary>Shortens a range to cover at most about the given number of this set's ranges, so it is quick to add or remove.</summary>
     public KeyRange Clip(KeyRange range, int count) =>
         ranges.Count <= count ? range : range.Before(Find(KeyOf(range.From), skipped: count)?.To);
 

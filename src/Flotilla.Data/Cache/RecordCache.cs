@@ -24,18 +24,20 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>The longest key, in bytes. Ends of ranges and keys on disk have a few more.</summary>
     public const int MaxKeyBytes = BTree.MaxKeyBytes - 8;
 
-    /// <summary>More callers wait without a read, so that a hanging disk fills no memory.</summary>
+    /// <summary>The most pending disk reads. Further callers wait without a read, so that a hung disk cannot fill the memory.</summary>
     internal const int MaxReads = 4096;
 
     private const int MaxReadBytes = 256 << 10;
     private const int ReadsPerCache = 8;
 
-    /// <summary>One answer joins at most so many known ranges, since the loop waits for it. Each missing key may have left one.</summary>
+    /// <summary>
+    /// The most known ranges that one completed read joins, because joining blocks the event loop. Each missing key may have left a range.
+    /// </summary>
     private const int MaxJoinedRanges = 4096;
 
     private const int IndexedPerCall = 2048;
 
-    /// <summary>Holes of this part of the limit are not worth a compaction.</summary>
+    /// <summary>Holes smaller in total than the cache's limit divided by this number are not worth a compaction.</summary>
     private const int HarmlessHoles = 256;
 
     private readonly Arena _recordPages;
@@ -49,7 +51,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     private long _frozenBytes;
     private double _spaceAtEviction;
 
-    /// <summary>An empty cache in front of a disk with so many records, of so many bytes.</summary>
+    /// <summary>Creates an empty cache in front of a disk that holds the given number of records and bytes.</summary>
     public RecordCache(SlabPool slabs, long count = 0, long bytes = 0)
     {
         Count = count;
@@ -74,16 +76,16 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <inheritdoc/>
     public long Bytes { get; private set; }
 
-    /// <summary>The store to which it belongs; null if it stands alone.</summary>
+    /// <summary>The store that this cache belongs to; null for a standalone cache.</summary>
     public CachedStore? Store { get; internal init; }
 
-    /// <summary>Its part of the store's keys.</summary>
+    /// <summary>The key space of the store that this cache covers.</summary>
     public KeySpace Space { get; internal init; } = KeySpace.Records;
 
     /// <summary>The approximate memory of the changes that are not durable yet.</summary>
     public long UnwrittenBytes => _frozenBytes + _newest.Bytes;
 
-    /// <summary>About the most that a checkpoint writes of the changes: the removals, and each record once.</summary>
+    /// <summary>An approximate upper bound of the bytes that a checkpoint writes: the removals, and each record once.</summary>
     public long FileBytes => _frozenBytes + Math.Min(_newest.Bytes, _newest.RemovalBytes + WholeBytes);
 
     /// <summary>Every key is known.</summary>
@@ -107,7 +109,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>An estimate of the memory that the cache would need to hold all records.</summary>
     public long WholeBytes => RecordMemory.Of(Bytes, Count);
 
-    /// <summary>Some records stay for callers that wait.</summary>
+    /// <summary>Whether any records are pinned for waiting callers.</summary>
     public bool KeepsAny => !_pinned.IsEmpty;
 
     /// <summary>The oldest changes that are not durable yet.</summary>
@@ -147,7 +149,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         return unknown == 0;
     }
 
-    /// <summary>The records of these keys stay in memory until the next answer.</summary>
+    /// <summary>Pins the records of these keys in memory until the next disk read completes.</summary>
     public void Keep(IEnumerable<ReadOnlyMemory<byte>> keys)
     {
         foreach (var key in keys.Where(static key => key.Length <= MaxKeyBytes))
@@ -166,7 +168,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
             return null;
         }
 
-        // No key is long enough to lie between a start and its first bytes.
+        // Truncating the start is safe: no key is long enough to lie between the truncated start and the full one.
         var range = KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]);
         var known = range.Before(_known.Around(range.From) is { } around ? around.To : range.From);
         if (!known.Visit(_tree, ref visitor) || known.To is not { } unknown || !range.Reaches(unknown))
@@ -183,11 +185,11 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     public void Keep(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, byte[] before) =>
         _pinned.Add(KeyRange.Of(prefix, from[..Math.Min(from.Length, MaxKeyBytes + 1)]).Before(before));
 
-    /// <summary>Requests up to so many bytes of the records with a prefix, from a key on.</summary>
+    /// <summary>Requests at most the given number of bytes of the records with a prefix, starting at a key.</summary>
     public void ReadAhead(ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> from, int maxBytes) =>
         Reads.Request(KeyRange.Of(prefix, from), Math.Clamp(MaxBytes / ReadsPerCache, 1, maxBytes));
 
-    /// <summary>Makes a key known that certainly has no record, without a read.</summary>
+    /// <summary>Marks a key as known without a disk read. The caller must be certain that the key has no record.</summary>
     public void KnowMissing(ReadOnlySpan<byte> key)
     {
         if (!IsWhole)
@@ -197,8 +199,8 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     }
 
     /// <summary>
-    /// Lets an <see cref="Insert"/> of this key and of the next ones pass the cache, so that they displace nothing. It does nothing if all
-    /// records fit, or some are kept for callers that wait.
+    /// Makes an <see cref="Insert"/> of this key and the following ones bypass the cache, so that they displace nothing. Does nothing if
+    /// all records fit, or if any are pinned for waiting callers.
     /// </summary>
     public void Bypass(ReadOnlySpan<byte> key)
     {
@@ -211,14 +213,14 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>Requests the next unknown records, if all of them fit. So data that fits is in memory soon after a start.</summary>
     public void WarmUp()
     {
-        // The estimate may be too low. So after an eviction it takes more room than then, or the cache would read and evict without end.
+        // The estimate may be too low. After an eviction, require more capacity than at that time, or reads and evictions never stop.
         if (!IsWhole && CapacityRatio > Math.Max(1, _spaceAtEviction) * 17 / 16)
         {
             Reads.Request(new KeyRange(_known.Around([])?.To ?? [], null), MaxReadBytes);
         }
     }
 
-    /// <summary>The records that were kept for waiting callers may be evicted too. These callers will request them again.</summary>
+    /// <summary>Unpins the records that were kept for waiting callers. Those callers will request them again.</summary>
     public void KeepNone() => _pinned.Clear();
 
     /// <summary>Evicts records and closes holes, until the cache is within its limits. All loans of records end.</summary>
@@ -257,7 +259,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
     /// <summary>Hands out the reads that were requested since the last call.</summary>
     public void TakeReads(List<RecordRead> into) => Reads.TakeNew(into);
 
-    /// <summary>Takes the answer to a read. All who wait must try again before the next <see cref="Evict"/>.</summary>
+    /// <summary>Adds the result of a disk read to the cache. All waiting callers must retry before the next <see cref="Evict"/>.</summary>
     public void Fill(RecordRead read)
     {
         ArgumentNullException.ThrowIfNull(read);
@@ -323,7 +325,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         Reads.NoteWrittenBefore(Unwritten);
     }
 
-    /// <summary>The same as <see cref="TakeCheckpoint"/>.</summary>
+    /// <summary>Takes a snapshot by calling <see cref="TakeCheckpoint"/>.</summary>
     public IRecordView Snapshot() => TakeCheckpoint();
 
     /// <inheritdoc/>
@@ -449,7 +451,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
 
     private bool KnowsWithoutRecord(ReadOnlySpan<byte> key) => key.Length > MaxKeyBytes || _known.Around(key) is not null;
 
-    // An answer from the disk needs the index of the changes. Building all of it only then would hold the loop up.
+    // A completed disk read needs the index of the changes. Build it incrementally, since building it all then would stall the loop.
     private void PrepareForReads()
     {
         if (IsWhole && CachedBytes < MaxBytes / 16 * 15)
@@ -478,7 +480,7 @@ public sealed class RecordCache : IRecordStore, IKeyIndex
         Bytes += _tree.Bytes - before.Bytes;
         if (!IsWhole && _tree.Count > before.Count)
         {
-            _tree.MarkUsed(_newest.Changes[^1].Key); // When it was fetched, there was no record to mark.
+            _tree.MarkUsed(_newest.Changes[^1].Key); // The record did not exist when its key was fetched, so mark it now.
         }
     }
 

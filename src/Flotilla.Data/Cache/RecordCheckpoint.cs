@@ -1,9 +1,9 @@
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// The records of a cache at one moment, as the changes that its disk lacks. Write these all or none, in the order of the checkpoints,
-/// and report <see cref="RecordCache.Committed"/>. A checkpoint may also be dropped, since the next one has its changes too. One thread at
-/// a time.
+/// The records of a cache at one moment, represented as the changes that its disk lacks. Write the changes atomically, in checkpoint order,
+/// and then call <see cref="RecordCache.Committed"/>. A checkpoint may also be dropped, because the next one includes its changes. Only one
+/// thread may use it at a time.
 /// </summary>
 public sealed class RecordCheckpoint : IRecordView
 {

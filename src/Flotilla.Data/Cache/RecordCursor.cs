@@ -1,14 +1,15 @@
 namespace Flotilla.Data.Cache;
 
 /// <summary>
-/// Reads selected records of a store in key order, past its cache. So a scan of a whole shard displaces nothing, and the store's thread
-/// sees only the selected records. Each visit shows the present records. It needs no disposal. Only for the store's thread.
+/// Reads selected records of a store in key order, bypassing its cache. A scan of a whole shard therefore displaces nothing, and the
+/// store's thread sees only the selected records. Each visit shows the current records. The cursor needs no disposal. Use it only on the
+/// store's thread.
 /// </summary>
 /// <param name="store">A cache, or records in memory.</param>
-/// <param name="selection">What is read.</param>
+/// <param name="selection">Which records to read.</param>
 public sealed class RecordCursor(IRecordView store, RecordSelection selection)
 {
-    private readonly List<RecordWindow> _windows = []; // Each begins where the one before has ended.
+    private readonly List<RecordWindow> _windows = []; // Each window begins where the previous one ends.
     private ScanTotals _skipped;
 
     /// <summary>The records that the disk's readers have left out since the last call.</summary>
@@ -20,8 +21,8 @@ public sealed class RecordCursor(IRecordView store, RecordSelection selection)
     }
 
     /// <summary>
-    /// Visits the selected records from a key on, and perhaps others. Returns the key from which on they must come from the disk; null if
-    /// the visitor or the records have ended.
+    /// Visits the selected records, and possibly others, starting at a key. Returns the key at which to continue after a disk read; null if
+    /// the visitor stopped or no records are left.
     /// </summary>
     public byte[]? VisitKnown<TVisitor>(byte[] from, ref TVisitor visitor)
         where TVisitor : struct, IRecordVisitor

@@ -11,7 +11,7 @@ public sealed class RecordRead
     /// <summary>A longer list would be a large object, which only a full collection frees.</summary>
     private const int MaxRecords = 1024;
 
-    /// <summary>A read for a window passes up to so many times what it may return.</summary>
+    /// <summary>A read for a window scans at most this multiple of the amount that it may return.</summary>
     private const int PassedPerReturned = 4;
 
     private readonly long _maxBytes; // 0 for one key
@@ -20,7 +20,7 @@ public sealed class RecordRead
     internal RecordRead(RecordCache cache, StrongBox<ChangeLog?> unwritten, KeyRange range, long maxBytes) =>
         (Cache, Unwritten, Range, _maxBytes) = (cache, unwritten, range, maxBytes);
 
-    /// <summary>The cache that asks.</summary>
+    /// <summary>The cache that requested this read.</summary>
     public RecordCache Cache { get; }
 
     /// <summary>The oldest changes that the disk may have lacked when this read began; null if they were given up.</summary>
@@ -36,7 +36,7 @@ public sealed class RecordRead
 
     internal bool IsOfOneKey => _maxBytes == 0;
 
-    /// <summary>The beginning of the range, with all its records on the disk.</summary>
+    /// <summary>The result: the first part of the requested range, and all records that the disk has in that part.</summary>
     internal (KeyRange Range, List<Record> Records) Answer =>
         _answer ?? throw new InvalidOperationException("A read that has not succeeded says nothing about its records.");
 
@@ -73,7 +73,7 @@ public sealed class RecordRead
 
         public ScanTotals Skipped { get; private set; }
 
-        /// <summary>The key before which it has stopped; null while it has room.</summary>
+        /// <summary>The key before which the read stopped; null while the result has capacity left.</summary>
         public byte[]? End { get; private set; }
 
         public bool Visit(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)

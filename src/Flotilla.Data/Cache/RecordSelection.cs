@@ -8,13 +8,15 @@ public sealed record RecordSelection(Func<ReadOnlySpan<byte>, bool> Has, bool Ha
     /// <summary>The first bytes of a value, which tell its type.</summary>
     public const int TypeBytes = 17;
 
-    /// <summary>A summary has so many bytes of its value.</summary>
+    /// <summary>The number of leading bytes of a value that its summary contains.</summary>
     public int HeadBytes { get; init; } = TypeBytes;
 
-    /// <summary>The first key behind all that are wanted; null for none. The disk is not read beyond it.</summary>
+    /// <summary>The exclusive upper bound of the selected keys; null for none. The disk is not read beyond it.</summary>
     public byte[]? End { get; init; }
 
-    /// <summary>If only so many records are wanted, the disk reads no more at once, and nothing ahead. Otherwise null.</summary>
+    /// <summary>
+    /// The most records that are wanted; null for no limit. With a limit, a read returns no more, and there is no read-ahead.
+    /// </summary>
     public int? MaxRecords { get; init; }
 
     /// <summary>The length of the value that a summary stands for.</summary>

@@ -3,14 +3,14 @@ namespace Flotilla.Data.Cache;
 /// <summary>The selected records of one range, which a <see cref="RecordCursor"/> keeps outside the cache.</summary>
 /// <remarks>
 /// <list type="number">
-/// <item>It has the records of the disk, overlaid by all changes that the disk may have lacked, up to the last update.</item>
-/// <item>It is updated before each use. If a checkpoint has freed changes that it has not seen, it is useless.</item>
-/// <item>Its size is bounded. Where there are too many changes, its range ends earlier.</item>
+/// <item>A window has the records of the disk, overlaid by all changes that the disk may have lacked, up to the last update.</item>
+/// <item>A window is updated before each use. It becomes unusable if a checkpoint has freed changes that it has not seen.</item>
+/// <item>A window's size is bounded. If there are too many changes, its range is shortened.</item>
 /// </list>
 /// </remarks>
-/// <param name="from">Its first key.</param>
-/// <param name="selection">What it holds.</param>
-/// <param name="cacheBytes">The limit of the cache. A small cache stands for little memory, and so gets small windows.</param>
+/// <param name="from">The first key of the window.</param>
+/// <param name="selection">Which records the window holds.</param>
+/// <param name="cacheBytes">The limit of the cache. A small cache implies little memory, so it gets small windows.</param>
 internal sealed class RecordWindow(byte[] from, RecordSelection selection, long cacheBytes)
 {
     private const int MaxChanges = 2048;
@@ -19,7 +19,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
     private ScanTotals _skipped;
     private (long Log, long Writes)? _seen; // Null if the disk's answer has come too late.
 
-    /// <summary>The keys that the window covers. Before the disk has answered, it ends with the selection.</summary>
+    /// <summary>The keys that the window covers. Until the disk read completes, the range extends to the end of the selection.</summary>
     public KeyRange Range { get; private set; } = new(from, selection.End);
 
     public RecordSelection Selection => selection;
@@ -43,7 +43,7 @@ internal sealed class RecordWindow(byte[] from, RecordSelection selection, long 
         }
     }
 
-    /// <summary>Adds the changes since the last update. False if the oldest log in memory lies behind some of them.</summary>
+    /// <summary>Applies the changes since the last update. Returns false if some of them precede the oldest log in memory.</summary>
     public bool TryUpdate(ChangeLog oldest)
     {
         if (_seen is not { } seen || oldest.Number > seen.Log)

@@ -9,15 +9,15 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 {
     private const int MaxSortsByHeads = 4;
 
-    /// <summary>A head has so many bytes of a key. Its last byte says how many there are, or is higher if more follow.</summary>
+    /// <summary>The number of key bytes in a head. The head's last byte is their count, or a higher number if the key continues.</summary>
     private const int HeadBytes = 7;
 
     /// <summary>Changes in key order lie scattered in memory. If several are read in a row, their cache misses overlap.</summary>
     private const int ReadTogether = 32;
 
     private readonly ChangeList[] _lists;
-    private readonly int[] _firstNumbers; // of each list
-    private readonly int[] _numbers; // The sorted ones take the places of those that the sort has passed.
+    private readonly int[] _firstNumbers; // the number of the first change of each list
+    private readonly int[] _numbers; // The sorted numbers overwrite the entries that the sort has already passed.
 
     /// <summary>Sorts lists, of which none is empty.</summary>
     public SortedChanges(ChangeList[] lists)
@@ -94,7 +94,7 @@ internal sealed class SortedChanges : IReadOnlyList<Change>
 
     // Sorts by the heads after the shared prefix, which needs no key. Changes with equal heads share a longer prefix, as the keys of one
     // database or the pages of one collection do, so they are sorted in the same way.
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)] // It is called too seldom to count as hot.
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)] // Called too rarely for the JIT to treat it as hot.
     private void SortByHeads(Span<int> numbers, Span<ulong> heads, int sortsLeft)
     {
         var shared = KeyOf(numbers[0]);

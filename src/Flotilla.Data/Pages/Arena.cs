@@ -17,10 +17,10 @@ namespace Flotilla.Data.Pages;
 /// </remarks>
 internal sealed class Arena(SlabPool pool) : PageStore, ILender
 {
-    /// <summary>The pages take at least so many times the bytes of the holes between them, or else the arena is compacted.</summary>
+    /// <summary>The lowest ratio of page bytes to hole bytes. Below this ratio, the arena is compacted.</summary>
     public const int PagesPerHole = 16;
 
-    /// <summary>A compaction may move so many bytes for each byte by which the arena has grown, so that it keeps up with writes.</summary>
+    /// <summary>The bytes that a compaction may move for each byte by which the arena has grown, so that it keeps up with writes.</summary>
     private const int MovedPerGrownByte = 8;
 
     private const int MaxSlabsPerCompaction = 32;
@@ -31,7 +31,7 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
 
     public long LoanPeriod { get; private set; }
 
-    /// <summary>The values that are pages without lying in a slab.</summary>
+    /// <summary>The long values, which have page numbers but are stored on the heap instead of in a slab.</summary>
     public LongValues LongValues { get; private set; } = new();
 
     /// <summary>The memory of all pages, including the long values.</summary>
@@ -92,9 +92,10 @@ internal sealed class Arena(SlabPool pool) : PageStore, ILender
 
     public override int RoundUp(int bytes) => BlockAllocator.RoundUp(bytes);
 
-    /// <summary>Ends all loans. If there are too many holes, it moves the pages out of the emptiest slabs, and returns these.</summary>
-    /// <param name="harmlessBytes">So many bytes of holes may stay in any case. A small arena would be compacted all the time.</param>
-    /// <returns>False if it has stopped early, so that its thread is not held up.</returns>
+    /// <summary>Ends all loans. If there are too many holes, moves the pages out of the emptiest slabs and releases those slabs.</summary>
+    /// <param name="harmlessBytes">The bytes of holes that are always tolerated. Otherwise a small arena would be compacted
+    /// constantly.</param>
+    /// <returns>False if the compaction stopped early to avoid stalling the thread.</returns>
     public bool Compact(long harmlessBytes)
     {
         LoanPeriod++;

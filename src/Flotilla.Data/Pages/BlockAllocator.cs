@@ -14,7 +14,7 @@ internal sealed class BlockAllocator(SlabPool pool)
     private const int LeastStepBytes = 64;
     private const int SizesPerDoubling = 32;
 
-    /// <summary>An evacuation takes the emptiest of so many slabs.</summary>
+    /// <summary>The number of slabs among which an evacuation chooses the emptiest.</summary>
     private const int Candidates = 256;
 
     private readonly List<Slab?> _slabs = [];
@@ -201,7 +201,7 @@ internal sealed class BlockAllocator(SlabPool pool)
         }
     }
 
-    /// <summary>The beginning of a block. That of a hole names no page, and keeps the length of its last one.</summary>
+    /// <summary>The header of a block. A hole's header names no page, and keeps the length of the last page stored there.</summary>
     private readonly record struct Header(PageId Page, int PageBytes);
 
     /// <summary>What a hole has in place of a page: its neighbours in the list of its size.</summary>

@@ -35,7 +35,7 @@ internal sealed class LongValues
         _unused.Push(~page.Number);
     }
 
-    /// <summary>The key of another value at each call, round and round. There must be one.</summary>
+    /// <summary>Returns the key of the next value, in round-robin order. There must be at least one value.</summary>
     public byte[] NextKey()
     {
         while (true)

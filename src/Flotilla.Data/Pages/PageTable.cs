@@ -17,7 +17,7 @@ internal sealed class PageTable
     private readonly List<Address[]> _chunks = [];
     private int _highest;
 
-    // The unused numbers form a list: the offset in the entry of one is the next one.
+    // The unused page numbers form a free list: the offset in each entry is the next unused number.
     private PageId _firstUnused;
 
     public ref Address this[PageId page] => ref _chunks[page.Number / ChunkEntries][page.Number % ChunkEntries];

@@ -1,7 +1,7 @@
 namespace Flotilla.Data.Pages;
 
 /// <summary>
-/// Gives caches their memory, in large pieces. On a real machine these slabs lie outside the managed heap, and take RAM only as far as
+/// Provides the memory of caches, in large slabs. On a real machine the slabs lie outside the managed heap, and take RAM only as far as
 /// they were written. The simulator's pool also checks how they are used. The caches of all threads share one pool.
 /// </summary>
 public abstract class SlabPool

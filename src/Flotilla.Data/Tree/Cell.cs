@@ -19,8 +19,8 @@ internal readonly ref struct Cell
     private const int BytesBeforeChild = 6;
 
     /// <summary>
-    /// Is added to the sub, so that it takes two bytes at every usual position in an entry. A record that is overwritten then keeps its
-    /// length, and so its place.
+    /// Added to a version's sub-index so that it takes two bytes at every usual position in an entry. An overwritten record then keeps its
+    /// length, and so its place in the page.
     /// </summary>
     private const ulong SubBias = 0x80;
 

@@ -13,7 +13,7 @@ internal readonly ref struct Node
     /// <summary>The bytes of a page before its slots.</summary>
     public const int HeaderBytes = 32;
 
-    /// <summary>A search reads so few slots in a row, since the processor then loads their cache lines together.</summary>
+    /// <summary>A search scans up to this many slots linearly, because the CPU then loads their cache lines together.</summary>
     private const int FewSlots = 48;
 
     private readonly Span<byte> _page;
@@ -36,7 +36,7 @@ internal readonly ref struct Node
     /// <summary>The bytes of live cells and their slots.</summary>
     public int UsedBytes => (Count * Slot.Bytes) + _header.CellBytes - _header.DeadBytes;
 
-    /// <summary>The room for further cells and their slots.</summary>
+    /// <summary>The free space for further cells and their slots.</summary>
     public int FreeBytes => _page.Length - HeaderBytes - (Count * Slot.Bytes) - _header.CellBytes;
 
     /// <summary>The size of the page.</summary>
@@ -117,7 +117,7 @@ internal readonly ref struct Node
     /// <summary>Whether these bytes are in the page, so that changing the page could change them.</summary>
     public bool Overlaps(ReadOnlySpan<byte> bytes) => bytes.Overlaps(_page);
 
-    /// <summary>Inserts a cell before slot <paramref name="index"/>. There must be room.</summary>
+    /// <summary>Inserts a cell before slot <paramref name="index"/>. The page must have enough free space.</summary>
     public void Insert(int index, scoped in Cell.Draft draft)
     {
         if (Count <= FirstSearched)
@@ -156,7 +156,7 @@ internal readonly ref struct Node
         }
     }
 
-    /// <summary>Gives this empty node all cells of another one. There must be room.</summary>
+    /// <summary>Copies all cells of another node into this empty one. The page must have enough free space.</summary>
     public void CopyFrom(Node source)
     {
         if (source._header.DeadBytes > 0)
@@ -170,7 +170,7 @@ internal readonly ref struct Node
         source._page[^_header.CellBytes..].CopyTo(_page[^_header.CellBytes..]);
     }
 
-    /// <summary>Adds cells of another node, whose keys are above all here. There must be room.</summary>
+    /// <summary>Appends cells of another node, whose keys are above all keys of this one. The page must have enough free space.</summary>
     public void Append(Node source, int from, int to)
     {
         for (var i = from; i < to; i++)

@@ -43,7 +43,7 @@ internal readonly struct SharedPrefix
         return key.Length < Math.Min(Length, sizeof(ulong)) ? -1 : 0;
     }
 
-    /// <summary>The same comparison with the whole prefix. <paramref name="member"/> is any key that starts with it.</summary>
+    /// <summary>Compares a key with the whole prefix. <paramref name="member"/> is any key that starts with the prefix.</summary>
     public int Against(ReadOnlySpan<byte> key, ReadOnlySpan<byte> member) =>
         key.StartsWith(member[..Length]) ? 0 : key.SequenceCompareTo(member[..Length]);
 

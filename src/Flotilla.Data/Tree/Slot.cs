@@ -31,6 +31,6 @@ internal readonly record struct Slot
     /// <summary>The head of a key. <paramref name="shared"/> is the length of the page's shared prefix.</summary>
     public static uint HeadOf(ReadOnlySpan<byte> key, int shared) => (uint)(KeyOrder.Head(key, shared) >> 32);
 
-    /// <summary>The same slot for a cell that has moved.</summary>
+    /// <summary>A copy of this slot for a cell that has moved within the page.</summary>
     public Slot At(int distance) => new(Head, distance, KeyLength);
 }

@@ -8,7 +8,7 @@ internal readonly record struct TreeLimits(int NodeBytes, int InlineValueBytes)
     /// <summary>The production values.</summary>
     public static TreeLimits Default { get; } = new(4096, 1024);
 
-    /// <summary>An empty page is full after it has grown so many times.</summary>
+    /// <summary>The number of steps in which an empty page grows to its full size.</summary>
     public int GrowthSteps { get; init; } = 16;
 
     /// <summary>A node with fewer bytes is merged with a neighbour.</summary>

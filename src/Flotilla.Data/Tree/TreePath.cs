@@ -3,7 +3,7 @@ using Flotilla.Data.Pages;
 namespace Flotilla.Data.Tree;
 
 /// <summary>
-/// The way from a tree's root to the leaf that is being changed, and the changes of structure along it. Leaves and inner nodes follow the
+/// The path from a tree's root to the leaf that is being changed, and the structural changes along it. Leaves and inner nodes follow the
 /// same rules: one that is too full is split, and one that is too empty is merged with a neighbour. The root is at level 0.
 /// </summary>
 internal sealed class TreePath(PageStore pages, TreeLimits limits)

@@ -3,8 +3,8 @@ using Flotilla.Data.Pages;
 namespace Flotilla.Data.Tree;
 
 /// <summary>Reads a live tree or a snapshot.</summary>
-/// <param name="pages">Its pages.</param>
-/// <param name="root">Its root; none if it is empty.</param>
+/// <param name="pages">The tree's pages.</param>
+/// <param name="root">The tree's root; none if the tree is empty.</param>
 internal readonly struct TreeReader(PageStore pages, PageId root)
 {
     public bool TryGet(ReadOnlySpan<byte> key, out Record record)

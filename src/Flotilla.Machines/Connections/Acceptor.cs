@@ -27,9 +27,9 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
         IPAddress.TryParse(host, out var literal) ? [literal]
             : [.. (await Machine.Current.ResolveAsync(host, cancellation)).Distinct().OrderBy(static found => found.AddressFamily)];
 
-    /// <summary>Waits for the next connection that has a place. Returns null once it listens no more.</summary>
-    /// <param name="begin">Begins to serve it, and adds it to the limit. If it throws, the connection is closed.</param>
-    /// <param name="cancellation">Ends the wait.</param>
+    /// <summary>Waits for the next connection that the limit admits. Returns null once the acceptor has stopped listening.</summary>
+    /// <param name="begin">Starts serving the connection, and adds it to the limit. If this throws, the connection is closed.</param>
+    /// <param name="cancellation">Cancels the wait.</param>
     public async ValueTask<T?> AcceptAsync<T>(Func<TcpSocket, T> begin, CancellationToken cancellation = default)
         where T : class
     {
@@ -60,7 +60,7 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
         }
     }
 
-    /// <summary>Listens no more.</summary>
+    /// <summary>Stops listening.</summary>
     public void Dispose() => _listening.Close();
 
     /// <summary>Null if the connection is not for the caller. Never throws: no more connections would be accepted.</summary>
@@ -81,7 +81,7 @@ public sealed class Acceptor(IPEndPoint address, ConnectionLimit limit, Func<Tcp
         }
         catch (Exception e)
         {
-            limit.CannotTake(e.Message); // Such as a limit on threads.
+            limit.CannotTake(e.Message); // For example, the process has reached its thread limit.
         }
 
         accepted.Dispose();

@@ -109,7 +109,7 @@ public sealed partial class ConnectionLimit
         return false;
     }
 
-    /// <summary>Counts an extra connection that is closed at once, behind an error.</summary>
+    /// <summary>Counts an extra connection that is closed immediately after an error reply.</summary>
     public void NoteRefusal() => Interlocked.Increment(ref _refused);
 
     /// <summary>Counts a connection until it is closed.</summary>
@@ -134,9 +134,7 @@ public sealed partial class ConnectionLimit
         ? $"{failure.Reason}. {Raise}"
         : null;
 
-    /// <summary>
-    /// The process can't open a file or start a thread for a connection, even below the limit: closes some idle connections.
-    /// </summary>
+    /// <summary>Closes some idle connections, because the process can't open a file or start a thread even below the limit.</summary>
     internal void CannotTake(string reason)
     {
         Volatile.Write(ref _failure, new Failure(reason, Machine.Current.NowMs));

@@ -3,9 +3,9 @@ using Flotilla.Contracts.Security;
 
 namespace Flotilla.Machines.Connections;
 
-/// <summary>How a connection is secured: a feature of each of its requests.</summary>
-/// <param name="credentials">Tells which certificates are revoked; null for none.</param>
-/// <param name="made">When the other side's certificate was made.</param>
+/// <summary>How a connection is secured. Each of its requests has this object as a feature.</summary>
+/// <param name="credentials">Determines which certificates are revoked; null for none.</param>
+/// <param name="made">When the peer's certificate was issued.</param>
 public sealed class ConnectionSecurity(Credentials? credentials = null, DateTimeOffset made = default)
 {
     private readonly Identity? _named;
@@ -13,11 +13,11 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
     /// <summary>The other side's address; null if unknown.</summary>
     public IPAddress? From { get; init; }
 
-    /// <summary>It is encrypted.</summary>
+    /// <summary>Whether the connection is encrypted.</summary>
     public bool IsTls { get; init; }
 
     /// <summary>
-    /// Whom the other side's certificate names; null without one, and once it is revoked. The cluster's CA has signed it.
+    /// The identity in the peer's certificate, which the cluster's CA has signed; null if there is no certificate or it is revoked.
     /// </summary>
     public Identity? Identity
     {
@@ -37,7 +37,7 @@ public sealed class ConnectionSecurity(Credentials? credentials = null, DateTime
         init;
     }
 
-    /// <summary>What the application has found out about the client, for the next request. Any thread may replace it.</summary>
+    /// <summary>What the application knows about the client, cached for the next request. Any thread may replace it.</summary>
     public object? Client { get; set; }
 
     private string? Revoked => _named is { } named ? credentials?.Revocations?.Invoke(named, made) : null;

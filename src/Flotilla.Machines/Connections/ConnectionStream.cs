@@ -1,6 +1,6 @@
 namespace Flotilla.Machines.Connections;
 
-/// <summary>What streams of connections have in common: no positions, and each write is sent. Each kind either blocks or awaits.</summary>
+/// <summary>The base class of connection streams: not seekable, and unbuffered. Each subclass is either blocking or asynchronous.</summary>
 public abstract class ConnectionStream : Stream
 {
     /// <inheritdoc/>
@@ -25,7 +25,7 @@ public abstract class ConnectionStream : Stream
     /// <inheritdoc/>
     public override void Flush()
     {
-        // Each write is sent.
+        // Writes are not buffered, so there is nothing to flush.
     }
 
     /// <inheritdoc/>

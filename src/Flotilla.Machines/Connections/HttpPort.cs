@@ -25,16 +25,18 @@ public sealed record HttpPort(
     /// <summary>Called first with each connection and its first bytes; returns true to take the connection over.</summary>
     public Func<TcpSocket, bool>? Take { get; init; }
 
-    /// <summary>Cancelled when answers begin to close their connections, before the stop. Connections from then on are awaited.</summary>
+    /// <summary>
+    /// Cancelled before the shutdown, when responses begin to close their connections. The shutdown waits for connections made after that.
+    /// </summary>
     public CancellationToken Leaving { get; init; }
 }
 
 /// <summary>An open <see cref="HttpPort"/>.</summary>
 public interface IHttpListener
 {
-    /// <summary>Its addresses, with the real port instead of 0.</summary>
+    /// <summary>The addresses that the listener is bound to, with the actual port instead of 0.</summary>
     IReadOnlyList<HostPort> Addresses { get; }
 
-    /// <summary>Stops listening. Requests under way may end until the token is cancelled; then their connections are cut.</summary>
+    /// <summary>Stops listening. Requests in flight may finish until the token is cancelled; then their connections are aborted.</summary>
     Task StopAsync(CancellationToken cancellation);
 }

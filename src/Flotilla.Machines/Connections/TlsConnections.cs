@@ -13,12 +13,12 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Machines.Connections;
 
 /// <summary>
-/// Lets one port of a listener take connections with and without TLS. It tells them apart by their first byte, and gives each a
-/// <see cref="ConnectionSecurity"/>. The application refuses plain ones where TLS is required, and can say so.
+/// Lets one port accept connections with and without TLS. Distinguishes them by their first byte, and gives each a
+/// <see cref="ConnectionSecurity"/>. The application refuses plaintext connections where TLS is required, and can explain why.
 /// </summary>
-/// <remarks>Kestrel's own TLS can't be used without its host, and takes no plain connections on the same port.</remarks>
-/// <param name="credentials">What the listener shows and trusts.</param>
-/// <param name="protocol">The protocol that it speaks; null for one without a name in TLS.</param>
+/// <remarks>Kestrel's own TLS can't be used without its host, and accepts no plaintext connections on the same port.</remarks>
+/// <param name="credentials">The certificate that the listener presents, and the CAs that it trusts.</param>
+/// <param name="protocol">The application protocol (ALPN); null for a protocol that has no name in TLS.</param>
 /// <param name="log">Gets the reasons of failed handshakes.</param>
 public sealed partial class TlsConnections(Credentials credentials, SslApplicationProtocol? protocol, ILogger log)
 {
@@ -90,7 +90,8 @@ public sealed partial class TlsConnections(Credentials credentials, SslApplicati
         {
             lifetime?.RequestClose();
 
-            // The request under way may be that of a client whose files are new, too. A watch would never end.
+            // Let the request in flight finish, since the client may have new certificate files too. Then abort, as a watch would never
+            // end.
             _ = Task.Delay(Farewell, context.ConnectionClosed).ContinueWith(
                 _ => context.Abort(new ConnectionAbortedException("The client's certificate is no longer trusted.")),
                 TaskScheduler.Default);

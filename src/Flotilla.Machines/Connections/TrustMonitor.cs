@@ -9,10 +9,10 @@ namespace Flotilla.Machines.Connections;
 /// </summary>
 internal static class TrustMonitor
 {
-    /// <summary>Follows the files until the connection has ended. Never throws.</summary>
-    /// <param name="credentials">What this process trusts. Somebody else must look at them from time to time.</param>
-    /// <param name="set">What it trusted when the connection began.</param>
-    /// <param name="shown">The other side's certificate, in DER format; null without a trusted one.</param>
+    /// <summary>Monitors the certificate files until the connection has ended. Never throws.</summary>
+    /// <param name="credentials">What this process trusts. Another component must poll the files for changes.</param>
+    /// <param name="set">What the process trusted when the connection began.</param>
+    /// <param name="shown">The peer's certificate, in DER format; null without a trusted one.</param>
     /// <param name="end">Ends the connection.</param>
     /// <param name="closed">Cancelled when the connection has ended.</param>
     public static async Task FollowAsync(

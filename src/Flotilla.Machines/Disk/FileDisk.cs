@@ -6,8 +6,8 @@ using Microsoft.Win32.SafeHandles;
 namespace Flotilla.Machines.Disk;
 
 /// <summary>
-/// A real directory. Its files must support syncs (<see cref="FileSync"/>). Only on Linux the directory must too,
-/// so only Linux is safe from a loss of power. Thread-safe; its files allow several readers and one writer.
+/// A real directory. Its files must support syncs (<see cref="FileSync"/>). The directory itself must support them only on Linux, so only
+/// Linux is safe against power loss. Thread-safe; its files allow several readers and one writer.
 /// </summary>
 public sealed class FileDisk : IDirectory
 {

@@ -3,7 +3,7 @@ namespace Flotilla.Machines.Disk;
 /// <summary>A directory with folders and locks, such as a node's data directory. Every failure is an <see cref="IOException"/>.</summary>
 public interface IDirectory : IDisk
 {
-    /// <summary>The length of all files in it and below it; 0 if it is gone.</summary>
+    /// <summary>The total size of all files in the directory and its subfolders; 0 if the directory no longer exists.</summary>
     long UsedBytes { get; }
 
     /// <summary>The size of the file system that contains the directory.</summary>
@@ -12,17 +12,17 @@ public interface IDirectory : IDisk
     /// <summary>Opens a folder, or creates it. A new one is durable after <see cref="IDisk.SyncDirectory"/>.</summary>
     IDirectory Folder(string name);
 
-    /// <summary>Opens the sorted values whose files are in this directory, or begins without any.</summary>
+    /// <summary>Opens the sorted key-value store whose files are in this directory, or creates an empty one.</summary>
     /// <exception cref="DamagedRecordsException">A file is damaged or missing.</exception>
     IRecordDisk OpenRecords();
 
     /// <summary>Moves a folder into another one. Does nothing if it is missing here, or already there.</summary>
     void MoveFolder(string name, string into);
 
-    /// <summary>Locks a file for this process, until the result is disposed or the process ends. Null if it is locked already.</summary>
+    /// <summary>Locks a file for this process, until the result is disposed or the process exits. Null if it is locked already.</summary>
     IDisposable? TryLock(string name);
 
-    /// <summary>Whether the name leads to a locked file. Not if that was deleted, also if there is another one.</summary>
+    /// <summary>Whether the name still refers to a locked file. False if that file was deleted, even if another one has its name.</summary>
     bool IsLocked(string name);
 }
 

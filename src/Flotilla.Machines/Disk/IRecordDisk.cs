@@ -6,22 +6,22 @@ namespace Flotilla.Machines.Disk;
 /// </summary>
 public interface IRecordDisk : IDiskView
 {
-    /// <summary>About the most space that merges of files need for a while.</summary>
+    /// <summary>An approximate upper bound of the temporary space that compactions need.</summary>
     const long CompactionBytes = 512 << 20;
 
-    /// <summary>The size of its files.</summary>
+    /// <summary>The total size of the store's files.</summary>
     long Bytes { get; }
 
-    /// <summary>The size of the files that merges read at present. They write no more than that. It does not block.</summary>
+    /// <summary>The size of the input files of running compactions, which also bounds their output. Does not block.</summary>
     long CompactingBytes { get; }
 
-    /// <summary>How many files wait to be merged. Each commit adds one, which makes reads slower.</summary>
+    /// <summary>How many files are waiting for compaction. Each commit adds one, which makes reads slower.</summary>
     CompactionBacklog Backlog { get; }
 
-    /// <summary>Why merges of files fail at present, or null. They are repeated. It does not block.</summary>
+    /// <summary>Why compactions are currently failing, or null. Failed compactions are retried. Does not block.</summary>
     IOException? CompactionFailure { get; }
 
-    /// <summary>The size of its files, including those that a merge is writing. So it changes while merges advance.</summary>
+    /// <summary>The size of the store's files, including unfinished compaction output, so it changes while compactions progress.</summary>
     long MeasureFiles();
 
     /// <summary>
@@ -41,7 +41,7 @@ public interface IRecordDisk : IDiskView
     void Compact(ReadOnlySpan<byte> from, ReadOnlySpan<byte> end, CancellationToken cancellation);
 }
 
-/// <summary>What the files that wait to be merged mean for commits.</summary>
+/// <summary>How far compactions are behind, and what that means for commits.</summary>
 public enum CompactionBacklog
 {
     /// <summary>Commits need not wait.</summary>

@@ -53,10 +53,11 @@ public static class LockedFile
     }
 
     /// <summary>
-    /// Whether a path still leads to the file that this process has opened and locked. Not if it was deleted, also if there is another one.
+    /// Whether a path still refers to the file that this process has opened and locked. False if that file was deleted, even if another one
+    /// has its name.
     /// </summary>
     /// <exception cref="IOException">The file can't be opened.</exception>
-    /// <exception cref="UnauthorizedAccessException">Likewise.</exception>
+    /// <exception cref="UnauthorizedAccessException">The process has no permission to open the file.</exception>
     public static bool IsInPlace(string path)
     {
         try

@@ -33,7 +33,7 @@ public static class SpecialFile
             return false;
         }
 
-        // macOS has no statx, and its stat differs from processor to processor.
+        // macOS has no statx, and its stat differs between CPU architectures.
         using var test = Process.Start("/bin/test", ["-f", file.FullName]);
         test.WaitForExit();
         return test.ExitCode != 0;

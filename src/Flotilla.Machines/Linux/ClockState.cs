@@ -7,7 +7,7 @@ public static partial class ClockState
 {
     private const int TimeError = 5;
 
-    /// <summary>Whether a service such as NTP keeps the clock right; null if the kernel does not tell.</summary>
+    /// <summary>Whether a service such as NTP keeps the clock synchronized; null if the kernel does not report it.</summary>
     public static bool? IsSynchronized()
     {
         // Larger than any struct timex. With zeros in it, the call changes nothing.

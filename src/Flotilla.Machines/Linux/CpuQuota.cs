@@ -3,12 +3,12 @@ using System.Globalization;
 namespace Flotilla.Machines.Linux;
 
 /// <summary>
-/// Reads how many processors the control groups of this process allow. <see cref="Environment.ProcessorCount"/> rounds that up, so a
-/// container with half a processor would never seem busy.
+/// Reads how many cores the control groups of this process allow. <see cref="Environment.ProcessorCount"/> rounds that up, so a container
+/// with half a core would never seem busy.
 /// </summary>
 internal static class CpuQuota
 {
-    /// <summary>The lowest quota of the process's group and the groups above it, in processors; null if there is none.</summary>
+    /// <summary>The lowest quota of the process's group and the groups above it, in cores; null if there is none.</summary>
     /// <param name="root">The directory that contains <c>proc</c> and <c>sys</c>.</param>
     public static double? Read(string root) => Text(root, "proc/self/cgroup").Split('\n')
         .Select(static line => line.Split(':', 3))

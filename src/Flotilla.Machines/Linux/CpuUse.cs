@@ -2,10 +2,10 @@ using System.Globalization;
 
 namespace Flotilla.Machines.Linux;
 
-/// <summary>Reads how busy the processors of the whole machine have been, with all of its processes.</summary>
+/// <summary>Reads the CPU usage of the whole machine, across all of its processes.</summary>
 internal static class CpuUse
 {
-    /// <summary>The ticks of all processors since the boot. Both are 0 on other systems.</summary>
+    /// <summary>The busy and total ticks of all CPUs since boot. Both are 0 on systems other than Linux.</summary>
     /// <param name="root">The directory that contains <c>proc</c>.</param>
     public static (long Busy, long All) Read(string root)
     {
@@ -17,7 +17,7 @@ internal static class CpuUse
             return default;
         }
 
-        // What a hypervisor has given to other machines was not available either.
+        // Steal time counts as busy, because it was not available to this machine either.
         var busy = user + nice + system + irq + softIrq + stolen;
         return (busy, busy + idle + diskWait);
     }

@@ -15,7 +15,7 @@ internal sealed partial class Epoll : IPoller
     /// <summary>The name under which <see cref="Wake"/> is reported.</summary>
     private const long Woken = 0;
 
-    // A stream to another node is found in the same pass among this many clients.
+    // Large enough that one wait also reports a stream to another node while this many clients are ready.
     private const int MostEvents = 4096;
 
     private const int CloseOnExec = 0x80000;
@@ -32,7 +32,7 @@ internal sealed partial class Epoll : IPoller
     private readonly SafeFileHandle _bell = Opened(CreateEvent(0, CloseOnExec));
     private readonly byte[] _events = new byte[MostEvents * EventBytes];
 
-    // Each write to the bell is a change, so nobody needs to read it.
+    // Each write to the eventfd triggers a new edge, so it never needs to be read.
     public Epoll() => Change(Add, _bell, SocketEvents.Readable, Woken);
 
     /// <inheritdoc/>

@@ -5,7 +5,7 @@ namespace Flotilla.Machines.Linux;
 /// <summary>The allocator of the C library, from which RocksDB, OpenSSL and the runtime's compiler take their memory.</summary>
 internal static partial class Malloc
 {
-    /// <summary>Returns the RAM of its free pages. By itself glibc keeps them for the threads that have used them last.</summary>
+    /// <summary>Returns the allocator's free pages to the system. Otherwise glibc keeps them for the threads that used them last.</summary>
     public static void Trim()
     {
         try

@@ -2,7 +2,7 @@ using System.Runtime.InteropServices;
 
 namespace Flotilla.Machines.Linux;
 
-/// <summary>Tells Linux how whole pages of native memory are used (<c>madvise</c>). Other systems are told nothing.</summary>
+/// <summary>Tells Linux how whole pages of native memory are used (<c>madvise</c>). Does nothing on other systems.</summary>
 internal static partial class MemoryAdvice
 {
     private const int DontNeed = 4;

@@ -11,7 +11,7 @@ public sealed class ProcessView(int id, string root = "/")
     /// <summary>The process id.</summary>
     public int Id => id;
 
-    /// <summary>Its limit on open files; null if unknown.</summary>
+    /// <summary>The process's limit on open files; null if unknown.</summary>
     public long? MaxOpenFiles =>
         (long?)Rows($"proc/{id}/limits").Min(static row => row is ["Max", "open", "files", var soft, ..] ? Positive(soft) : null);
 
@@ -37,7 +37,9 @@ public sealed class ProcessView(int id, string root = "/")
         .SelectMany(line => line.Split(':', 3) is [_, "", var group] ? Upwards(root, "sys/fs/cgroup", group) : [])
         .Min(static folder => Positive(Text(folder, "memory.high")));
 
-    /// <summary>Its open files, with <c>socket:[INODE]</c> for each socket. None if it has ended, or is another user's.</summary>
+    /// <summary>
+    /// The process's open files, with <c>socket:[INODE]</c> for each socket. Empty if it has exited, or is another user's.
+    /// </summary>
     public IReadOnlyList<string> OpenFiles()
     {
         try

@@ -3,10 +3,10 @@ using static Flotilla.Machines.Linux.CpuQuota;
 
 namespace Flotilla.Machines.Linux;
 
-/// <summary>Keeps the files of the program in the kernel's cache, by reading them again whenever much data has gone through it.</summary>
+/// <summary>Keeps the program's files in the kernel's page cache, by rereading them whenever much data has passed through it.</summary>
 /// <remarks>
-/// Otherwise the records push out the code that rarely runs. A loop or the garbage collector that then needs it waits for a busy disk,
-/// page by page. Locking the pages would need a privilege, and would count the unused ones as the process's memory.
+/// Otherwise the records push out code that rarely runs. An event loop or the garbage collector that then needs this code waits for a busy
+/// disk, page by page. Locking the pages would need a privilege, and would count the unused ones as the process's memory.
 /// </remarks>
 /// <param name="bytesPerReading">The files are read again after the process has read and written this much on disks.</param>
 /// <param name="root">The directory that contains <c>proc</c>.</param>
@@ -14,13 +14,13 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
 {
     private const int PauseMs = 2000;
 
-    /// <summary>A line of <c>/proc/self/maps</c> has so many fields. The last one is the path.</summary>
+    /// <summary>The number of fields in a line of <c>/proc/self/maps</c>. The last one is the path.</summary>
     private const int FieldsOfMapping = 6;
 
     private readonly byte[] _buffer = new byte[64 << 10];
     private long _diskBytesAtReading;
 
-    /// <summary>Begins, for the life of the process. It does nothing on other systems.</summary>
+    /// <summary>Starts rereading the files, for the lifetime of the process. Does nothing on systems other than Linux.</summary>
     public void Keep()
     {
         if (OperatingSystem.IsLinux())
@@ -53,7 +53,7 @@ internal sealed class ProgramFiles(long bytesPerReading, string root = "/")
             }
             catch (Exception)
             {
-                // A reading that is left out costs only latency, and must not end the node.
+                // A skipped read costs only latency, and must not crash the node.
             }
         }
     }

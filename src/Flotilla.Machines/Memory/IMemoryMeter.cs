@@ -12,7 +12,7 @@ public interface IMemoryMeter
     /// <summary>Starts a garbage collection, if it may reduce the result of <see cref="Read"/>.</summary>
     void Collect();
 
-    /// <summary>Divides the memory anew, and keeps the heap out of what the cache and the program take.</summary>
+    /// <summary>Recomputes the memory accounts, and limits the heap to what the cache and the program leave.</summary>
     /// <param name="slabBytes">The RAM that the cache takes outside the heap.</param>
     MemoryAccounts Divide(long slabBytes);
 }

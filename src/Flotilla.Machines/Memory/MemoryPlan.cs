@@ -16,8 +16,8 @@ public sealed record MemoryPlan(long Total)
     private const long LeastHeap = 64L << 20;
 
     /// <summary>
-    /// The most that the heap may take, if the cache gives way: three quarters, or less for small nodes, whose program is as large as any.
-    /// The limits of requests and buffers are shares of this.
+    /// The largest size of the heap, if the cache shrinks for it: three quarters of the total, or less on small nodes, because the
+    /// program's size is fixed. The limits of requests and buffers are shares of this.
     /// </summary>
     public long MaxHeap { get; private init; } = Total - Math.Max(Total / 4, Math.Min(WholeProgram + (Total / 16), Total / 8 * 3));
 
@@ -30,15 +30,15 @@ public sealed record MemoryPlan(long Total)
     /// <summary>What the cache always leaves to the heap.</summary>
     public long UsualHeap => Math.Min(BaseHeap + (Total / 10), HeapAndCache - SmallCache);
 
-    /// <summary>The limit of the cached values that stay on the heap. Their garbage needs room there too.</summary>
+    /// <summary>The limit of the cached values that stay on the heap. Their garbage needs heap space too.</summary>
     public long LongValues => UsualHeap / 4;
 
     /// <summary>The most RAM that the process may show: the total, and the part of the program that a small node does not count.</summary>
     public long MaxResident => Total + WholeProgram - Program;
 
     /// <summary>
-    /// The program's files are read again after this much has gone to and from the disk, so that the kernel keeps them. A larger node has
-    /// more of the kernel's cache beside it. A small one has no room for them, and never reads them.
+    /// The amount of disk I/O after which the program's files are read again, to keep them in the page cache. A larger node has a larger
+    /// page cache. A small node has no memory to spare for the files, and never rereads them.
     /// </summary>
     internal long DiskBytesPerProgramReading => Program < WholeProgram ? long.MaxValue : Math.Max(512L << 20, Total / 16);
 
@@ -53,7 +53,7 @@ public sealed record MemoryPlan(long Total)
     // A node that can't afford the usual heap caches a third of what it has beyond the smallest heap.
     private long SmallCache => Math.Max(HeapAndCache / 16, (HeapAndCache - LeastHeap) / 3);
 
-    /// <summary>The plan in which the heap and the cache have so much together, and the heap may take all of it.</summary>
+    /// <summary>The plan in which the heap and the cache share the given number of bytes, and the heap may take all of them.</summary>
     public static MemoryPlan Around(long heap) => new(heap + (heap / 16) + WholeProgram) { MaxHeap = heap };
 
     /// <summary>The accounts for what the process takes now. The cache gets what the others leave, but always a little.</summary>
@@ -63,7 +63,7 @@ public sealed record MemoryPlan(long Total)
     {
         var excess = ExcessOf(native);
 
-        // The cache gives way a little early, since the heap may grow until the next division.
+        // The cache shrinks a little early, because the heap may grow before the accounts are recomputed.
         var forHeap = Math.Clamp(heap + (Total / 32), UsualHeap, Movable - excess);
         var rest = HeapAndCache - excess - forHeap;
         var forCache = Math.Min(rest, MaxCache);
@@ -76,7 +76,7 @@ public sealed record MemoryPlan(long Total)
     public long HeapBeside(long cache, long native) =>
         Math.Clamp(HeapAndCache - ExcessOf(native) - cache, Math.Min(UsualHeap, MaxHeap), MaxHeap);
 
-    /// <summary>Whether so much RAM outside the heap and the cache costs the cache more than an eighth.</summary>
+    /// <summary>Whether the given RAM outside the heap and the cache shrinks the cache by more than an eighth.</summary>
     internal bool SqueezesCache(long native) => ExcessOf(native) > (HeapAndCache - UsualHeap) / 8;
 
     // What the program and RocksDB take beyond their accounts, as far as the cache can give it up.

@@ -18,7 +18,7 @@ internal static partial class BootClock
         : GetTime(ClockBoottime, out var time) == 0 ? (time.Seconds * 1_000_000_000L) + time.Nanoseconds
         : throw new PlatformNotSupportedException("This kernel has no CLOCK_BOOTTIME.");
 
-    /// <summary>The processor time of the calling thread; all time if the system can't tell.</summary>
+    /// <summary>The CPU time of the calling thread; the elapsed time if the system does not report CPU time.</summary>
     public static TimeSpan OfThread() => OperatingSystem.IsLinux() && GetTime(ClockThreadCputime, out var time) == 0
         ? new((time.Seconds * TimeSpan.TicksPerSecond) + (time.Nanoseconds / TimeSpan.NanosecondsPerTick))
         : Stopwatch.GetElapsedTime(0);

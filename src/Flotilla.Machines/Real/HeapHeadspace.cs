@@ -1,10 +1,10 @@
 namespace Flotilla.Machines.Real;
 
-/// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it shortly before, or when it is sparse.</summary>
+/// <summary>Keeps the heap within <see cref="LimitBytes"/>, by compacting it when it nears the limit or is sparse.</summary>
 /// <remarks>
-/// On a large node the cache gives way before that. On a small one large arrays outrun the collector, and the pause is short. The
-/// runtime's own limit can't do this job: an array that meets it may get an <see cref="OutOfMemoryException"/> although half of the heap
-/// is garbage. So that one is higher. A node that leaks ends there, or at the limit of its container.
+/// On a large node the cache shrinks before the heap gets that full. On a small node large arrays outrun the collector, and the pause is
+/// short. The runtime's own limit can't do this job: an array that hits it may get an <see cref="OutOfMemoryException"/> although half of
+/// the heap is garbage. So the runtime's limit is set higher. A node that leaks memory exits at that limit, or at its container's.
 /// </remarks>
 internal static class HeapHeadspace
 {
@@ -22,7 +22,7 @@ internal static class HeapHeadspace
     /// <summary>The memory that the cache leaves to the heap. Any thread.</summary>
     public static long LimitBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
-    /// <summary>Begins, for the life of the process.</summary>
+    /// <summary>Starts the thread that monitors the heap, for the lifetime of the process.</summary>
     public static void Keep() => new Thread(Watch) { Name = "heap-headroom", IsBackground = true }.Start();
 
     private static void Watch()
@@ -37,7 +37,7 @@ internal static class HeapHeadspace
             }
             catch (OutOfMemoryException)
             {
-                // Whoever needs the memory reports that.
+                // The code that needs the memory will report the shortage.
             }
 
             Thread.Sleep(allocated - before > BusyBytes && space < 2 * MaxBytes ? BusyPauseMs : IdlePauseMs);

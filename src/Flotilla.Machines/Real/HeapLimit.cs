@@ -11,7 +11,7 @@ namespace Flotilla.Machines.Real;
 /// </summary>
 public static partial class HeapLimit
 {
-    /// <summary>The runtime's own limit is higher by this (<see cref="HeapHeadspace"/>).</summary>
+    /// <summary>How far the runtime's hard limit lies above the planned maximum of the heap (<see cref="HeapHeadspace"/>).</summary>
     private const long Slack = 256L << 20;
 
     /// <summary>The plan of this process.</summary>
@@ -70,7 +70,7 @@ public static partial class HeapLimit
             return new MemoryPlan(Math.Min(limit, there));
         }
 
-        // Reads that miss the cache need the kernel's, which a container pays for too. A whole machine also has other programs.
+        // Cache misses need the page cache, which counts against a container's limit too. A whole machine also runs other programs.
         var isMachine = there == available;
         return new MemoryPlan(there) { MaxCache = isMachine ? there / 2 : there / 3 * 2 };
     }
@@ -88,7 +88,7 @@ public static partial class HeapLimit
         : IsMarkOf(available / 0.75, mark) ? available / 3 * 4
         : null;
 
-    // The runtime puts the mark at 90 % of the memory. From 80 GiB on it is at up to 97 %, by the number of processors.
+    // The runtime puts the mark at 90 % of the memory. From 80 GiB on it is at up to 97 %, depending on the number of cores.
     private static bool IsMarkOf(double memory, long mark) =>
         Enumerable.Range(90, memory < 80L << 30 ? 1 : 8).Any(percent => Math.Abs(memory - (100.0 * mark / percent)) < 1 << 20);
 

@@ -3,16 +3,17 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// Lets one thread wait for many sockets. A socket whose state stays the same is not reported again and again, so unread bytes cost
-/// nothing. After a read, new bytes are reported; after a send without room, new room is. Any thread may watch, forget and wake.
+/// Lets one thread wait for many sockets. A socket whose state stays the same is not reported repeatedly, so unread bytes cost nothing.
+/// After a read, new bytes are reported; after a send into a full buffer, new buffer space is. Any thread may add sockets, remove them, and
+/// wake the poller.
 /// </summary>
 internal interface IPoller : IDisposable
 {
-    /// <summary>An event of the last wait. Its name may be that of no socket.</summary>
+    /// <summary>An event of the last wait. Its name may not belong to any socket.</summary>
     (long Name, SocketEvents Events) this[int index] { get; }
 
     /// <summary>Reports the events of a socket under a positive name from now on.</summary>
-    /// <exception cref="System.ComponentModel.Win32Exception">The system has no room for it.</exception>
+    /// <exception cref="System.ComponentModel.Win32Exception">The system lacks the resources to monitor another socket.</exception>
     void Watch(KernelSocket socket, long name);
 
     /// <summary>Reports no more events of a socket, so it may be closed. Those of the last wait may still name it.</summary>

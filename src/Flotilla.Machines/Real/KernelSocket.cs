@@ -59,7 +59,7 @@ internal sealed class KernelSocket(Socket socket, IPEndPoint local, IPEndPoint r
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            // It is closed already.
+            // The socket is already closed.
         }
     }
 
@@ -91,7 +91,7 @@ internal sealed class KernelListener : ListeningSocket
         KeepAlive.Set(_listening);
         if (!awaitsBytes)
         {
-            // A watch whose client is gone would keep its place, since heartbeats are data. Over HTTP/2 there are pings for that.
+            // Heartbeats count as data, so a watch whose client is gone would otherwise stay open. HTTP/2 uses pings to detect that.
             KeepAlive.SetForData(_listening);
         }
         else if (OperatingSystem.IsLinux())
@@ -113,7 +113,7 @@ internal sealed class KernelListener : ListeningSocket
         }
         catch (Exception e) when (_isClosed && e is ObjectDisposedException or SocketException)
         {
-            // The error alone does not tell this: Windows may also abort the accept of a socket that still listens.
+            // The error alone does not show that the listener is closed: Windows may also abort an accept on a listening socket.
             return null;
         }
     }

@@ -64,7 +64,7 @@ internal sealed class KestrelListener(KestrelServer server) : IHttpListener
         port.Limits(options.Limits);
         if (IsLocalhost(address))
         {
-            options.ListenLocalhost(address.Port, Configure); // It accepts that one of the two addresses is missing.
+            options.ListenLocalhost(address.Port, Configure); // Kestrel tolerates it if one of the two loopback addresses is missing.
             return options;
         }
 

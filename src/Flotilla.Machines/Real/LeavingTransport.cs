@@ -4,13 +4,13 @@ using Microsoft.AspNetCore.Connections;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// A transport that stops without losing a first request. While the listener leaves, each answer closes its connection, so a busy
-/// client connects again for each request. When the server stops, it closes connections that have had no request yet, although
-/// one may be on its way. So this transport first accepts no more connections, and then waits until those that came during the
-/// leave are closed.
+/// A transport that shuts down without losing a connection's first request. While the listener drains, each response closes its connection,
+/// so a busy client reconnects for each request. When the server stops, it closes connections that have had no request yet, although one
+/// may be in flight. So this transport first stops accepting, and then waits until the connections that were accepted during the drain are
+/// closed.
 /// </summary>
 /// <param name="inner">The transport that opens the listeners.</param>
-/// <param name="leaving">Cancelled when the listener begins to leave.</param>
+/// <param name="leaving">Cancelled when the listener begins to drain.</param>
 internal sealed class LeavingTransport(IConnectionListenerFactory inner, CancellationToken leaving) : IConnectionListenerFactory
 {
     /// <inheritdoc/>

@@ -8,8 +8,8 @@ namespace Flotilla.Machines.Real;
 
 /// <summary>Gives Kestrel the connections of an <see cref="Acceptor"/>.</summary>
 /// <param name="limit">Counts the connections of all addresses of one server.</param>
-/// <param name="loops">Serve the sockets.</param>
-/// <param name="take">As for the acceptor.</param>
+/// <param name="loops">The event loops that serve the sockets.</param>
+/// <param name="take">Called first with each connection; returns true to take the connection over.</param>
 public sealed class LimitedTransport(ConnectionLimit limit, EventLoops loops, Func<TcpSocket, bool>? take = null)
     : IConnectionListenerFactory
 {

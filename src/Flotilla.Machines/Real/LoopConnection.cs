@@ -27,8 +27,8 @@ internal sealed class LoopConnection : ConnectionContext
     private ConnectionAbortedException? _aborted;
 
     /// <param name="accepted">The socket.</param>
-    /// <param name="loop">Its loop.</param>
-    /// <param name="isShared">Many requests share it, as in HTTP/2. A flush then waits for others, to share a send.</param>
+    /// <param name="loop">The event loop that serves the socket.</param>
+    /// <param name="isShared">Whether many requests share the connection, as in HTTP/2. Flushes are then coalesced into one send.</param>
     public LoopConnection(TcpSocket accepted, EventLoop loop, bool isShared)
     {
         (LocalEndPoint, RemoteEndPoint, ConnectionClosed) = (accepted.Local, accepted.Remote, _closed.Token);
@@ -59,7 +59,7 @@ internal sealed class LoopConnection : ConnectionContext
     /// <inheritdoc/>
     public override void Abort(ConnectionAbortedException abortReason) => End(abortReason, Socket.Reset);
 
-    /// <summary>Sends what waits, and closes the socket.</summary>
+    /// <summary>Sends the buffered output, and closes the socket.</summary>
     public override async ValueTask DisposeAsync()
     {
         await _received.Reader.CompleteAsync();

@@ -13,7 +13,7 @@ internal sealed unsafe class NativeSlabs : SlabPool
 {
     private const int SlabBytes = 1 << 20;
 
-    /// <summary>Addresses are reserved in larger pieces, since the kernel allows a process only some 65,000 mappings.</summary>
+    /// <summary>Address space is reserved in larger regions, since the kernel allows a process only about 65,000 mappings.</summary>
     private const int RegionBytes = 64 * SlabBytes;
 
     private readonly Lock _gate = new();
@@ -41,7 +41,7 @@ internal sealed unsafe class NativeSlabs : SlabPool
         }
         else
         {
-            // The kernel needs too long for a whole cache, so the caller's loop does not wait for it.
+            // Discarding a whole cache takes the kernel too long, so it runs off the caller's event loop.
             ThreadPool.QueueUserWorkItem(Discard, slabs, preferLocal: false);
         }
     }
@@ -61,7 +61,7 @@ internal sealed unsafe class NativeSlabs : SlabPool
     private void AddRegion()
     {
         _slabs += RegionBytes / SlabBytes;
-        _free.EnsureCapacity(_slabs); // So a release can't run out of memory.
+        _free.EnsureCapacity(_slabs); // Reserve capacity now, so that a release can't run out of memory.
         var region = new Region((byte*)NativeMemory.AlignedAlloc(RegionBytes, (nuint)Environment.SystemPageSize)).Memory;
         MemoryAdvice.AvoidHugePages(region.Span);
         for (var offset = 0; offset < RegionBytes; offset += SlabBytes)
@@ -78,12 +78,12 @@ internal sealed unsafe class NativeSlabs : SlabPool
 
         public override void Unpin()
         {
-            // It never moves.
+            // Native memory never moves.
         }
 
         protected override void Dispose(bool disposing)
         {
-            // It lasts as long as the process.
+            // The memory lives as long as the process.
         }
     }
 }

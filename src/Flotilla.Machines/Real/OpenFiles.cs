@@ -3,8 +3,8 @@ using System.Runtime.InteropServices;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// How many files and sockets this process may open, and how many of them clients may use. Clients never get the last ones,
-/// because .NET opens files to start threads and to load assemblies, and may end the process if it can't.
+/// How many files and sockets this process may open, and how many of them clients may use. Clients never get the last ones, because .NET
+/// opens files to start threads and to load assemblies, and may terminate the process if it can't.
 /// </summary>
 public static partial class OpenFiles
 {

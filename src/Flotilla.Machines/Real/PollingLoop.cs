@@ -4,14 +4,14 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// A thread that makes the passes of a loop, and waits for its sockets in between. There it also waits for the disk, since waking another
-/// thread would cost more than a quick sync. If that wait turns out to be long, a new thread continues the loop, and the old one ends
-/// when the disk has answered.
+/// A thread that runs the passes of an event loop, and waits for its sockets in between. It also waits for the disk between passes, since
+/// waking another thread would cost more than a quick sync. If that wait turns out to be long, a new thread continues the loop, and the old
+/// one exits when the disk operation completes.
 /// <list type="number">
 /// <item>While a thread waits for the disk, it is not the loop's thread: <see cref="EventLoop.Current"/> is null there, and it uses the
 /// loop as any other thread does.</item>
-/// <item>Each wait has a number, which stands in <see cref="_wait"/> while no thread runs the loop. The thread that removes the number
-/// runs the loop from then on. So exactly one does, and it sees all that the one before has written.</item>
+/// <item>Each wait has a number, which is stored in <see cref="_wait"/> while no thread runs the loop. The thread that removes the number
+/// runs the loop from then on. So exactly one thread runs it, and sees all that the previous one has written.</item>
 /// </list>
 /// </summary>
 internal sealed class PollingLoop : EventLoop
@@ -128,7 +128,7 @@ internal sealed class PollingLoop : EventLoop
         var maySleep = waitMs != 0 && Interlocked.CompareExchange(ref _state, Sleeping, Working) == Working;
         var events = _poller.Wait(maySleep ? waitMs : 0);
 
-        // Whatever was added before a wake up to here is taken in this pass. A later wake begins another one.
+        // Work that was queued before any wake-up so far is handled in this pass. A later wake-up starts another pass.
         _ = Interlocked.Exchange(ref _state, Working);
         return events;
     }

@@ -5,14 +5,14 @@ using Flotilla.Machines.Sockets;
 namespace Flotilla.Machines.Real;
 
 /// <summary>
-/// A poller for every system, on .NET's <c>Socket.Select</c>. Each wait costs time for every socket, so it is meant for development.
+/// A poller for every system, built on .NET's <c>Socket.Select</c>. Each wait costs time for every socket, so it is for development.
 /// <list type="number">
-/// <item><c>Select</c> reports states, not changes. So a socket leaves the readers or the writers when it is reported. The next read, or
-/// the next send without room, adds it again, and ends a wait that has begun without it.</item>
+/// <item><c>Select</c> reports states, not changes. So a socket is removed from the readers or the writers when it is reported. The next
+/// read, or the next send into a full buffer, adds it again, and interrupts a wait that began without it.</item>
 /// <item><c>Select</c> reports the end of a connection like bytes. A peek tells them apart, once all earlier bytes are read. If the peek
 /// takes the socket's error, the next read gets that error.</item>
 /// <item>.NET resets a connection that is closed during a <c>Select</c>, which drops its unsent bytes. So <see cref="Forget"/> returns
-/// only after the present wait.</item>
+/// only after the current wait.</item>
 /// </list>
 /// </summary>
 internal sealed class PortablePoller : IPoller
@@ -95,7 +95,7 @@ internal sealed class PortablePoller : IPoller
         }
     }
 
-    /// <summary>Reports a socket once it has room for bytes to send.</summary>
+    /// <summary>Reports a socket once its send buffer has free space.</summary>
     public void WatchForSpace(Socket socket)
     {
         lock (_gate)

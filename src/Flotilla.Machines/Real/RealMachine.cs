@@ -114,7 +114,7 @@ internal sealed class RealMachine : Machine
 
     protected internal override Task Follow(Task task) => task;
 
-    // .NET ends a process when an exception leaves the callback of a timer.
+    // .NET terminates the process when an exception escapes from a timer's callback.
     private static void Guarded(object? action)
     {
         try

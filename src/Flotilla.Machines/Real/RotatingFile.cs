@@ -2,7 +2,7 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.Real;
 
-/// <summary>A file for lines. A full one is renamed, and the oldest is deleted.</summary>
+/// <summary>A rotating log file. A full file is renamed, and the oldest one is deleted.</summary>
 internal sealed class RotatingFile(string path, long maxBytes, int kept) : ILogFile
 {
     private FileStream? _file;

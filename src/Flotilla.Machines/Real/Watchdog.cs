@@ -7,7 +7,9 @@ namespace Flotilla.Machines.Real;
 /// <param name="loops">The loops.</param>
 internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
 {
-    /// <summary>A wait that is seen at two looks in a row is too long. So a disk stops a loop for twice this time at most.</summary>
+    /// <summary>
+    /// The poll interval. A wait that two consecutive checks see is too long, so a disk stalls a loop for two intervals at most.
+    /// </summary>
     private const int PeriodMs = 10;
 
     private readonly object _gate = new();
@@ -73,7 +75,9 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
         }
     }
 
-    /// <summary>Rescues the loops that still wait as at the last look. Returns whether any loop has waited since then.</summary>
+    /// <summary>
+    /// Rescues the loops that are still in the same wait as at the last check. Returns whether any loop has waited since then.
+    /// </summary>
     private bool Check(long[] seen)
     {
         var isNeeded = false;
@@ -100,7 +104,7 @@ internal sealed class Watchdog(IReadOnlyList<PollingLoop> loops)
         }
         catch (Exception e) when (e is OutOfMemoryException or ThreadStartException)
         {
-            // The process may have no more threads now. The next look tries again.
+            // The process can't start another thread right now. The next check tries again.
         }
     }
 }

@@ -3,16 +3,16 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Machines.RocksDb;
 
-/// <summary>Holds merges back after one has filled the disk, since each retry would take the log's room. Thread-safe.</summary>
+/// <summary>Holds compactions back after one has filled the disk, since each retry would take the log's free space. Thread-safe.</summary>
 /// <remarks>
-/// A merge goes on once the disk has room for all its input. RocksDB's own rule is the same, but it also refuses requested compactions.
-/// These mostly write far less than they read, and nothing else frees the space of deleted records.
+/// A compaction proceeds once the disk has as much free space as the size of its input. RocksDB has the same rule, but applies it to manual
+/// compactions too. Those usually write far less than they read, and nothing else frees the space of deleted records.
 /// </remarks>
 internal sealed class CompactionGuard(FileDisk files)
 {
     private const int PollIntervalMs = 1000;
 
-    /// <summary>RocksDB deletes the inputs of a merge soon after it has reported its end.</summary>
+    /// <summary>RocksDB deletes the input files of a compaction soon after it has reported the compaction as finished.</summary>
     private const int DeletedAfterMs = 1000;
 
     private readonly object _gate = new();
@@ -20,23 +20,23 @@ internal sealed class CompactionGuard(FileDisk files)
     private bool _isClosed;
     private int _requests;
 
-    /// <summary>The size of the files whose merges have passed, until they are deleted.</summary>
+    /// <summary>The size of the input files of admitted compactions, until these files are deleted.</summary>
     public long InputBytes =>
         _inputs.Values.Where(static input => input.UntilMs > Environment.TickCount64).Sum(static input => input.Bytes);
 
-    /// <summary>A merge has failed for lack of room.</summary>
+    /// <summary>Starts holding compactions back, because one has failed for lack of disk space.</summary>
     public void Close() => Change(() => _isClosed = true);
 
-    /// <summary>A merge has succeeded.</summary>
+    /// <summary>Stops holding compactions back, because one has succeeded.</summary>
     public void Open() => Change(() => _isClosed = false);
 
-    /// <summary>Lets all merges pass until <see cref="EndRequest"/>. A requested one may have to wait for the others.</summary>
+    /// <summary>Admits all compactions until <see cref="EndRequest"/>, because a manual one may have to wait for the others.</summary>
     public void BeginRequest() => Change(() => _requests++);
 
     public void EndRequest() => Change(() => _requests--);
 
-    /// <summary>Blocks the thread of a merge until it may begin.</summary>
-    /// <param name="inputs">The paths of the files that it reads.</param>
+    /// <summary>Blocks the thread of a compaction until the compaction may begin.</summary>
+    /// <param name="inputs">The paths of the compaction's input files.</param>
     public void Pass(IReadOnlyList<string> inputs)
     {
         try
@@ -47,11 +47,11 @@ internal sealed class CompactionGuard(FileDisk files)
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // The merge meets the same failure, and reports it.
+            // The compaction will hit the same failure, and report it.
         }
     }
 
-    /// <summary>The merge of these files has ended, with or without success.</summary>
+    /// <summary>Records that the compaction of these files has ended, successfully or not.</summary>
     public void Leave(IReadOnlyList<string> inputs)
     {
         var now = Environment.TickCount64;

@@ -8,11 +8,11 @@ namespace Flotilla.Machines.RocksDb;
 /// <list type="number">
 /// <item>Only a folder without sorted files gets a new database.</item>
 /// <item>No file is opened for writing twice. Ingestion links it, so a leftover of a crash may be another name of live data.</item>
-/// <item>A <c>MANIFEST</c> that was cut looks like a crash, and opens at an earlier commit. The caller must check the age.</item>
+/// <item>A truncated <c>MANIFEST</c> looks like a crash, and opens at an earlier commit. The caller must check the age.</item>
 /// <item>Ingestion ignores RocksDB's write stalls. The caller must heed <see cref="Backlog"/>.</item>
 /// <item>If the <c>MANIFEST</c> fails, RocksDB deletes the ingested file, although the entry for it may be on disk. So the file stays
 /// under its first name, no commit follows, and the next start puts it back if RocksDB misses it.</item>
-/// <item>A merge deletes what only a snapshot at sequence number 0 sees. So the first ingestion is made to raise that number.
+/// <item>A compaction deletes what only a snapshot at sequence number 0 sees. So the first ingestion is made to raise that number.
 /// Later ones are not, since RocksDB would rewrite even a file that overlaps no other, only to clear its number.</item>
 /// </list>
 /// </remarks>
@@ -22,8 +22,8 @@ public sealed partial class RocksDisk : IRecordDisk
     private const int ManifestReserveBytes = 1 << 20;
     private const int PlentyOfFiles = 100_000;
 
-    // Indexes and filters are in pieces and within the cache, so that memory does not grow with the data. The format is pinned, so that
-    // a later library writes nothing that this one can't read.
+    // Indexes and filters are partitioned and kept in the block cache, so that memory does not grow with the data. The format is pinned, so
+    // that a later library writes nothing that this one can't read.
     private const string Tables =
         "format_version=6;filter_policy=bloomfilter:10;cache_index_and_filter_blocks=true;index_type=kTwoLevelIndexSearch;"
         + "partition_filters=true";
@@ -45,7 +45,7 @@ public sealed partial class RocksDisk : IRecordDisk
     private readonly RocksView _present;
     private readonly CompactionGuard _compactions;
     private readonly BackgroundErrors _background;
-    private IOException? _failure; // after which no commit may follow
+    private IOException? _failure; // once set, no commit may follow
     private bool _hasHardLinks = true;
 
     /// <summary>Opens the database in a folder, or creates it.</summary>
@@ -57,9 +57,10 @@ public sealed partial class RocksDisk : IRecordDisk
         (_folder, _files) = (folder, new FileDisk(folder));
         ManifestCheck.Run(folder, _files);
         nint error = 0;
-        var files = Machine.Current.MaxOpenFiles is < PlentyOfFiles and var few ? few / 16 : -1; // Connections take the others.
+        // Leave the other file descriptors for connections.
+        var files = Machine.Current.MaxOpenFiles is < PlentyOfFiles and var few ? few / 16 : -1;
 
-        // New files overlap all of the first level, so each of their merges rewrites it. A small node writes small files.
+        // New files overlap all of the first level, so each of their compactions rewrites it. A small node writes small files.
         var firstLevelBytes = Math.Clamp(4 * cacheBytes, 32 << 20, 256 << 20);
         var settings = $"create_if_missing=true;max_open_files={files};max_bytes_for_level_base={firstLevelBytes};{Settings};"
             + $"block_based_table_factory={{{Tables};block_cache={cacheBytes}}}";
@@ -73,7 +74,7 @@ public sealed partial class RocksDisk : IRecordDisk
         _present = new RocksView(folder, _db, snapshot: null);
         try
         {
-            // Only now, since RocksDB's lock says that no other process writes them.
+            // Delete them only now: holding RocksDB's lock proves that no other process writes them.
             leftovers.ForEach(_files.Delete);
         }
         catch (IOException)
@@ -91,7 +92,7 @@ public sealed partial class RocksDisk : IRecordDisk
 
     /// <inheritdoc/>
     public CompactionBacklog Backlog =>
-        _background.IsStopped ? CompactionBacklog.Usual // A commit says why.
+        _background.IsStopped ? CompactionBacklog.Usual // Let the next commit run and report the error.
         : Property("rocksdb.is-write-stopped") != 0 ? CompactionBacklog.Full
         : Property("rocksdb.actual-delayed-write-rate") != 0 ? CompactionBacklog.High
         : CompactionBacklog.Usual;
@@ -160,7 +161,7 @@ public sealed partial class RocksDisk : IRecordDisk
     /// <summary>Closes the database, once no read and no view uses it.</summary>
     public void Dispose()
     {
-        _compactions.BeginRequest(); // Closing waits for the merges that have begun.
+        _compactions.BeginRequest(); // Closing waits for running compactions.
         _present.Dispose();
         _db.Dispose();
         _options.Dispose();
@@ -182,7 +183,7 @@ public sealed partial class RocksDisk : IRecordDisk
             when (leftovers.Count == 1 && SortedFileName().Match(e.Message) is { Success: true, Value: var missed }
                 && !File.Exists(_files.PathOf(missed)))
         {
-            // See 5. RocksDB refuses another file, by the size and the unique id in the MANIFEST.
+            // See invariant 5. RocksDB rejects a wrong file, by the size and the unique id in the MANIFEST.
             _files.Rename(leftovers[0], missed);
             _files.SyncDirectory();
             try
@@ -207,14 +208,15 @@ public sealed partial class RocksDisk : IRecordDisk
         }
 
         nint error = 0;
-        using var view = Rocks.LastSequence(_db) == 0 ? TakeView() : null; // While there is one, the file gets a new sequence number.
+        // While a snapshot exists, the ingested file gets a new sequence number.
+        using var view = Rocks.LastSequence(_db) == 0 ? TakeView() : null;
         using var options = new RocksHandle(Rocks.CreateIngestOptions, Rocks.FreeIngestOptions);
         Rocks.SetMovesFiles(options, _hasHardLinks ? (byte)1 : (byte)0);
         Rocks.Ingest(_db, [path], 1, options, ref error);
         switch (RocksErrors.Take(error, _folder))
         {
             case null:
-                _background.IsStopped = false; // It has recovered from a full disk.
+                _background.IsStopped = false; // RocksDB has recovered from a full disk.
                 break;
             case var failure when _hasHardLinks && RocksErrors.IsLackOfHardLinks(failure):
                 _hasHardLinks = false; // From now on RocksDB copies each file.

@@ -38,7 +38,7 @@ internal sealed unsafe class RocksView : IDiskView
             return;
         }
 
-        // Without the bound, RocksDB would pass all deleted keys behind it.
+        // Without the bound, RocksDB would step through all deleted keys beyond it.
         fixed (byte* bound = end)
         {
             using var options = NewOptions();

@@ -18,7 +18,7 @@ public class Completion<T> : IValueTaskSource<T>
     /// <summary>The result; await it once.</summary>
     public ValueTask<T> Result => new(this, 0);
 
-    /// <summary>Makes it new, after its result was awaited.</summary>
+    /// <summary>Resets the completion for reuse, after its result was awaited.</summary>
     public void Reset() => (_waiter, _state, _result) = (null, null, default!);
 
     /// <summary>Sets the result.</summary>

@@ -12,7 +12,7 @@ namespace Flotilla.Machines.Sockets;
 /// </remarks>
 public abstract class EventLoop : IDisposable
 {
-    /// <summary>Clients get 3 ms at a time. The rest keep their places, so a crowd of them delays no heartbeat.</summary>
+    /// <summary>Clients get 3 ms at a time. The remaining ones stay queued, so a large number of clients delays no heartbeat.</summary>
     private const long ClientNs = 3_000_000;
 
     [ThreadStatic]
@@ -48,8 +48,8 @@ public abstract class EventLoop : IDisposable
     public TimeSpan SincePassBegan => _machine.GetElapsedTime(_passBegan);
 
     /// <summary>
-    /// On a loop's thread: has <paramref name="send"/> called once after the step of this pass, however often it is asked for. Returns
-    /// false on other threads, and during that call: the caller then sends at once.
+    /// On a loop's thread, defers <paramref name="send"/> until after the step of this pass, and calls it once however often it was
+    /// deferred. Returns false on other threads, and during the deferred call: the caller must then send immediately.
     /// </summary>
     public static bool TryPutOff(Action send)
     {
@@ -72,8 +72,9 @@ public abstract class EventLoop : IDisposable
 
     /// <summary>Takes over a connected socket. Dispose the result before the loop.</summary>
     /// <param name="socket">The connection.</param>
-    /// <param name="isUrgent">It leads to another node, and is served before all clients.</param>
-    /// <exception cref="System.ComponentModel.Win32Exception">The system has no room for it; the socket stays the caller's.</exception>
+    /// <param name="isUrgent">Whether the connection leads to another node. Such connections are served before all clients.</param>
+    /// <exception cref="System.ComponentModel.Win32Exception">The system can't monitor another socket; the caller still owns
+    /// it.</exception>
     public LoopSocket Add(TcpSocket socket, bool isUrgent = false)
     {
         var added = new LoopSocket(this, socket, Interlocked.Increment(ref _lastSocket), isUrgent);
@@ -85,7 +86,8 @@ public abstract class EventLoop : IDisposable
     public void Post(Action action) => Continue(this, new Turn(static action => ((Action)action!)(), action, TurnPriority.Urgent));
 
     /// <summary>
-    /// Begins another pass, because the work has new input. The loop's own thread need not say so: it asks the work before it sleeps.
+    /// Starts another pass, because the loop's work has new input. Not needed on the loop's own thread, which checks for work before it
+    /// sleeps.
     /// </summary>
     public void Wake()
     {
@@ -157,10 +159,10 @@ public abstract class EventLoop : IDisposable
     /// <summary>From now on, calls <see cref="LoopSocket.Notice"/> whenever the socket's state changes.</summary>
     protected abstract void Watch(TcpSocket socket, LoopSocket reader);
 
-    /// <summary>Ends <see cref="Watch"/>, unless it has ended.</summary>
+    /// <summary>Undoes <see cref="Watch"/>. Does nothing if the socket is no longer monitored.</summary>
     protected abstract void Forget(TcpSocket socket, LoopSocket reader);
 
-    /// <summary>Has another pass begin soon. Called on other threads than the loop's.</summary>
+    /// <summary>Makes another pass begin soon. Called on threads other than the loop's.</summary>
     protected abstract void Interrupt();
 
     /// <summary>Waits until the loop has made its last pass.</summary>
@@ -250,7 +252,7 @@ public abstract class EventLoop : IDisposable
         }
     }
 
-    /// <summary>Runs the turns that wait now, until a time, but one at least.</summary>
+    /// <summary>Runs the currently queued turns until a deadline. At least one is run.</summary>
     private void Run(Queue<Turn> turns, long until)
     {
         for (var left = turns.Count; left > 0; left = _machine.GetTimestamp() < until ? left - 1 : 0)

@@ -7,7 +7,9 @@ public sealed class EventLoops(int count) : IDisposable
     private readonly EventLoop[] _loops = Machine.Current.StartLoops(count);
     private uint _last = uint.MaxValue;
 
-    /// <summary>One for four processors. The others are for HTTP and gRPC, snapshots, and the kernel.</summary>
+    /// <summary>
+    /// The default number of loops: one per four cores. The other cores are for HTTP and gRPC, snapshots, and the kernel.
+    /// </summary>
     public static int UsualCount => Math.Max(1, Machine.Current.ProcessorCount / 4);
 
     /// <summary>The loops.</summary>

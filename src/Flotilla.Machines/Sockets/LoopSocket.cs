@@ -23,7 +23,7 @@ public sealed class LoopSocket : ConnectionStream
     private readonly bool _isUrgent;
     private readonly Signal _readable;
     private readonly Signal _writable;
-    private int _mayRead; // Bytes until the reader waits for the next pass. A client reads once in each.
+    private int _mayRead; // The bytes that may be read before the reader waits for the next pass. A client reads once per pass.
     private bool _isLight;
     private volatile bool _hasEnded; // No event will follow, so reads must not wait for one.
     private volatile bool _isAborted;
@@ -34,7 +34,7 @@ public sealed class LoopSocket : ConnectionStream
         (_readable, _writable) = (new Signal(this), new Signal(this));
     }
 
-    /// <summary>Its number on its loop, from 1 on.</summary>
+    /// <summary>The socket's number on its loop, starting at 1.</summary>
     public long Number { get; }
 
     /// <summary>Tasks continue on the thread pool instead of the loop, as a slow handshake should.</summary>
@@ -65,7 +65,9 @@ public sealed class LoopSocket : ConnectionStream
         : TryReceive(buffer.Span, peeks: false) is { } count ? new ValueTask<int>(count)
         : ReceiveAsync(buffer, peeks: false);
 
-    /// <summary>If it <see cref="MayHaveMore"/>, lets the reader take so many bytes in this pass. No read may be under way.</summary>
+    /// <summary>
+    /// If <see cref="MayHaveMore"/> is true, lets the reader read the given number of bytes in this pass. No read may be in progress.
+    /// </summary>
     public void ExtendTurn(int bytes)
     {
         if (MayHaveMore)
@@ -100,7 +102,7 @@ public sealed class LoopSocket : ConnectionStream
     /// <summary>Tells the other side that no more bytes follow. Reads go on.</summary>
     public void EndWriting() => _socket.Shutdown(SocketShutdown.Send);
 
-    /// <summary>Cuts the connection: reads and writes fail, also those that wait. Any thread.</summary>
+    /// <summary>Aborts the connection: reads and writes fail, including pending ones. Any thread may call it.</summary>
     public void Abort()
     {
         _isAborted = true;
@@ -211,7 +213,7 @@ public sealed class LoopSocket : ConnectionStream
         var other => throw new IOException("The connection is broken.", new SocketException((int)other)),
     };
 
-    /// <summary>Wakes one task, again and again. A set without a waiter is kept for the next wait; several count as one.</summary>
+    /// <summary>An auto-reset event for one task. A set without a waiter is kept for the next wait; several count as one.</summary>
     private sealed class Signal(LoopSocket socket) : IValueTaskSource<int>
     {
         private static readonly Action<object?> IsSet = static _ => { };

@@ -40,10 +40,10 @@ public abstract class ListeningSocket
     public abstract IPEndPoint Address { get; }
 
     /// <summary>Waits for the next connection. Returns null once the socket is closed.</summary>
-    /// <exception cref="SocketException">This connection has failed, or there is no room for it.</exception>
+    /// <exception cref="SocketException">The incoming connection has failed, or the system lacks the resources for it.</exception>
     public abstract ValueTask<TcpSocket?> AcceptAsync(CancellationToken cancellation);
 
-    /// <summary>Listens no more.</summary>
+    /// <summary>Stops listening.</summary>
     public abstract void Close();
 }
 
@@ -57,7 +57,7 @@ public enum SocketEvents
     /// <summary>Bytes have arrived.</summary>
     Readable = 0x1,
 
-    /// <summary>There is room for bytes to send.</summary>
+    /// <summary>The send buffer has free space.</summary>
     Writable = 0x4,
 
     /// <summary>The connection has failed.</summary>

@@ -100,7 +100,7 @@ internal static class BitFieldCommand
             return IsSigned ? bits << (64 - Width) >> (64 - Width) : bits;
         }
 
-        /// <summary>Returns its reply: null if it fails for an overflow.</summary>
+        /// <summary>Applies the operation, and returns its reply: null if it fails because of an overflow.</summary>
         public long? Apply(Span<byte> bytes)
         {
             var old = Read(bytes);

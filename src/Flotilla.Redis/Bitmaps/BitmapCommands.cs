@@ -110,7 +110,7 @@ internal static class BitmapCommands
         }
     }
 
-    /// <summary>Reads an offset that counts units of so many bits.</summary>
+    /// <summary>Parses an offset whose unit is the given number of bits.</summary>
     public static bool TryOffset(DataRun call, ReadOnlyMemory<byte> text, int unit, out long offset)
     {
         var isValid = IntegerText.TryParse(text.Span, out var units) && units >= 0 && units <= uint.MaxValue / unit;
@@ -120,7 +120,7 @@ internal static class BitmapCommands
 
     public static ReadOnlySpan<byte> BytesOf(Record? text) => text is { } there ? there.Value.Span : [];
 
-    /// <summary>A copy of a string that has at least so many bits.</summary>
+    /// <summary>Copies a string, padded to at least the given number of bits.</summary>
     public static bool TryCopy(DataRun call, Record? text, long bits, out byte[] copy)
     {
         var old = BytesOf(text);

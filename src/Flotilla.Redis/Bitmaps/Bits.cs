@@ -28,7 +28,7 @@ internal static class Bits
         }
     }
 
-    /// <summary>The ones from a bit up to, but without, another.</summary>
+    /// <summary>Counts the set bits from one offset (inclusive) to another (exclusive).</summary>
     public static long Count(ReadOnlySpan<byte> bytes, long from, long to)
     {
         var count = 0L;
@@ -40,7 +40,7 @@ internal static class Bits
         return count - CountInWordBefore(bytes, from) + CountInWordBefore(bytes, to);
     }
 
-    /// <summary>The first bit with a value in such a range; null if there is none.</summary>
+    /// <summary>The first bit with the given value from one offset (inclusive) to another (exclusive); null if there is none.</summary>
     public static long? Find(ReadOnlySpan<byte> bytes, long from, long to, bool isOne)
     {
         for (var at = from; at < to; at++)

@@ -121,7 +121,7 @@ internal sealed partial class Collection
         }
     }
 
-    // Where to cut a page in two; null if it stays whole. A long element gets a leaf of its own.
+    // Where to split a page in two; null if it needs no split. A long element gets a leaf of its own.
     private static (Cell Left, Cell Right)? CutOf(Page page, Growth growth)
     {
         var length = page.Bytes.Length;
@@ -152,7 +152,7 @@ internal sealed partial class Collection
         Repair(count, cells.Length - (end - start), growth);
     }
 
-    // Goes up the path of the last search, whose lowest page has changed by so many elements and bytes.
+    // Walks up the path of the last search, whose lowest page has changed by the given number of elements and bytes.
     private void Repair(long count, long bytes, Growth growth)
     {
         (Count, Bytes, _isChanged) = (Count + count, Bytes + bytes, true);
@@ -203,7 +203,7 @@ internal sealed partial class Collection
         }
     }
 
-    // Returns the links of the parts. The key between two leaves is the shortest that parts them.
+    // Returns the links to the resulting pages. The key between two leaves is the shortest one that separates them.
     private byte[] Split(Page page, ReadOnlySpan<byte> key, Growth growth)
     {
         if (CutOf(page, growth) is not var (last, first))
@@ -218,7 +218,7 @@ internal sealed partial class Collection
         return [.. Split(page, key, growth), .. Split(right, between, growth)];
     }
 
-    // The merged page keeps some room, so that the next element does not split it again.
+    // The merged page keeps some free space, so that the next element does not split it again.
     private bool TryMerge(Page parent, Cell first, Cell second)
     {
         const int mostBytes = Page.FullBytes * 3 / 4;

@@ -9,12 +9,10 @@ internal sealed partial class Collection
     private Garbage? _garbage;
     private Dictionary<long, Page>? _pages;
 
-    /// <summary>Those that this command has read or made, without the top.</summary>
+    /// <summary>The pages that this command has read or created, except for the top page.</summary>
     private Dictionary<long, Page> Pages => _pages ??= new(3 * stored.Height);
 
-    /// <summary>
-    /// Names keys that the command will look for. Without this it runs again for each page that is on disk. It changes no result.
-    /// </summary>
+    /// <summary>Prefetches the pages of these keys, so the command is not rerun for each page on disk. This changes no result.</summary>
     public void Expect(IReadOnlyCollection<byte[]> keys) => Expect(keys.Count, peeks =>
     {
         foreach (var key in keys)
@@ -27,7 +25,7 @@ internal sealed partial class Collection
         }
     });
 
-    /// <summary>The same for indexes.</summary>
+    /// <summary>Prefetches the pages of the elements at the indexes that the command will access.</summary>
     public void Expect(IReadOnlyCollection<long> indexes) => Expect(indexes.Count, peeks =>
     {
         foreach (var index in indexes)
@@ -129,7 +127,7 @@ internal sealed partial class Collection
         return call.Records.TryFetchPage(key, out var bytes) ? new(number, height, bytes, call.PageMemory) { Key = key } : null;
     }
 
-    // Requests pages, up to so many bytes. They do not count as read, since only some replicas do this.
+    // Prefetches pages, up to a limit in bytes. They do not count as read, since only some replicas do this.
     private sealed class Peeks(Collection collection, DataRun call, long bytes)
     {
         private readonly Dictionary<long, Page?> _pages = [];

@@ -19,18 +19,18 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
     private readonly List<(Page Page, Cell Cell)> _path = new(stored.Height + 1); // of the last search, from the top
     private Page _top = new(0, stored.Height, stored.Top, call.PageMemory);
 
-    /// <summary>The key that its client uses.</summary>
+    /// <summary>The collection's key, as the client names it.</summary>
     public ReadOnlyMemory<byte> Name => name;
 
     public RecordType Type => stored.Type;
 
-    /// <summary>Its record was there before the command.</summary>
+    /// <summary>Whether the collection's record existed before the command.</summary>
     public bool Existed { get; init; }
 
     /// <summary>The number of elements.</summary>
     public long Count { get; private set; } = stored.Count;
 
-    /// <summary>Their size.</summary>
+    /// <summary>The total size of the elements in bytes.</summary>
     public long Bytes { get; private set; } = stored.Bytes;
 
     /// <summary>A few bytes that the type keeps beside its elements. Without these and without elements, the record is removed.</summary>
@@ -90,7 +90,7 @@ internal sealed partial class Collection(DataRun call, ReadOnlyMemory<byte> name
         }
     }
 
-    // It stops at the link of a page that need not be read, since so many elements from the index on will be dropped.
+    // Stops early at the link of a page that need not be read, because it lies within the elements to be dropped from the index on.
     private (Page Page, Cell Cell) Seek(long index, long dropped = 0, (long From, long To, bool Backwards) ahead = default)
     {
         for (var page = BeginSearch(); ; page = Child(page, _path[^1].Cell, ahead))

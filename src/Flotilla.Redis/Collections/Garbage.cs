@@ -1,8 +1,9 @@
 namespace Flotilla.Redis.Collections;
 
 /// <summary>
-/// Pages that no collection has any more, with all below them. Deleting a million elements only writes such a record. It expires at once,
-/// and each time it does, some pages go. So it needs no mechanism of its own to be replicated, moved, paced and resumed.
+/// Pages that no longer belong to any collection, with all pages below them. Deleting a million elements only writes one garbage record.
+/// The record expires immediately, and each expiry removes some pages. So garbage collection needs no mechanism of its own to be
+/// replicated, moved, throttled and resumed.
 /// </summary>
 /// <remarks><code>garbage = (height:u8  link) …</code></remarks>
 internal sealed class Garbage

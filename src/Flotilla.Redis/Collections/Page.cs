@@ -100,10 +100,10 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
     /// <summary>Empty once the page is removed.</summary>
     public ReadOnlyMemory<byte> Bytes { get; private set; } = bytes;
 
-    /// <summary>The key of its record; null for a new page.</summary>
+    /// <summary>The key of the page's record; null for a new page.</summary>
     public byte[]? Key { get; init; }
 
-    /// <summary>Its length before the command; 0 for a new page.</summary>
+    /// <summary>The page's length before the command; 0 for a new page.</summary>
     public int StoredBytes { get; } = bytes.Length;
 
     public bool IsChanged { get; private set; }
@@ -131,7 +131,10 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
         ? new Link(number, cells.Count, Bytes.Length)
         : new Link(number, cells.Sum(cell => LinkOf(cell).Count), cells.Sum(cell => LinkOf(cell).Bytes));
 
-    /// <summary>The link below which a key belongs, or its element, or the gap for that. Adds the elements before it to a rank.</summary>
+    /// <summary>
+    /// Finds the cell for a key: the link in an inner page, or the element or the insertion point in a leaf. Adds the number of preceding
+    /// elements to the rank.
+    /// </summary>
     public Cell Find(ReadOnlySpan<byte> key, ref long rank)
     {
         var page = Bytes.Span;
@@ -152,7 +155,10 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
         return found;
     }
 
-    /// <summary>The link below which an index lies, or its element, or the gap at the end. Subtracts the elements before it.</summary>
+    /// <summary>
+    /// Finds the cell for an index: the link in an inner page, or the element or the end of a leaf. Subtracts the number of preceding
+    /// elements from the index.
+    /// </summary>
     public Cell Find(ref long index)
     {
         var page = Bytes.Span;
@@ -192,7 +198,7 @@ internal sealed class Page(long number, int height, ReadOnlyMemory<byte> bytes, 
         {
             if (!IsChanged)
             {
-                Replace(0, 0, []); // From now on it has memory of its own.
+                Replace(0, 0, []); // Gives the page its own writable copy of the bytes.
             }
 
             var link = LinkOf(cell);

@@ -33,7 +33,7 @@ internal sealed class PageMemory
         return taken;
     }
 
-    /// <summary>Ends all that was taken. The store must have copied the pages, and no command may be under way.</summary>
+    /// <summary>Releases all memory that was taken. The store must have copied the pages, and no command may be running.</summary>
     public void Release()
     {
         foreach (var block in _blocks)

@@ -9,15 +9,15 @@ namespace Flotilla.Redis.Collections;
 /// root = mark:16 × u8 (RecordTypes)   type:u8   0:u8   head:bytes   id:bytes   nextPage:varint
 ///        count:varint   bytes:varint   height:varint   page
 /// </code>
-/// The zero tells a large hash from a <see cref="HashValue"/>.
+/// The zero distinguishes a large hash from a <see cref="HashValue"/>.
 /// </remarks>
-/// <param name="Type">Its type.</param>
-/// <param name="Head">What the type keeps beside its elements. That of a stream begins with its length, as 8 bytes, big-endian.</param>
-/// <param name="Id">A hash tag and a unique name, with which the keys of its pages begin; empty if it never had any.</param>
+/// <param name="Type">The collection's type.</param>
+/// <param name="Head">What the type keeps beside its elements. A stream's head begins with its length, as 8 bytes, big-endian.</param>
+/// <param name="Id">A hash tag and a unique name, which prefix the keys of the collection's pages; empty if it never had any.</param>
 /// <param name="NextPage">No page has had this number, or a higher one.</param>
 /// <param name="Count">The number of elements. A member of a sorted set has two.</param>
-/// <param name="Bytes">Their size.</param>
-/// <param name="Height">That of the top page; 0 if it has all elements.</param>
+/// <param name="Bytes">The total size of the elements.</param>
+/// <param name="Height">The height of the top page; 0 if that page has all elements.</param>
 /// <param name="Top">The top page.</param>
 public readonly record struct Root(
     RecordType Type,
@@ -29,7 +29,7 @@ public readonly record struct Root(
     int Height,
     ReadOnlyMemory<byte> Top)
 {
-    /// <summary>All but the top page lies within so many bytes.</summary>
+    /// <summary>The largest size of a root's fields, which are everything except the top page.</summary>
     public const int MaxFieldBytes = 256;
 
     private const int FieldsAt = 18;

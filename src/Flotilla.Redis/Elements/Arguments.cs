@@ -11,7 +11,7 @@ internal static class Arguments
     public static bool TryAtLeast(this DataRun call, int at, long least, out long number, string otherwise) =>
         call.TryInteger(call[at], out number, otherwise) && (number >= least || call.Fail(otherwise));
 
-    /// <summary>A number whose sign is an option, so that it must have an absolute value.</summary>
+    /// <summary>Parses an integer whose sign selects an option, so its absolute value must fit in 64 bits too.</summary>
     public static bool TrySigned(this DataRun call, int at, out long number) => call.TryInteger(call[at], out number)
         && (number != long.MinValue
             || call.Fail("ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807"));
@@ -24,7 +24,7 @@ internal static class Arguments
         return isSecond || word == words.First || call.Fail(DataErrors.Syntax);
     }
 
-    /// <summary>Opens a row of sets.</summary>
+    /// <summary>Opens the sets named by consecutive arguments.</summary>
     public static bool TryOpenSets(this DataRun call, int first, int count, bool maybeSorted, out Collection[] sets)
     {
         sets = new Collection[count];

@@ -21,7 +21,7 @@ internal static class Doubles
     public static bool TryParseLoosely(ReadOnlySpan<byte> text, out double number, out bool isInRange) =>
         TryRead(text.IsEmpty ? "0"u8 : text.TrimStart(" \t\n\v\f\r"u8), out number, out isInRange);
 
-    /// <summary>The fewest digits that mean this number.</summary>
+    /// <summary>The shortest text that parses back to this number.</summary>
     public static byte[] TextOf(double number) => Encoding.ASCII.GetBytes(DoubleText.Of(number));
 
     public static void Score(this ReplyWriter reply, double? score)

@@ -1,6 +1,6 @@
 namespace Flotilla.Redis.Elements;
 
-/// <summary>The indexes from one up to, but without, another that is not lower.</summary>
+/// <summary>A half-open range of indexes. The end is exclusive, and never below the start.</summary>
 internal readonly record struct IndexRange(long From, long To)
 {
     public long Count => To - From;
@@ -12,7 +12,9 @@ internal readonly record struct IndexRange(long From, long To)
         return new(from, Math.Clamp(last < 0 ? last + length : last, from - 1, length - 1) + 1);
     }
 
-    /// <summary>Skips some indexes at one end, and keeps up to so many of the next. A negative count keeps all.</summary>
+    /// <summary>
+    /// Skips some indexes at one end, and keeps at most the given count of the following ones. A negative count keeps all.
+    /// </summary>
     public IndexRange Part(long skipped, long count, bool fromEnd)
     {
         skipped = Math.Min(skipped, Count);

@@ -13,10 +13,10 @@ internal sealed class MemberScan(DataRun call)
     private const int PageBytes = 1 << 20;
     private const int ComparisonsOfStep = 32;
 
-    /// <summary>A hash with up to so many fields comes whole, as in Redis.</summary>
+    /// <summary>A hash with at most this many fields is returned in one call, as in Redis.</summary>
     private const int FewFields = 512;
 
-    /// <summary>Each page of a hash in one value passes all its fields, so it has at most so many pages.</summary>
+    /// <summary>The most result pages for a hash that is stored as one value, because each page has to scan all of its fields.</summary>
     private const int MostPagesOfValue = 64;
 
     private readonly List<ReadOnlyMemory<byte>> _found = [];
@@ -26,7 +26,7 @@ internal sealed class MemberScan(DataRun call)
     private long _count = 10;
     private bool _omitsValues;
 
-    /// <summary>Whether a collection comes whole and in its usual order, as a small one does in Redis.</summary>
+    /// <summary>Whether a collection is returned in one call and in its usual order, as a small one is in Redis.</summary>
     public static bool IsSmall(Collection collection, int most = 128) =>
         Members.CountOf(collection) <= most && collection.Bytes <= SmallBytes;
 

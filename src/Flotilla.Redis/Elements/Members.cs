@@ -13,7 +13,7 @@ namespace Flotilla.Redis.Elements;
 /// </remarks>
 internal static class Members
 {
-    /// <summary>So many bytes are hashed or compared in one step.</summary>
+    /// <summary>The number of bytes that are hashed or compared in one step.</summary>
     public const int BytesOfStep = 128;
 
     /// <summary>The steps for each element that is sorted.</summary>
@@ -57,7 +57,9 @@ internal static class Members
         return keys;
     }
 
-    /// <summary>Ends a command that cannot afford so many searches, before it takes memory and reads pages for them.</summary>
+    /// <summary>
+    /// Fails a command that has too few steps left for this many searches, before it takes memory and reads pages for them.
+    /// </summary>
     public static void RequireSearches(DataRun call, long count) =>
         call.Spend(count > (call.Limits.Steps - call.Steps) / Collection.StepsOfSearch ? long.MaxValue : 0);
 

@@ -16,7 +16,7 @@ internal static class Picks
                 && (Math.Abs(count) <= long.MaxValue / 2 || call.Fail("ERR value is out of range")))));
     }
 
-    /// <summary>Up to so many distinct members. For a negative count exactly so many, which may repeat.</summary>
+    /// <summary>Picks at most the given count of distinct members. A negative count picks exactly that many, which may repeat.</summary>
     public static List<Element> Of(DataRun call, Collection collection, long count)
     {
         var length = Members.CountOf(collection);
@@ -62,7 +62,7 @@ internal static class Picks
         }
     }
 
-    // In a log it depends only on the collection, the log time, and the place in its batch.
+    // In a log, the seed depends only on the collection, the log time, and the command's position in its batch.
     private static SplitMix64 RandomOf(DataRun call, long length)
     {
         var hash = new StableHash(call.Records.NextChance());

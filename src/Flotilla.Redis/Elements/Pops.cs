@@ -24,7 +24,9 @@ internal static class Pops
     public static Collection? OfOne(DataRun call, RecordType type) =>
         TryTimeout(call, call.Count - 1) ? FirstWithElements(call, 1, call.Count - 1, type) : null;
 
-    /// <summary>The same for <c>[timeout] numkeys key … end [COUNT count]</c>.</summary>
+    /// <summary>
+    /// Reads <c>[timeout] numkeys key … end [COUNT count]</c>, and finds the first collection with elements. Null if the reply is written.
+    /// </summary>
     public static (Collection Source, bool AtEnd, long Count)? OfMany(
         DataRun call, RecordType type, (string First, string Second) ends, bool hasTimeout)
     {

@@ -7,7 +7,7 @@ internal static class ReplyShapes
     public static void Rows(this ReplyWriter reply, long count, bool arePairs) =>
         reply.Array(arePairs && reply.IsResp2 ? 2 * count : count);
 
-    /// <summary>One of these members. Its value follows if it is a pair.</summary>
+    /// <summary>Writes one member of an array that <c>Rows</c> began. For a pair, the caller writes the value next.</summary>
     public static void Row(this ReplyWriter reply, ReadOnlyMemory<byte> member, bool isPair)
     {
         if (isPair && !reply.IsResp2)

@@ -12,7 +12,7 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
 {
     private readonly long _storedBytes = small?.EncodedBytes ?? 0;
 
-    /// <summary>Null if it is one value.</summary>
+    /// <summary>The collection that stores a large hash; null if the hash is stored as one value.</summary>
     public Collection? Large => large;
 
     public long Count => small?.Count ?? large!.Count;
@@ -44,7 +44,7 @@ internal readonly struct Hash(DataRun call, HashValue? small, Collection? large,
 
     public static HashField FieldOf(Element element) => new(Members.NameOf(element.Key), element.Value);
 
-    /// <summary>Requests the pages together for the fields that the arguments behind the key name.</summary>
+    /// <summary>Prefetches the pages of the fields that are named by the arguments after the key.</summary>
     public void Expect(int step)
     {
         if (large is not null && call.Count > 2 + step)

@@ -99,7 +99,7 @@ internal static class HashCommands
         }
     }
 
-    /// <summary>The record goes with its last field.</summary>
+    /// <summary>HDEL. Deleting the last field removes the record.</summary>
     public static void Delete(DataRun call)
     {
         if (!Hash.TryOpen(call, out var hash))
@@ -164,7 +164,7 @@ internal static class HashCommands
         }
     }
 
-    /// <summary>A hash in one value comes whole, whatever the cursor. Redis does so too for small hashes.</summary>
+    /// <summary>HSCAN. A small hash that is stored as one value is returned whole, whatever the cursor, as in Redis.</summary>
     public static void Scan(DataRun call)
     {
         var scan = new MemberScan(call);

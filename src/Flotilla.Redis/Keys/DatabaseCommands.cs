@@ -3,7 +3,7 @@ namespace Flotilla.Redis.Keys;
 /// <summary>Commands for all records of a <see cref="RedisDatabase"/>, within a transaction.</summary>
 internal static class DatabaseCommands
 {
-    /// <summary>A match can take the product of both lengths, on the loop of every replica.</summary>
+    /// <summary>Limits glob matching, which can take the product of both lengths in steps, on the event loop of every replica.</summary>
     private const long MaxMatchSteps = 16 << 20;
 
     public static void Count(DataRun call) => call.Reply.Number(call.Writable.AllKeys().Count);

@@ -39,7 +39,7 @@ internal static class ObjectCommands
                 call.Reply.Error(NoFrequency);
                 break;
             default:
-                call.Reply.Number(question == "REFCOUNT" ? 1 : 0); // No value is shared, and no read leaves its time.
+                call.Reply.Number(question == "REFCOUNT" ? 1 : 0); // Values are never shared, and access times are not tracked.
                 break;
         }
     }
@@ -68,7 +68,7 @@ internal static class ObjectCommands
     private static bool FailForSubcommand(DataRun call) =>
         call.Fail($"ERR unknown subcommand '{call.Option(1)}'. Try {call.Option(0)} HELP.");
 
-    // Tools know only the names of Redis. This is the one that it would give the same content.
+    // Tools know only Redis's encoding names. Returns the one that Redis would report for the same content.
     private static string EncodingOf(DataRun call, ReadOnlyMemory<byte> value) => RecordTypes.Of(value.Span) switch
     {
         RecordType.String => IntegerText.TryParse(value.Span, out _) ? "int" : value.Length <= LongestEmbedded ? "embstr" : "raw",

@@ -3,10 +3,10 @@ using System.Text;
 namespace Flotilla.Redis.Notifications;
 
 /// <summary>What one command has done to a key.</summary>
-/// <param name="Existed">It had a record before.</param>
-/// <param name="Exists">It has one now.</param>
-/// <param name="IsChanged">The command has written or removed its record.</param>
-/// <param name="Expires">Its present record has an expiry.</param>
+/// <param name="Existed">The key had a record before the command.</param>
+/// <param name="Exists">The key has a record now.</param>
+/// <param name="IsChanged">The command has written or removed the key's record.</param>
+/// <param name="Expires">The key's current record has an expiry.</param>
 internal readonly record struct KeyChange(bool Existed, bool Exists, bool IsChanged, bool Expires);
 
 /// <summary>
@@ -32,7 +32,7 @@ internal sealed class CommandEvents(
         _ => KeyEventKinds.Strings,
     };
 
-    /// <summary>Passes all its events on, in Redis's order.</summary>
+    /// <summary>Emits all events of the command, in Redis's order.</summary>
     public void Notify()
     {
         switch (Name)

@@ -3,8 +3,8 @@ using System.Text;
 namespace Flotilla.Redis.Notifications;
 
 /// <summary>What has happened to a key.</summary>
-/// <param name="Kind">Its class, by which the setting chooses events.</param>
-/// <param name="Name">Redis's word for it, such as <c>del</c>.</param>
+/// <param name="Kind">The event's class, by which <c>notify-keyspace-events</c> selects events.</param>
+/// <param name="Name">Redis's name for the event, such as <c>del</c>.</param>
 /// <param name="Key">The key of the record, with the prefix of its database.</param>
 public readonly record struct KeyEvent(KeyEventKinds Kind, string Name, ReadOnlyMemory<byte> Key)
 {

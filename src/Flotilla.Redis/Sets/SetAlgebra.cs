@@ -38,7 +38,7 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
         _ => Enumerable.Range(1, sets.Length - 1).Aggregate(Read(0), (left, set) => Filter(left, set, keepsCommon: false)),
     };
 
-    /// <summary>The size of the intersection, up to a limit unless that is 0. It looks at growing parts, and stops at the limit.</summary>
+    /// <summary>The size of the intersection, up to a limit unless that is 0. Checks growing batches, and stops at the limit.</summary>
     public long CountCommon(long limit)
     {
         var (length, count) = (Members.CountOf(sets[BySize[0]]), 0L);
@@ -115,7 +115,7 @@ internal sealed class SetAlgebra(DataRun call, Collection[] sets)
         return kept;
     }
 
-    // Elements of a set, among them all that it has of these members. It reads their range or searches each, whichever is cheaper.
+    // Returns elements of a set, including all of these members that it has. Reads their range or searches each, whichever is cheaper.
     private List<Element> Candidates(List<Combined> members, Collection set)
     {
         var (from, to) = (set.RankOf(members[0].Key.Span), set.RankOf(members[^1].Key.Span) + 1);

@@ -7,7 +7,7 @@ namespace Flotilla.Redis.Sets;
 /// <summary>Commands for sets. A member is the key of an element without a value (<see cref="Members"/>).</summary>
 internal static class SetCommands
 {
-    /// <summary>Redis lists a set of up to so many integers in their order, and programs have come to rely on that.</summary>
+    /// <summary>Redis lists a set of up to this many integers in numeric order, and programs have come to rely on that.</summary>
     private const int MostSortedIntegers = 512;
 
     public static void Add(DataRun call)

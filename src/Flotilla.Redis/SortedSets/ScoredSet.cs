@@ -51,7 +51,7 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         return BitConverter.UInt64BitsToDouble(order >= Sign ? order ^ Sign : ~order);
     }
 
-    /// <summary>What an element of the first half says.</summary>
+    /// <summary>Decodes the member and score in an element of the first half, which is keyed by member.</summary>
     public static Scored MemberOf(Element element) => new(Members.NameOf(element.Key), ScoreIn(element.Value.Span));
 
     /// <summary>The score under a member's key; null if there is none.</summary>
@@ -97,7 +97,7 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         return rankKeys.Count;
     }
 
-    /// <summary>Costs the members that go, or those that stay if they are fewer.</summary>
+    /// <summary>Removes a range of ranks. The cost is the number of removed members, or of remaining ones if that is lower.</summary>
     public void Remove(IndexRange ranks)
     {
         Members.RequireSearches(call, Math.Min(ranks.Count, Count - ranks.Count));
@@ -115,7 +115,7 @@ internal readonly struct ScoredSet(DataRun call, Collection elements)
         }
     }
 
-    /// <summary>What an element of the second half says.</summary>
+    /// <summary>Decodes the member and score in an element of the second half, which is ordered by score.</summary>
     public static Scored Ranked(Element element) => new(element.Key[MemberAt..], ScoreIn(element.Key.Span[1..]));
 
     // Both zeros are the same score.

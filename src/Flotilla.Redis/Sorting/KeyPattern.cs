@@ -15,7 +15,7 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
 
     public bool NamesKeys => _star >= 0;
 
-    /// <summary>What all its keys begin with.</summary>
+    /// <summary>The prefix of all keys that the pattern names.</summary>
     public ReadOnlyMemory<byte> Prefix => text[.._star];
 
     /// <summary>The value for each item, or null.</summary>
@@ -43,7 +43,7 @@ internal sealed class KeyPattern(ReadOnlyMemory<byte> text)
         return FindAll(call, keys, field);
     }
 
-    // Behind a record that is on disk it requests the next ones. Otherwise the command would run again for each.
+    // When a record is on disk, this also prefetches the following ones. Otherwise the command would be rerun for each.
     private static ReadOnlyMemory<byte>?[] FindAll(DataRun call, List<byte[]> keys, ReadOnlyMemory<byte> field)
     {
         var values = new ReadOnlyMemory<byte>?[keys.Count];

@@ -3,7 +3,7 @@ using Flotilla.Primitives;
 
 namespace Flotilla.Redis.Sorting;
 
-/// <summary>The options of SORT. The node of the client reads them too, to route the command and to check rights.</summary>
+/// <summary>The options of SORT. The client's node parses them too, to route the command and to check permissions.</summary>
 internal sealed class SortOptions
 {
     private const int LongestOption = 5;

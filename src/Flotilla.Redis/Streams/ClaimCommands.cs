@@ -53,7 +53,7 @@ internal sealed class ClaimCommands(DataRun call)
         call.ReplyEach(_deleted, call.Reply.Id);
     }
 
-    // Goes through ids until so many are claimed or found to be deleted. Returns how many it has passed.
+    // Goes through the ids until the limit is reached by claimed and deleted entries. Returns how many ids it has examined.
     private int Claim(ConsumerGroup group, List<StreamId> ids, long most)
     {
         group.Pending.Expect(ids);

@@ -40,7 +40,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
     /// <summary>Entries up to this id were delivered.</summary>
     public StreamId LastId { get; private set; }
 
-    /// <summary>Their number, or <see cref="StreamValue.Unknown"/>.</summary>
+    /// <summary>The number of entries that were delivered, or <see cref="StreamValue.Unknown"/>.</summary>
     public long EntriesRead { get; private set; }
 
     public Section Consumers { get; } = stream.GroupParts[number][ConsumersPart];
@@ -76,7 +76,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
         stream.Groups.Set(name, lastId.After(value.Written.Span));
     }
 
-    /// <summary>Moves on over the next entries.</summary>
+    /// <summary>Advances the group's position past the given entries.</summary>
     public void Pass(List<StreamId> ids)
     {
         var (first, last, read) = (stream.FirstId, LastId, EntriesRead);
@@ -127,7 +127,7 @@ internal sealed class ConsumerGroup(StreamValue stream, ReadOnlyMemory<byte> nam
 
     public PendingEntry? FindPending(StreamId id) => Pending.TryGet(id, out var value) ? PendingEntry.Decode(id, value) : null;
 
-    /// <summary>Up to so many pending entries between two ids, of one consumer or of all. They are read as they are needed.</summary>
+    /// <summary>A limited number of pending entries between two ids, of one consumer or of all. They are read lazily.</summary>
     public IEnumerable<PendingEntry> PendingBetween(StreamId first, StreamId last, long most, Consumer? owner = null)
     {
         const int together = 512;

@@ -12,10 +12,12 @@ internal sealed class ReadCommands(DataRun call, ReadOptions options)
     private const int MostEntries = 10_000;
     private const int MostBytes = 1 << 20;
 
-    /// <summary>A reader with a count may take a shorter reply for the end of its stream. So it gets most of the room.</summary>
+    /// <summary>
+    /// A reader with a count may mistake a shorter reply for the end of its stream, so it may use most of the reply limit.
+    /// </summary>
     private const int MostCountedBytes = DataRun.MaxReplyBytes / 4 * 3;
 
-    /// <summary>An entry takes about so many bytes in a reply, beside those of its fields and values.</summary>
+    /// <summary>The approximate overhead of an entry in a reply, in addition to its fields and values.</summary>
     private const int BytesBesideEntry = 48;
 
     private const int BytesBesideField = 6;

@@ -22,7 +22,7 @@ internal sealed class ReadOptions
         Error ??= ofGroup && GroupAt == 0 ? "ERR Missing GROUP option for XREADGROUP" : null;
     }
 
-    /// <summary>Null if they are valid.</summary>
+    /// <summary>The error for invalid arguments; null if they are valid.</summary>
     public string? Error { get; }
 
     /// <summary>The keys. As many ids follow them.</summary>

@@ -24,7 +24,7 @@ internal readonly struct Section(DataRun call, Collection elements, byte[] prefi
 
     private long End => elements.RankOf([.. prefix.AsSpan(..^1), (byte)(prefix[^1] + 1)]);
 
-    /// <summary>The part of it whose keys go on with a number.</summary>
+    /// <summary>The subsection whose keys continue with the given number.</summary>
     public Section this[long number]
     {
         get
@@ -59,7 +59,7 @@ internal readonly struct Section(DataRun call, Collection elements, byte[] prefi
         }
     }
 
-    /// <summary>Up to so many elements between two ids, which are included.</summary>
+    /// <summary>A limited number of elements between two ids, both inclusive.</summary>
     public IEnumerable<(StreamId Id, ReadOnlyMemory<byte> Value)> Between(StreamId first, StreamId last, long most, bool backwards = false)
     {
         var (from, to) = (elements.RankOf(KeyOf(first)), last == StreamId.Max ? End : elements.RankOf(KeyOf(last.Next)));

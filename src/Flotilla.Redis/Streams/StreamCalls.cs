@@ -47,7 +47,7 @@ internal static class StreamCalls
         return parsed is not null || call.Fail(InvalidId);
     }
 
-    /// <summary>The same, where <c>-</c> and <c>+</c> stand for the lowest and the highest id.</summary>
+    /// <summary>Parses an id, where <c>-</c> and <c>+</c> stand for the lowest and the highest id.</summary>
     public static bool TryIdOrSign(this DataRun call, ReadOnlyMemory<byte> text, out StreamId id, ulong sequence = 0)
     {
         id = text.Span is [(byte)'+'] ? StreamId.Max : StreamId.Zero;

@@ -12,7 +12,7 @@ internal readonly record struct StreamHead(long Length, long Added, long LastNum
 {
     private const int Size = 56;
 
-    /// <summary>No bytes stand for a new stream.</summary>
+    /// <summary>Decodes a head. An empty one stands for a new stream.</summary>
     public static StreamHead Decode(ReadOnlySpan<byte> head) => head.Length < Size ? default : new(
         ReadInt64BigEndian(head),
         ReadInt64BigEndian(head[8..]),

@@ -5,7 +5,7 @@ internal sealed class StreamInfoCommand(DataRun call, StreamValue stream)
 {
     private const int DefaultCount = 10;
 
-    private long _most = DefaultCount; // of each list of entries
+    private long _most = DefaultCount; // the most items in each list of entries
 
     private ReplyWriter Reply => call.Reply;
 

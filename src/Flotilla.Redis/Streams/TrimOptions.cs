@@ -5,12 +5,14 @@ namespace Flotilla.Redis.Streams;
 /// <summary>The options of <c>XTRIM</c> and <c>XADD</c>.</summary>
 internal sealed class TrimOptions
 {
-    /// <summary>With <c>~</c>, entries go in blocks of so many, as small ones do in Redis. So most additions trim nothing.</summary>
+    /// <summary>
+    /// With <c>~</c>, entries are trimmed in blocks of this many, like small ones in Redis. So most additions trim nothing.
+    /// </summary>
     public const int BlockEntries = 100;
 
     private const int DefaultLimit = 100 * BlockEntries;
 
-    /// <summary>Longer entries go in blocks of about so many bytes, as in Redis.</summary>
+    /// <summary>Longer entries are trimmed in blocks of about this many bytes, as in Redis.</summary>
     private const int BlockBytes = 4096;
 
     /// <summary>What an entry takes here beyond what it does in Redis: its id, and the names of its fields.</summary>
@@ -24,7 +26,7 @@ internal sealed class TrimOptions
     /// <summary>The index of the first argument that is no option.</summary>
     public int End { get; private set; } = 2;
 
-    /// <summary><c>NOMKSTREAM</c> is among them.</summary>
+    /// <summary>Whether <c>NOMKSTREAM</c> was given.</summary>
     public bool NeedsStream { get; private set; }
 
     private bool HasThreshold => _maxLength is not null || _minId is not null;

@@ -3,7 +3,7 @@ namespace Flotilla.Redis.Strings;
 /// <summary>LCS: the longest common subsequence of two strings, by the table of Wagner and Fischer.</summary>
 internal static class CommonSubsequence
 {
-    /// <summary>So a table has at most 4,096² cells, and a length fits into 16 bits.</summary>
+    /// <summary>The table cells per step. This limits a table to 4,096² cells, so a length fits into 16 bits.</summary>
     private const int CellsOfStep = 16;
 
     public static void Run(DataRun call)
@@ -61,7 +61,7 @@ internal static class CommonSubsequence
             : null;
     }
 
-    // The last one comes first.
+    // Returns the matches in reverse order.
     private static List<Match> MatchesOf(ReadOnlySpan<byte> a, ReadOnlySpan<byte> b)
     {
         var row = b.Length + 1;

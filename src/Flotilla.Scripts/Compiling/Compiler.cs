@@ -6,10 +6,10 @@ namespace Flotilla.Scripts.Compiling;
 /// <summary>Compiles Lua 5.1 with LuaCSharp's compiler, which reads Lua 5.2. It never loads bytecode.</summary>
 internal static class Compiler
 {
-    /// <summary>Follows the names that only Lua 5.2 reserves, until they are compiled.</summary>
+    /// <summary>The suffix that is appended, during compilation, to names that only Lua 5.2 reserves.</summary>
     public const string NameSuffix = "__of_Lua_5_1";
 
-    /// <summary>The compiler's time grows with the square of a chain of such jumps.</summary>
+    /// <summary>The most jumps (and, or, elseif, break) in a script. Compile time is quadratic in the length of a chain of them.</summary>
     private const int MaxJumps = 4000;
 
     private static readonly string[] Tokens = ("and break do else elseif end false for function goto if in local nil not or repeat return "
@@ -92,7 +92,7 @@ internal static class Compiler
         return source.Length;
     }
 
-    // Of a comment, a long string or a name. Anything else goes character by character.
+    // The length of a comment, a long string or a name. Anything else is handled character by character.
     private static int TokenLength(ReadOnlySpan<char> source)
     {
         var start = source.StartsWith("--") ? 2 : 0;

@@ -16,7 +16,7 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
     private readonly List<Instruction> _code = [];
     private readonly List<LuaValue> _constants = [.. function.Constants.ToArray().Select(Restored), .. Operators.All];
 
-    /// <exception cref="FormatException">It has too many upvalues, or a jump has become too long.</exception>
+    /// <exception cref="FormatException">The function has too many upvalues, or a jump has become too long.</exception>
     public Prototype Rewrite()
     {
         if (function.UpValues.Length > MaxUpValues + 1) // One is for the global names.
@@ -83,12 +83,13 @@ internal sealed class Rewriter(Prototype function, bool definesEquality)
                 old = old with { OpCode = OpCode.SetTable, A = spare };
                 break;
             case OpCode.GetTabUp when function.UpValues[old.B].Name != "_ENV":
-                // LuaCSharp looks at a wrong upvalue for its error, and the sandbox checks the keys of GetTable only.
+                // LuaCSharp uses the wrong upvalue for its error, and the sandbox checks the keys of GetTable only.
                 _code.Add(new() { OpCode = OpCode.GetUpVal, A = spare, B = old.B });
                 old = old with { OpCode = OpCode.GetTable, B = spare };
                 break;
             case OpCode.VarArg when old.B == 0:
-                AddCall(Operators.Nothing, old.A, null); // It lowers the top of the stack, or stale registers would count as values.
+                // The call lowers the top of the stack. Otherwise stale registers would count as values.
+                AddCall(Operators.Nothing, old.A, null);
                 break;
             case OpCode.SetList when old is { B: 0, C: > 0 }:
                 _code.Add(old);

@@ -11,7 +11,7 @@ internal sealed class JsonReader(JsonSettings settings, string json)
     private const string Colon = "T_COLON", Comma = "T_COMMA", End = "T_END";
 
     private readonly Stack<OpenTable> _open = new();
-    private string _token = End; // or what is wrong with it
+    private string _token = End; // the current token, or a description of what is wrong with it
     private LuaValue _value;
     private int _start;
     private int _at;

@@ -10,7 +10,7 @@ namespace Flotilla.Storage.Blocks;
 /// </remarks>
 internal sealed class BlockWriter : IDisposable
 {
-    // The file is synced in pieces, so that a sync of the log never waits for the whole file.
+    // The file is synced in chunks, so that a sync of the log never waits for the whole file.
     internal const int SyncBytes = 1 << 20;
 
     private const int BufferBytes = 512 << 10;

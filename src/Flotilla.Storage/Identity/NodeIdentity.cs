@@ -152,21 +152,21 @@ public sealed record NodeIdentity(
 }
 
 /// <summary>A shard that was created after genesis.</summary>
-/// <param name="Shard">Its number.</param>
-/// <param name="Group">Its Raft group.</param>
-/// <param name="CreatedHere">This node was its first and only voter. Otherwise a leader added it.</param>
+/// <param name="Shard">The shard's number.</param>
+/// <param name="Group">The shard's Raft group.</param>
+/// <param name="CreatedHere">This node was the shard's first and only voter. Otherwise a leader added this node.</param>
 public sealed record LateShard(ShardId Shard, GroupId Group, bool CreatedHere);
 
 /// <summary>A retired shard.</summary>
-/// <param name="Shard">Its number.</param>
-/// <param name="Group">Its Raft group.</param>
+/// <param name="Shard">The shard's number.</param>
+/// <param name="Group">The shard's Raft group.</param>
 public sealed record RetiredShard(ShardId Shard, GroupId Group);
 
 /// <summary>A removed replica that was deleted.</summary>
-/// <param name="Shard">Its shard.</param>
-/// <param name="Group">Its Raft group.</param>
-/// <param name="Tombstone">What a later replica of the group must know of it.</param>
-/// <param name="IsErased">The disk has nothing of it any more, so whatever it has of the group belongs to a later replica.</param>
+/// <param name="Shard">The replica's shard.</param>
+/// <param name="Group">The replica's Raft group.</param>
+/// <param name="Tombstone">What a later replica of the group must know about this one.</param>
+/// <param name="IsErased">All data of the replica is gone, so any data of the group on the disk belongs to a later replica.</param>
 public sealed record DeletedReplica(ShardId Shard, GroupId Group, Tombstone Tombstone, bool IsErased);
 
 /// <summary>A data directory can't be used. The message tells the operator what is wrong and what to do.</summary>

@@ -47,7 +47,7 @@ public sealed class RollbackFiles
     /// <summary>Marks this directory durably as unusable.</summary>
     /// <param name="reason">As in <see cref="Reason"/>.</param>
     /// <param name="hasLeft">
-    /// It is a member of no shard any more. The next start moves its data aside and starts with a new directory.
+    /// The node is no longer a member of any shard. The next start moves its data aside and starts with a new directory.
     /// </param>
     /// <exception cref="IOException">Writing failed, and the mark may or may not be durable.</exception>
     public void MarkUnfit(string reason, bool hasLeft)

@@ -15,10 +15,10 @@ namespace Flotilla.Storage.Records;
 public sealed record LoadedState(SnapshotMeta Meta, StateMachine Machine, CachedStore Store, Configuration Configuration)
 {
     /// <summary>
-    /// The state from which a group's log continues after a start; null if it needs none. That is its checkpoint, which loads at once. A
-    /// snapshot is left only if it is newer, and then it is imported.
+    /// The state from which a group's log continues after a start; null if the log needs none. This is normally the group's checkpoint,
+    /// which loads immediately. A snapshot still exists only if it is newer, and in that case it is imported.
     /// </summary>
-    /// <exception cref="IOException">The state is damaged or older than the log's beginning, or the disk has no room.</exception>
+    /// <exception cref="IOException">The state is damaged or older than the log's beginning, or the disk is full.</exception>
     public static LoadedState? Recover(RecordStores stores, SnapshotStore snapshots, GroupId group, RaftRecovery log, long commitBytes)
     {
         ArgumentNullException.ThrowIfNull(stores);

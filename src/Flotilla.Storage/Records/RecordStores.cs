@@ -21,15 +21,15 @@ namespace Flotilla.Storage.Records;
 /// </remarks>
 public sealed class RecordStores
 {
-    /// <summary>More than a key takes on disk beside its bytes and those of its value.</summary>
+    /// <summary>An upper bound of the disk overhead per key, in addition to the bytes of key and value.</summary>
     private const int BytesBesideKey = 32;
 
-    private readonly Lock _gate = new(); // of commits
+    private readonly Lock _gate = new(); // serializes commits
     private readonly Incarnation _owner;
     private readonly ConcurrentDictionary<GroupId, StoredState> _states = [];
     private readonly ConcurrentDictionary<uint, (IReadOnlyList<SpaceSize> Sizes, long HeadBytes)> _stores = []; // all that are not dropped
     private readonly SortedSet<uint> _abandoned = []; // dropped with the next commit, since a full disk must not prevent a start
-    private readonly HashSet<GroupId> _removed = []; // likewise
+    private readonly HashSet<GroupId> _removed = []; // groups whose state the next commit deletes
     private readonly ConcurrentDictionary<uint, bool> _dropped = [];
     private readonly Dictionary<uint, StoredSections> _sections = []; // by store
     private readonly Func<uint, bool> _isDropped;
@@ -67,7 +67,7 @@ public sealed class RecordStores
     public long LiveBytes =>
         _stores.Values.Sum(static store => store.HeadBytes + store.Sizes.Sum(static size => size.Bytes + (size.Count * BytesBesideKey)));
 
-    /// <summary>Drops the stores that were given up, and waits until their space is free. Without room for that, they stay.</summary>
+    /// <summary>Drops the abandoned stores, and waits until their space is free. They stay if the disk is too full for that.</summary>
     public void Reclaim()
     {
         try
@@ -77,7 +77,7 @@ public sealed class RecordStores
         }
         catch (IOException e) when (NoSpace.IsCauseOf(e))
         {
-            // Whoever needs the room says so.
+            // The operation that needs the space will report the error.
         }
     }
 
@@ -132,7 +132,10 @@ public sealed class RecordStores
         return store;
     }
 
-    /// <summary>A store gets no more checkpoints. The next commit drops it, unless it has a head: then the next head does.</summary>
+    /// <summary>
+    /// Gives up a store, which gets no more checkpoints. The next commit drops it. A store that has a head is dropped only by the commit of
+    /// the group's next head.
+    /// </summary>
     public void Abandon(uint store)
     {
         lock (_gate)
@@ -196,7 +199,9 @@ public sealed class RecordStores
         }
     }
 
-    /// <summary>Reads about so many bytes from a key on, to find damage. Returns the key at which to continue; null at the end.</summary>
+    /// <summary>
+    /// Reads about the given number of bytes from a key on, to find damage. Returns the next key to check; null at the end.
+    /// </summary>
     public byte[]? Check(byte[] from, long bytes)
     {
         byte[]? next = null;
@@ -209,7 +214,7 @@ public sealed class RecordStores
         return next;
     }
 
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)] // It is called too seldom to count as hot.
+    [MethodImpl(MethodImplOptions.AggressiveOptimization)] // Called too rarely for the JIT to treat it as hot.
     private static void Write(IDiskBatch batch, byte[] prefix, RecordCheckpoint records)
     {
         var bytes = new ArrayBufferWriter<byte>();

@@ -48,7 +48,7 @@ public sealed class StoredRecords : IStoredRecords
         visitor = copy;
     }
 
-    // After the read, since the store may go at any time before.
+    // Call this after the read, since the store may be dropped at any time until then.
     private void RequireStore()
     {
         if (_isDropped?.Invoke(_store) == true)

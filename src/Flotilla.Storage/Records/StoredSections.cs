@@ -21,7 +21,7 @@ internal sealed class StoredSections
     public static IEnumerable<byte[]> Read(IRecordDisk disk, uint store) => NumbersOf(disk, store).Select(number =>
         disk.Find(RecordFormat.SectionKey(store, number)) ?? throw new DamagedRecordsException("A part of a checkpoint is missing."));
 
-    /// <summary>Replaces the sections of a store. Of those that <paramref name="last"/> has, it writes nothing.</summary>
+    /// <summary>Replaces the sections of a store. Sections that <paramref name="last"/> already has are not written again.</summary>
     public static StoredSections Write(
         IRecordDisk disk, IDiskBatch batch, uint store, IReadOnlyList<HeadSection> sections, StoredSections? last)
     {

@@ -31,7 +31,7 @@ public sealed record ReplicaCheckpoint(
     internal SpaceSize[] Sizes =>
         [.. Changes.Spaces.Select(static one => new SpaceSize(one.Cache.Space, one.Checkpoint.Count, one.Checkpoint.Bytes))];
 
-    /// <summary>That of a replica. Its head is encoded in a buffer while it is written.</summary>
+    /// <summary>Creates the checkpoint of a replica's state. The head is encoded in the buffer while it is written.</summary>
     public static ReplicaCheckpoint Of(GroupId group, StateCheckpoint state, ArrayBufferWriter<byte> buffer)
     {
         ArgumentNullException.ThrowIfNull(state);

@@ -3,7 +3,7 @@ using Flotilla.Machines.Disk;
 
 namespace Flotilla.Storage.Segments;
 
-/// <summary>Reads a file from start to end in pieces. Holds one chunk in memory, or the longest piece that was requested.</summary>
+/// <summary>Reads a file sequentially through a buffer. Holds one chunk in memory, or the longest range that was requested.</summary>
 internal sealed class RecordWindow : IDisposable
 {
     private IDiskFile _file;

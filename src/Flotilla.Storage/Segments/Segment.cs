@@ -29,10 +29,10 @@ internal sealed class Segment(SegmentFile file, SegmentHeader header)
     /// <summary>The file that holds it.</summary>
     public SegmentFile Slot { get; } = file;
 
-    /// <summary>Its header.</summary>
+    /// <summary>The segment's header.</summary>
     public SegmentHeader Header { get; } = header;
 
-    /// <summary>Its position in the log.</summary>
+    /// <summary>The segment's sequence number in the log.</summary>
     public ulong Sequence => Header.Sequence;
 
     /// <summary>The number of runs in it with entries that are still needed.</summary>

@@ -13,7 +13,7 @@ internal sealed class SegmentPool : IDisposable
 {
     private const int ZeroChunkBytes = 1 << 20;
 
-    // Zeros are synced in pieces, so that a sync of the log never waits for all of them.
+    // Zeros are synced in chunks, so that a sync of the log never waits for all of them.
     private const int ZeroSyncBytes = 1 << 20;
 
     // One free file is kept for the next preparation. More files would only waste space.

@@ -344,7 +344,7 @@ internal sealed class WalRecovery : IDisposable
     }
 
     // Only the last batch can be missing on the disk, because each batch says that all earlier ones were durable. If its sync
-    // failed and the process ended, the kernel may have marked the pages as clean. Another sync would then succeed without
+    // failed and the process exited, the kernel may have marked the pages as clean. Another sync would then succeed without
     // writing (fsyncgate, hazard 9). So the same bytes are written again first. A crash in between changes nothing.
     private void WriteAgain(IDiskFile file, long end)
     {

@@ -53,8 +53,8 @@ public sealed class SnapshotStore
     }
 
     /// <summary>
-    /// The size of all complete snapshots in bytes, including replaced ones that are not deleted yet. The log's writer asks, so it does not
-    /// wait while a large file is deleted.
+    /// The size of all complete snapshots in bytes, including replaced ones that are not deleted yet. The log's writer reads this property,
+    /// so it must not block while a large file is deleted.
     /// </summary>
     public long DiskBytes
     {
@@ -471,7 +471,7 @@ public sealed class SnapshotStore
 
     private List<SnapshotFile> FilesOf(GroupId group) => _files.TryGetValue(group.Value, out var files) ? files : [];
 
-    // Of two snapshots with the same index the later one, because they hold the same state.
+    // Of two snapshots with the same index this returns the later one. They hold the same state.
     private SnapshotFile? LatestFile(GroupId group)
     {
         SnapshotFile? latest = null;

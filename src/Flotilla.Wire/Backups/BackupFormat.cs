@@ -44,7 +44,7 @@ public enum BackupFrameKind : byte
     /// <summary>A <see cref="BackupFoot"/>: a file of the formats 1 to 3 is complete.</summary>
     Foot = 5,
 
-    /// <summary>A piece of a section, compressed with Brotli.</summary>
+    /// <summary>A chunk of a section, compressed with Brotli.</summary>
     Chunk = 6,
 
     /// <summary>A <see cref="BackupEnd"/>: the file is complete.</summary>

@@ -3,8 +3,8 @@ using System.Buffers.Binary;
 namespace Flotilla.Wire.Backups;
 
 /// <summary>
-/// The body with which an incremental backup asks a view for values: <c>(keyLength:u16 key) …</c>. The answer is
-/// <c>(length:u32 value) …</c> in the same order. It has no checksum, since the command knows each record's fingerprint.
+/// The body with which an incremental backup requests values from a backup snapshot: <c>(keyLength:u16 key) …</c>. The response is
+/// <c>(length:u32 value) …</c> in the same order. It has no checksum, since the backup command knows each record's fingerprint.
 /// </summary>
 public static class ValueRequest
 {

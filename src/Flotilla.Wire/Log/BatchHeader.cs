@@ -101,7 +101,7 @@ public readonly record struct BatchHeader(
         return count == Records ? checksum : null;
     }
 
-    /// <summary>Computes the same for verified records, from their eight-byte heads alone, which follow each other.</summary>
+    /// <summary>Computes the batch's checksum for records that are already verified, from their concatenated eight-byte heads.</summary>
     public uint ComputeChecksum(ReadOnlySpan<byte> recordHeads)
     {
         Span<byte> fields = stackalloc byte[Bytes];

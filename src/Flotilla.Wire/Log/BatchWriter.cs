@@ -18,7 +18,7 @@ public sealed class BatchWriter
     private const int RegistersHeadBytes = 32;
     private const int RetainedBytes = 512 << 10;
 
-    // Large batches share a buffer until the next full collection. Kept for good, it could take a fifth of a small node's memory for data.
+    // Large batches share a buffer until the next full collection. Kept forever, it could take a fifth of a small node's working memory.
     private readonly WeakReference<byte[]> _large = new([]);
     private byte[]? _retained;
     private byte[] _buffer = new byte[1 << 10];
@@ -164,8 +164,8 @@ public sealed class BatchWriter
     public void AddOldest(ulong sequence) => AddNumbers(RecordKind.Oldest, sequence);
 
     /// <summary>
-    /// The same in a longer record, which extends the batch to <paramref name="length"/> bytes. Returns false, and adds nothing,
-    /// if there is not enough room.
+    /// Adds the sequence number of the oldest needed segment, in a record that pads the batch to <paramref name="length"/> bytes. Returns
+    /// false, and adds nothing, if the record does not fit within that length.
     /// </summary>
     public bool TryAddOldest(ulong sequence, int length)
     {

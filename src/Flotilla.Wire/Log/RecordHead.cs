@@ -14,7 +14,7 @@ namespace Flotilla.Wire.Log;
 /// HardState            length of the vote + 1;     group, term, commit, vote in UTF-8
 ///                      0 without a vote
 /// Identity             peers                       group, admitted:1, 0:7, then for each peer incarnation, length of its id:4,
-///                                                  told empty:1, 0:3, id in UTF-8
+///                                                  reported empty:1, 0:3, id in UTF-8
 /// Released             0                           group, index, term of that entry (0 if unknown)
 /// Last                 0                           group, index, term
 /// Oldest               0                           sequence
@@ -49,7 +49,7 @@ public enum RecordKind : byte
     /// <summary>The number of the oldest segment that is still needed.</summary>
     Oldest = 7,
 
-    /// <summary>The segment that follows. Stands in seal batches only.</summary>
+    /// <summary>The segment that follows. In seal batches only.</summary>
     Continues = 8,
 
     /// <summary>All entries of one group are deleted, and its log begins anew behind an index.</summary>

@@ -26,7 +26,7 @@ internal static class HelloCodec
         ProcessId = hello.Process,
         AssignedBootstrapId = hello.AssignedBootstrapId,
         HasJoined = hello.HasJoined,
-        FirstFlags = hello.FirstFlags is { Length: <= Check.MaxTextChars } flags ? flags : "", // They only explain an error.
+        FirstFlags = hello.FirstFlags is { Length: <= Check.MaxTextChars } flags ? flags : "", // The flags only serve to explain an error.
     };
 
     public static Hello FromProto(Proto.Hello proto)

@@ -277,9 +277,12 @@ internal static class MessageCodec
         var proto = new Proto.RequestVoteReply { PreVote = message.PreVote, Granted = message.Granted };
         foreach (var known in message.Known)
         {
-            proto.Known.Add(
-                new Proto.KnownPeer { Peer = known.Peer.Value, Incarnation = known.Incarnation.Value, ReportedEmpty =
-                    known.ReportedEmpty });
+            proto.Known.Add(new Proto.KnownPeer
+            {
+                Peer = known.Peer.Value,
+                Incarnation = known.Incarnation.Value,
+                ReportedEmpty = known.ReportedEmpty,
+            });
         }
 
         return proto;

@@ -23,7 +23,7 @@ public static class PeerCodec
     /// <summary>Encodes a frame, for <see cref="Rpc.RpcDuplex.Write"/>.</summary>
     public static Proto.PeerFrame ToProto(PeerFrame frame) => Fill(new Proto.PeerFrame(), frame);
 
-    /// <summary>Writes a frame by way of a message that the caller keeps for this. It holds no payload afterwards.</summary>
+    /// <summary>Writes a frame through a protobuf message that the caller reuses. The message holds no payload afterwards.</summary>
     public static void Write(PeerFrame frame, Proto.PeerFrame reused, Rpc.RpcDuplex to)
     {
         to.Write(Fill(reused, frame));

@@ -76,14 +76,14 @@ public sealed class PeerFrame
     public uint MemoryPercent { get; set; }
 
     /// <summary>
-    /// The sender's memory budget for data, in bytes, along with <see cref="MemoryPercent"/>; 0 if the frame doesn't say.
+    /// The sender's working memory budget in bytes, sent along with <see cref="MemoryPercent"/>; 0 if the frame doesn't say.
     /// </summary>
     public ulong MemoryBudget { get; set; }
 
-    /// <summary>Likewise, by how many bytes the records on its disk may grow.</summary>
+    /// <summary>By how many bytes the records on the sender's disk may grow; 0 if the frame doesn't say.</summary>
     public ulong DiskSpace { get; set; }
 
-    /// <summary>How late the sender's loops react, in milliseconds; 1 for not at all, and 0 if the frame doesn't say.</summary>
+    /// <summary>The sender's event loop lag in milliseconds; 1 for no lag, and 0 if the frame doesn't say.</summary>
     public uint LoopLagMs { get; set; }
 
     /// <summary>A number that the receiver returns as <see cref="Pong"/>; 0 for none.</summary>
@@ -245,7 +245,7 @@ public sealed record Hello(
     /// <summary>The node's data directory joined an existing cluster, so it has not begun one. False for an earlier release.</summary>
     public bool HasJoined { get; init; }
 
-    /// <summary>Tells the process from all others of its node.</summary>
+    /// <summary>Distinguishes this process from all other processes of its node.</summary>
     public ProcessName Name => new(Incarnation, Process);
 }
 

@@ -6,7 +6,7 @@ public enum PublicationKind : byte
     /// <summary>A message.</summary>
     Message = 0,
 
-    /// <summary>No message. Those up to its number that have not arrived will not arrive.</summary>
+    /// <summary>Carries only a number. Messages up to that number that have not arrived yet will never arrive.</summary>
     Count = 1,
 
     /// <summary>Like <see cref="Count"/>, and the process publishes no more.</summary>
@@ -51,9 +51,9 @@ public readonly record struct Publication(
     /// <summary>The approximate size in a frame, in bytes.</summary>
     public int Cost => Channel.Length + Message.Length + 32;
 
-    /// <summary>It is for subscribers.</summary>
+    /// <summary>Whether this publication is a message for subscribers.</summary>
     public bool IsMessage => Kind is PublicationKind.Message or PublicationKind.Held or PublicationKind.Skipped;
 
-    /// <summary>It belongs to a question. Somebody waits for it, so no queue drops it.</summary>
+    /// <summary>Whether this publication belongs to a question and its answer. A caller waits for it, so no queue drops it.</summary>
     public bool IsControl => Kind is >= PublicationKind.Question and <= PublicationKind.Late;
 }

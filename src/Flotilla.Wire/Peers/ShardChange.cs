@@ -55,37 +55,37 @@ public enum ChangeKind : byte
     /// </summary>
     SetRing = 13,
 
-    /// <summary>Replace the document of users and rights. Only for processes that read level 5.</summary>
+    /// <summary>Replace the document of users and permissions. Only for processes that read level 5.</summary>
     SetAccess = 14,
 
     /// <summary>
-    /// Change nothing, and return the version of that document once a majority has confirmed that the receiver leads. Only for
-    /// processes that read level 5.
+    /// Change nothing, and return the version of the document of users and permissions once a majority has confirmed that the receiver
+    /// leads. Only for processes that read level 5.
     /// </summary>
     ConfirmAccess = 15,
 
     /// <summary>Begin new versions of records, as before a restore. Only for processes that read level 6.</summary>
     RenewVersions = 16,
 
-    /// <summary>Begin a backup's view (docs/internals/backups.md). Its steps go to any voter that reads level 8.</summary>
+    /// <summary>Begin a backup snapshot (docs/internals/backups.md). Its steps go to any voter that reads level 8.</summary>
     BackupCheck = 17,
 
-    /// <summary>Begin no transaction of several shards, and answer when none is open.</summary>
+    /// <summary>For a backup: begin no new cross-shard transaction, and reply once none is open.</summary>
     BackupHold = 18,
 
-    /// <summary>Note which transactions and slots the replica has.</summary>
+    /// <summary>For a backup: record which transactions and slots the replica has.</summary>
     BackupMark = 19,
 
-    /// <summary>Keep the state, if these are still the same.</summary>
+    /// <summary>For a backup: keep the state, if the transactions and slots are unchanged since <c>BackupMark</c>.</summary>
     BackupKeep = 20,
 
     /// <summary>End the holds of all shards at the node.</summary>
     BackupRelease = 21,
 
-    /// <summary>The view is still being read.</summary>
+    /// <summary>Keep the backup snapshot alive, because it is still being read.</summary>
     BackupRenew = 22,
 
-    /// <summary>End the view.</summary>
+    /// <summary>Drop the backup snapshot.</summary>
     BackupDrop = 23,
 
     /// <summary>
@@ -167,7 +167,7 @@ public enum ChangeCode : byte
 /// <param name="Address">The node's address, if the sender knows it; else null.</param>
 /// <param name="Incarnation">The data directory to remove; none for the present member.</param>
 /// <param name="Index">For a snapshot: the index that it must reach, from the first reply; 0 in the first request. For a renewal of an
-/// epoch: the epoch to end. For new versions: the id of the renewal. For a view: its id. For a copy: how many replicas the
+/// epoch: the epoch to end. For new versions: the id of the renewal. For a backup snapshot: its id. For a copy: how many replicas the
 /// sender believes the node to have. For quotas: the version of their table.</param>
 /// <param name="Mode">For a switch: the mode.</param>
 /// <param name="Force">For a switch out of async: do not wait for voters that do not answer. For a removal, from format level 9 on: do not
@@ -190,12 +190,12 @@ public sealed record ShardChange(
     /// <summary>For the ring: true stops new moves, false allows them again, null changes nothing.</summary>
     public bool? IsPaused { get; init; }
 
-    /// <summary>For users and rights: the version that the new document was made from.</summary>
+    /// <summary>For users and permissions: the version that the new document was made from.</summary>
     public ulong AccessVersion { get; init; }
 
     /// <summary>
-    /// For users and rights: the pages to replace (<see cref="AccessPages"/>), at most <see cref="AccessPages.MaxChangeBytes"/>. Before
-    /// format level 6 there is one page, of at most <see cref="DescriptorCodec.MaxAccess"/> bytes.
+    /// For users and permissions: the pages to replace (<see cref="AccessPages"/>), at most <see cref="AccessPages.MaxChangeBytes"/>.
+    /// Before format level 6 there is one page, of at most <see cref="DescriptorCodec.MaxAccess"/> bytes.
     /// </summary>
     public ReadOnlyMemory<byte> Access { get; init; }
 
@@ -210,10 +210,10 @@ public sealed record ShardChange(
 /// <param name="Code">The state.</param>
 /// <param name="Incarnation">The data directory of the node that is the member, or none.</param>
 /// <param name="Index">For a snapshot: the index that it must reach. For a survey: the last entry. For the ring: 0 until the
-/// change is applied. For a view: the number of the shard's slots. For a replica to delete: the commit index.</param>
+/// change is applied. For a backup snapshot: the number of the shard's slots. For a replica to delete: the commit index.</param>
 /// <param name="Term">For a survey: the term of the last entry. For a replica to delete: the leader's term.</param>
 public sealed record ChangeReply(ChangeCode Code, Incarnation Incarnation = default, LogIndex Index = default, Term Term = default)
 {
-    /// <summary>For users and rights: the version of the document in the shard's log.</summary>
+    /// <summary>For users and permissions: the version of the document in the shard's log.</summary>
     public ulong AccessVersion { get; init; }
 }

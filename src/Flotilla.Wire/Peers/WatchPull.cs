@@ -6,10 +6,10 @@ namespace Flotilla.Wire.Peers;
 /// <summary>What a watch requests from a replica. Explicit and append-only.</summary>
 public enum PullKind : byte
 {
-    /// <summary>Events behind a position. The replica waits until there are some.</summary>
+    /// <summary>Events after a position. The replica waits until there are some.</summary>
     Events = 0,
 
-    /// <summary>The present end of the events. Every write acknowledged before is in front of it.</summary>
+    /// <summary>The current end of the events. Every write that was acknowledged earlier precedes it.</summary>
     End = 1,
 
     /// <summary>Whether a watch at this position has all events of a move's slots at this shard.</summary>
@@ -25,7 +25,7 @@ public enum PullCode : byte
     /// <summary>This node has no replica that can answer. Another node may have one.</summary>
     NotServed = 1,
 
-    /// <summary>This replica no longer has the events behind the position. Another one may have them.</summary>
+    /// <summary>This replica no longer has the events after the position. Another one may have them.</summary>
     Compacted = 2,
 
     /// <summary>This replica has not yet applied the log up to the position. Another one may have.</summary>
@@ -37,7 +37,7 @@ public enum PullCode : byte
     /// <summary>Too many watches wait here. Retry a little later.</summary>
     Overloaded = 5,
 
-    /// <summary>The shard is in mode quorum or async. There are no events behind the position until it leaves that mode.</summary>
+    /// <summary>The shard is in mode quorum or async. There are no events after the position until it leaves that mode.</summary>
     InRegisters = 6,
 }
 

@@ -18,22 +18,22 @@ internal struct ByteQueue
     private int _start;
     private int _end;
 
-    /// <summary>How many bytes it has.</summary>
+    /// <summary>The number of bytes in the queue.</summary>
     public readonly int Length => _end - _start;
 
     /// <summary>The bytes, valid until the next change.</summary>
     public readonly Span<byte> Bytes => _array.AsSpan(_start, _end - _start);
 
-    /// <summary>The same as memory.</summary>
+    /// <summary>The queued bytes as memory, valid until the next change.</summary>
     public readonly ReadOnlyMemory<byte> Memory => _array.AsMemory(_start, _end - _start);
 
-    /// <summary>The room behind the bytes, valid until the next change. <see cref="Reserve"/> enlarges it.</summary>
+    /// <summary>The free space after the queued bytes, valid until the next change. <see cref="Reserve"/> enlarges it.</summary>
     public readonly Span<byte> FreeSpace => _array.AsSpan(_end);
 
-    /// <summary>The same as memory.</summary>
+    /// <summary>The free space after the queued bytes as memory, valid until the next change.</summary>
     public readonly Memory<byte> FreeMemory => _array.AsMemory(_end);
 
-    /// <summary>Makes room for at least so many bytes.</summary>
+    /// <summary>Ensures that there are at least this many bytes of free space.</summary>
     public void Reserve(int bytes)
     {
         if (_array is null || _array.Length - _end < bytes)
@@ -42,7 +42,7 @@ internal struct ByteQueue
         }
     }
 
-    /// <summary>Adds the first bytes of the room.</summary>
+    /// <summary>Appends the bytes that the caller has written to the start of the free space.</summary>
     public void Add(int bytes)
     {
         ArgumentOutOfRangeException.ThrowIfGreaterThan((uint)bytes, (uint)FreeSpace.Length, nameof(bytes));
@@ -56,7 +56,7 @@ internal struct ByteQueue
         _start += bytes;
     }
 
-    /// <summary>Returns an array that is empty, and replaces one that is mostly empty.</summary>
+    /// <summary>Returns the array to its pool if the queue is empty, and replaces an array that is mostly unused.</summary>
     public void Trim()
     {
         if (Length == 0)
@@ -83,7 +83,7 @@ internal struct ByteQueue
     private void MakeRoom(int bytes)
     {
         var length = Length;
-        // Moves no more bytes than were removed since the last move. If there are more, only twice the room makes a move worth it.
+        // Moves no more bytes than were removed since the last move. If there are more, a move pays off only with twice the capacity.
         if (_array is not null && _start >= length && _array.Length - length >= bytes)
         {
             Bytes.CopyTo(_array);

@@ -9,14 +9,14 @@ public sealed record RespLimits
     /// <summary>No limit for a command may be higher: 1 GiB.</summary>
     public const int HighestCommandBytes = 1 << 30;
 
-    /// <summary>Limits for a client that has signed in, or need not.</summary>
+    /// <summary>Limits for a client that has authenticated, or need not.</summary>
     public static RespLimits Authenticated { get; } = new();
 
-    /// <summary>Limits for a client that must sign in first. They are those of Redis.</summary>
+    /// <summary>Limits for a client that must authenticate first. They are the same as in Redis.</summary>
     public static RespLimits Unauthenticated { get; } =
         new() { IsAuthenticated = false, MaxArguments = 10, MaxArgumentBytes = 16 << 10, MaxCommandBytes = 256 << 10 };
 
-    /// <summary>Whether the client has signed in. The error for a command that is too large depends on it.</summary>
+    /// <summary>Whether the client has authenticated. The error for a command that is too large depends on it.</summary>
     public bool IsAuthenticated { get; init; } = true;
 
     /// <summary>The most arguments of a command, its name included.</summary>

@@ -45,7 +45,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     /// <summary>How many bytes wait for the rest of their command.</summary>
     public int Waiting => _received.Length;
 
-    /// <summary>Where to put the next bytes: room for at least <paramref name="hint"/>, valid until the next call.</summary>
+    /// <summary>The buffer for the next received bytes: at least <paramref name="hint"/> bytes, valid until the next call.</summary>
     public Memory<byte> FreeSpace(int hint)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(hint);
@@ -53,7 +53,7 @@ public sealed class RespReader(RespLimits limits) : IDisposable
         return _received.FreeMemory;
     }
 
-    /// <summary>Says how many bytes were put into the room. After an error they are dropped.</summary>
+    /// <summary>Reports how many bytes were written to <c>FreeSpace</c>. After an error they are dropped.</summary>
     public void Took(int bytes) => _received.Add(Error is null ? bytes : 0);
 
     /// <summary>Takes the next command. False if it is not complete yet, or if there is an <see cref="Error"/>.</summary>
@@ -340,7 +340,8 @@ public sealed class RespReader(RespLimits limits) : IDisposable
     }
 
     private bool FailLength(long length) =>
-        Fail(Limits.IsAuthenticated || length > RespLimits.HighestArgumentBytes ? InvalidLength
+        Fail(Limits.IsAuthenticated || length > RespLimits.HighestArgumentBytes
+            ? InvalidLength
             : "Protocol error: unauthenticated bulk length");
 
     private bool FailCount() => Fail(Limits.IsAuthenticated ? InvalidCount : "Protocol error: unauthenticated multibulk length");

@@ -49,7 +49,7 @@ public enum RespReplyKind : byte
 /// <param name="kind">Its type.</param>
 public sealed class RespReply(RespReplyKind kind)
 {
-    /// <summary>Its type.</summary>
+    /// <summary>The reply's type.</summary>
     public RespReplyKind Kind { get; } = kind;
 
     /// <summary>The bytes of a string or an error, and the digits of a big number. Empty for other types.</summary>

@@ -37,7 +37,7 @@ public sealed class RespReplyReader : IDisposable
         return replies;
     }
 
-    /// <summary>Where to put the next bytes: room for at least <paramref name="hint"/>, valid until the next call.</summary>
+    /// <summary>The buffer for the next received bytes: at least <paramref name="hint"/> bytes, valid until the next call.</summary>
     public Memory<byte> FreeSpace(int hint)
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(hint);
@@ -45,7 +45,7 @@ public sealed class RespReplyReader : IDisposable
         return _received.FreeMemory;
     }
 
-    /// <summary>Says how many bytes were put into the room.</summary>
+    /// <summary>Reports how many bytes were written to <c>FreeSpace</c>.</summary>
     public void Took(int bytes) => _received.Add(bytes);
 
     /// <summary>Takes the next reply. False if it is not complete yet.</summary>

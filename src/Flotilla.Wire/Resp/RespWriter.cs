@@ -209,7 +209,7 @@ public sealed class RespWriter : IDisposable
         EndLine(kind, text.Length);
     }
 
-    /// <summary>Completes a line whose text is already in the room, behind one byte for its type.</summary>
+    /// <summary>Completes a line whose text is already in the free space, after one byte for its type.</summary>
     private void EndLine(char kind, int length)
     {
         var space = _unsent.FreeSpace;

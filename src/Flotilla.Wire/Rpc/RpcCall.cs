@@ -23,7 +23,7 @@ public sealed class RpcCall : IDisposable
     }
 
     /// <summary>
-    /// Cancelled when the caller gives up, the connection is cut or the deadline passes. Its timer starts at the first use, which most
+    /// Cancelled when the caller gives up, the connection is lost or the deadline passes. Its timer starts at the first use, which most
     /// calls never make. That use is not thread-safe.
     /// </summary>
     public CancellationToken Cancellation => _cancellation ??= Watch();
@@ -63,7 +63,10 @@ public sealed class RpcCall : IDisposable
     /// <summary>A header that the caller sent, or null.</summary>
     public string? Header(string name) => _context.Request.Headers.TryGetValue(name, out var values) ? values.ToString() : null;
 
-    /// <summary>Cuts the call, so that the caller takes no part of an answer for the whole. Any thread, until it is disposed.</summary>
+    /// <summary>
+    /// Aborts the call, so that the caller can't mistake a partial response for a complete one. Any thread may call this until the call is
+    /// disposed.
+    /// </summary>
     public void Abort() => _context.Abort();
 
     /// <inheritdoc/>

@@ -15,7 +15,7 @@ public sealed record RpcChannelOptions
     /// <summary>If a ping is not answered within this time, the connection is closed; at least 1 s. Default 10 s.</summary>
     public TimeSpan PingTimeout { get; init; } = TimeSpan.FromSeconds(10);
 
-    /// <summary>What this side shows and trusts. Null, the default, for connections without TLS.</summary>
+    /// <summary>The certificate that this side presents, and the CAs that it trusts. Null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
     /// <summary>The loops for duplex streams. Null, the default, for the shared ones.</summary>

@@ -38,10 +38,10 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>The length of a period in <see cref="NodeReport.Past"/>.</summary>
     public const int PastSeconds = 10;
 
-    /// <summary>Reads of its clients that were answered, and how long they took.</summary>
+    /// <summary>Reads of this process's clients that were answered, and how long they took.</summary>
     public CallTimes Reads { get; init; } = CallTimes.None;
 
-    /// <summary>Writes of its clients that were answered, and how long they took.</summary>
+    /// <summary>Writes of this process's clients that were answered, and how long they took.</summary>
     public CallTimes Writes { get; init; } = CallTimes.None;
 
     /// <summary>Reads that its replicas served.</summary>
@@ -54,18 +54,18 @@ public sealed record NodeSample(long Time, int Seconds)
     public long Errors { get; init; }
 
     /// <summary>
-    /// Requests of its clients that the load kept from an answer: refused, timed out, or waiting, once for each second. Requests
-    /// that may have waited for a shard without a majority do not count.
+    /// Requests of this process's clients that went unanswered because of load: refused, timed out, or waiting (counted once per second).
+    /// Requests that may have waited for a shard without a majority do not count.
     /// </summary>
     public long Excess { get; init; }
 
     /// <summary>The longest sync of the log, in microseconds.</summary>
     public long LongestSync { get; init; }
 
-    /// <summary>The share of its processors that the process used, or that of its busiest loop if higher; from 0 to 100.</summary>
+    /// <summary>The process's CPU usage as a share of its cores, or that of its busiest loop if higher; from 0 to 100.</summary>
     public int LoadPercent { get; init; }
 
-    /// <summary>The share of the machine's processors that all of its processes used, from 0 to 100.</summary>
+    /// <summary>The CPU usage of the whole machine, across all of its processes, from 0 to 100.</summary>
     public int MachineLoadPercent { get; init; }
 
     /// <summary>Requests under way at the end of the period.</summary>
@@ -83,13 +83,13 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>Memory of the process that is in RAM, in bytes; 0 from a release before 1.8.0.</summary>
     public long MemoryResident { get; init; }
 
-    /// <summary>Memory used for data, in bytes.</summary>
+    /// <summary>The working memory in use, plus the cache and the unwritten changes, in bytes.</summary>
     public long MemoryUsed { get; init; }
 
     /// <summary>How the memory is divided; null from a router, or from a release before 1.9.0.</summary>
     public MemoryAccounts? Accounts { get; init; }
 
-    /// <summary>Memory available for data beside the cache, in bytes.</summary>
+    /// <summary>The working memory budget in bytes, which excludes the cache.</summary>
     public long MemoryBudget { get; init; }
 
     /// <summary>Bytes of all files in the data directory.</summary>
@@ -101,7 +101,7 @@ public sealed record NodeSample(long Time, int Seconds)
     /// <summary>The part of <see cref="MemoryUsed"/> that caches records.</summary>
     public long MemoryCache { get; init; }
 
-    /// <summary>The part of it that holds changes until their checkpoint.</summary>
+    /// <summary>The part of <c>MemoryUsed</c> that holds changes until their checkpoint.</summary>
     public long Unwritten { get; init; }
 
     /// <summary>The part of <see cref="DiskUsed"/> that holds records.</summary>
@@ -142,34 +142,34 @@ public sealed record NodeSample(long Time, int Seconds)
 /// <param name="IsRemoved">The replica was removed from the shard.</param>
 public sealed record ReplicaSample(ShardId Shard, Role Role, bool IsRemoved)
 {
-    /// <summary>Its term.</summary>
+    /// <summary>The replica's term.</summary>
     public Term Term { get; init; }
 
-    /// <summary>The last entry that it knows to be committed.</summary>
+    /// <summary>The last entry that the replica knows to be committed.</summary>
     public LogIndex Commit { get; init; }
 
-    /// <summary>The last entry that it has applied.</summary>
+    /// <summary>The last entry that the replica has applied.</summary>
     public LogIndex Applied { get; init; }
 
-    /// <summary>The last entry in its log.</summary>
+    /// <summary>The last entry in the replica's log.</summary>
     public LogIndex LastLog { get; init; }
 
-    /// <summary>The last entry that its snapshot covers.</summary>
+    /// <summary>The last entry that the replica's snapshot covers.</summary>
     public LogIndex Snapshot { get; init; }
 
-    /// <summary>Its records.</summary>
+    /// <summary>The number of records in the replica.</summary>
     public long Keys { get; init; }
 
-    /// <summary>Those of its records that belong to Redis databases.</summary>
+    /// <summary>The number of the replica's records that belong to Redis databases.</summary>
     public long DatabaseKeys { get; init; }
 
-    /// <summary>Its transactions of several shards; null if it has seen none.</summary>
+    /// <summary>The replica's cross-shard transactions; null if it has seen none.</summary>
     public TransactionsDocument? Transactions { get; init; }
 
     /// <summary>See <see cref="Replica.Databases"/>.</summary>
     public IReadOnlyList<DatabaseSize> Databases { get; init; } = [];
 
-    /// <summary>Its records outside Redis databases that have an expiry; 0 from releases before 1.8.0.</summary>
+    /// <summary>The number of the replica's records outside Redis databases that have an expiry; 0 from releases before 1.8.0.</summary>
     public long ExpiringKeys { get; init; }
 
     /// <summary>The size of its records, in bytes.</summary>

@@ -22,7 +22,7 @@ internal sealed class AcceptedStream : StreamConnection
     {
         _serve = serve;
 
-        // Whoever connects and then says nothing must not keep its place.
+        // A client that connects and then stays silent must not hold on to its connection.
         _timeout = Machine.Current.After(TimeSpan.FromMilliseconds(HandshakeMs), Abort);
     }
 
@@ -50,7 +50,8 @@ internal sealed class AcceptedStream : StreamConnection
             return null;
         }
 
-        _ = Machine.Current.Pool.Run(() => stream.RunAsync(tls, from)); // It may read the files of certificates.
+        // Run on the thread pool, because the handshake may read certificate files.
+        _ = Machine.Current.Pool.Run(() => stream.RunAsync(tls, from));
         return stream;
     }
 

@@ -14,7 +14,7 @@ namespace Flotilla.Wire.Rpc.Streams;
 /// </summary>
 /// <remarks>
 /// <para>Flow control (RFC 9113, section 5.2): the other side may send one message of the greatest length and
-/// <see cref="SpareBytes"/> more before this side reads. So the window always has room for a complete message.</para>
+/// <see cref="SpareBytes"/> more before this side reads. So the window always has capacity for a complete message.</para>
 /// <para>Threads: one task uses the received frames, and one sends the flushed bytes. <see cref="_gate"/>
 /// guards the windows. <see cref="SocketWriter"/> has a lock of its own.</para>
 /// </remarks>

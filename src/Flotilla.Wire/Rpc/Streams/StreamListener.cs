@@ -13,7 +13,7 @@ namespace Flotilla.Wire.Rpc.Streams;
 internal sealed class StreamListener(
     Func<string, RpcDuplex, Task<RpcStatus>> serve, Credentials? credentials, EventLoops loops, ILogger log)
 {
-    /// <summary>How many streams may go before all clients. More are served, and counted, like any other client.</summary>
+    /// <summary>How many streams get priority over all clients. Further ones are served, and counted, like any other client.</summary>
     private const int Most = 256;
 
     private const int MostPeeked = 4 << 10;

@@ -11,7 +11,7 @@ namespace Flotilla.Machines.Real;
 /// </summary>
 public static partial class HeapLimit
 {
-    /// <summary>How far the runtime's hard limit lies above the planned maximum of the heap (<see cref="HeapHeadspace"/>).</summary>
+    /// <summary>How far the runtime's hard limit lies above the planned maximum of the heap (<see cref="HeapHeadroom"/>).</summary>
     private const long Slack = 256L << 20;
 
     /// <summary>The plan of this process.</summary>
@@ -32,12 +32,12 @@ public static partial class HeapLimit
             LessMemoryThere(log, memory.Value >> 20, Plan.Total >> 20);
         }
 
-        // Full collections then stay in the background. HeapHeadspace chooses the moment for a compaction.
+        // Full collections then stay in the background. HeapHeadroom chooses the moment for a compaction.
         GCSettings.LatencyMode = GCLatencyMode.SustainedLowLatency;
         AppContext.SetData("GCHeapHardLimit", (ulong)(Plan.MaxHeap + Slack));
         GC.RefreshMemoryLimit();
-        HeapHeadspace.LimitBytes = Plan.MaxHeap;
-        HeapHeadspace.Keep();
+        HeapHeadroom.LimitBytes = Plan.MaxHeap;
+        HeapHeadroom.Keep();
         new ProgramFiles(Plan.DiskBytesPerProgramReading).Keep();
     }
 

@@ -67,7 +67,7 @@ internal sealed class MemoryMeter(Func<long> records) : IMemoryMeter
         // On other systems released slabs stay in RAM, and would count as the program's.
         ResidentBytes = OperatingSystem.IsLinux() ? Environment.WorkingSet : 0;
         var nativeBytes = Math.Max(0, ResidentBytes - heapBytes - slabBytes);
-        HeapHeadspace.LimitBytes = HeapLimit.Plan.HeapBeside(slabBytes, nativeBytes);
+        HeapHeadroom.LimitBytes = HeapLimit.Plan.HeapBeside(slabBytes, nativeBytes);
         if (HeapLimit.Plan.SqueezesCache(nativeBytes) && RealMachine.Instance.NowMs - _trimmedAtMs >= TrimPauseMs)
         {
             _trimmedAtMs = RealMachine.Instance.NowMs;

@@ -6,7 +6,7 @@ namespace Flotilla.Machines.Real;
 /// short. The runtime's own limit can't do this job: an array that hits it may get an <see cref="OutOfMemoryException"/> although half of
 /// the heap is garbage. So the runtime's limit is set higher. A node that leaks memory exits at that limit, or at its container's.
 /// </remarks>
-internal static class HeapHeadspace
+internal static class HeapHeadroom
 {
     private const long MaxBytes = 48 << 20;
     private const long LeastHoleBytes = 128 << 20;

@@ -3,9 +3,9 @@
 import type { FunctionComponent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ActionDialog } from "./actions";
-import { hasToken, signOut } from "./connection";
+import { hasToken, logOut } from "./connection";
+import { Login } from "./login";
 import { Mark } from "./parts";
-import { SignIn } from "./sign-in";
 import { useKnown, useObstacle } from "./store";
 import { CapView } from "./views/cap";
 import { ChaosView } from "./views/chaos";
@@ -80,7 +80,7 @@ export function App() {
                 <h1>{question ? "Log in" : title}</h1>
                 {obstacle && <p class="notice">{obstacle}</p>}
                 {question ? (
-                    <SignIn reason={question.reason} />
+                    <Login reason={question.reason} />
                 ) : hello ? (
                     <View rest={rest} />
                 ) : refusal ? (
@@ -120,7 +120,7 @@ function Header(props: { isOverview: boolean }) {
                 <p class="user">
                     {user}
                     {hasToken() && (
-                        <button type="button" onClick={signOut}>
+                        <button type="button" onClick={logOut}>
                             Log out
                         </button>
                     )}

@@ -81,13 +81,13 @@ const problemOf = (answer: Response): Promise<{ code?: string; detail?: string }
         .json()
         .catch(() => ({}));
 
-export function signIn(given: string): void {
+export function logIn(given: string): void {
     token = given;
     begin();
 }
 
 /** Forgets the token and all that its user has seen. */
-export function signOut(): void {
+export function logOut(): void {
     token = "";
     begin();
 }

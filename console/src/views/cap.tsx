@@ -5,8 +5,8 @@ import { Act } from "../actions";
 import { send } from "../calls";
 import { Chart } from "../chart";
 import type { Mode, ModeChoice, Numbers, Sample } from "../contract";
-import { CutDrawing } from "../cut-drawing";
 import { clock, latency, plural } from "../format";
+import { PartitionDrawing } from "../partition-drawing";
 import { Explain, Mark } from "../parts";
 import { history, useKnown } from "../store";
 import { Table } from "../table";
@@ -76,7 +76,7 @@ export function CapView() {
             <div class="columns">
                 <section>
                     <h2>If one node is partitioned in {choice.mode} mode</h2>
-                    <CutDrawing mode={choice.mode} />
+                    <PartitionDrawing mode={choice.mode} />
                 </section>
                 <section>
                     <h2>What to expect in this cluster</h2>

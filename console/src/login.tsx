@@ -1,8 +1,8 @@
 // Asks for the token of a user.
 import { useEffect, useRef, useState } from "preact/hooks";
-import { signIn } from "./connection";
+import { logIn } from "./connection";
 
-export function SignIn(props: { reason: string | null }) {
+export function Login(props: { reason: string | null }) {
     const [problem, setProblem] = useState(props.reason);
     const field = useRef<HTMLInputElement>(null);
     useEffect(() => field.current?.focus(), []);
@@ -19,13 +19,13 @@ export function SignIn(props: { reason: string | null }) {
         event.preventDefault();
         const token = field.current!.value.trim();
         if (/^[!-~]+$/.test(token)) {
-            signIn(token);
+            logIn(token);
         } else {
             setProblem("A token has only ASCII letters, digits and punctuation, and no spaces. Copy the whole token.");
         }
     };
     return (
-        <form class="sign-in" onSubmit={submit}>
+        <form class="login" onSubmit={submit}>
             {problem && (
                 <p class="notice bad" role="alert">
                     {problem}

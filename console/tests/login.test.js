@@ -49,7 +49,7 @@ async function open(options = {}, prepare = async () => {}) {
 const field = (on = page) => on.getByLabel("Token", { exact: true });
 const show = (view, on = page) => showOn(view, on);
 
-async function signIn(name, on = page) {
+async function logIn(name, on = page) {
     await field(on).fill(tokens[name]);
     await on.getByRole("button", { name: "Log in" }).click();
     await on.getByText("Live from").waitFor();
@@ -89,7 +89,7 @@ test("The question has no violation of WCAG 2.2 AA, and sends no request while i
 });
 
 test("With a token the page shows who is logged in, and keeps the token nowhere", async () => {
-    await signIn("ann");
+    await logIn("ann");
     await page.locator("header").getByText("ann").waitFor();
     const { cookies, origins } = await page.context().storageState();
     assert.ok(!JSON.stringify([cookies, origins, await page.content()]).includes(tokens.ann));
@@ -127,7 +127,7 @@ test("Logging out clears the page, and asks for a token again", async () => {
 
 test("Without the operate permission the page changes records only, and a refusal has the node's words", async () => {
     const other = await open();
-    await signIn("bob", other);
+    await logIn("bob", other);
     await show("ring", other);
     await other.getByText("the operate permission is missing").first().waitFor();
     await show("data", other);
@@ -140,7 +140,7 @@ test("Without the operate permission the page changes records only, and a refusa
 });
 
 test("The token and the scheme go along to another node", async () => {
-    await signIn("ann");
+    await logIn("ann");
     await show("overview");
     cluster.kill("n1");
     await page.getByText(/n1 stopped answering.*live from node n[23]/).waitFor();

@@ -30,7 +30,7 @@ const outcomes: Record<Mode, { two: [boolean, string]; one: [boolean, string]; t
     },
 };
 
-export function CutDrawing(props: { mode: Mode }) {
+export function PartitionDrawing(props: { mode: Mode }) {
     const [isCut, setCut] = useState(false);
     const { two, one, then } = outcomes[props.mode];
     const side = (x: number, [works, word]: [boolean, string]) => (

@@ -92,13 +92,13 @@ public sealed class BackupFrameReader(Stream from, uint checksum = 0, long offse
             return null;
         }
 
-        Require(head == HeadBytes, "it is truncated here");
+        Require(head == HeadBytes, "it is truncated");
         var length = BinaryPrimitives.ReadUInt32LittleEndian(_buffer.AsSpan(1));
         Require(length <= BackupFormat.MaxContentBytes, "it is damaged here: there is no frame of such a length");
         var rest = (int)length + sizeof(uint);
         Require(
             await from.ReadAtLeastAsync(_buffer.AsMemory(HeadBytes, rest), rest, throwOnEndOfStream: false, cancel) == rest,
-            "it is truncated here");
+            "it is truncated");
         var end = HeadBytes + (int)length;
         _checksum = Crc32C.Compute(_checksum, _buffer.AsSpan(0, end));
         Require(BinaryPrimitives.ReadUInt32LittleEndian(_buffer.AsSpan(end)) == _checksum, "it is damaged here: the checksum is wrong");

@@ -95,9 +95,9 @@ public sealed class Users
     [InlineData("'read' needs a prefix", "set ann read a/")]
     [InlineData("'operate=x' is not a permission", "set ann operate=x")]
     [InlineData("'none' is not a permission", "set ann read= none")]
-    [InlineData("--out belongs to", "revoke ann --out x")]
-    [InlineData("--ttl belongs to", "set ann none --ttl 1h")]
-    [InlineData("--keep-newest belongs to", "remove ann --keep-newest")]
+    [InlineData("--out applies only to", "revoke ann --out x")]
+    [InlineData("--ttl applies only to", "set ann none --ttl 1h")]
+    [InlineData("--keep-newest applies only to", "remove ann --keep-newest")]
     public async Task What_makes_no_sense_is_a_usage_error(string said, string words)
     {
         await using var server = await NodeProxy.StartAsync();

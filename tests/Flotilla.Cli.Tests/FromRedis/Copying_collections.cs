@@ -82,7 +82,7 @@ public sealed class Copying_collections : CopyTest
         var tooLong = await Terminal.RunAsync(["restore", folder, "--database", "1", "--as-prefix", new string('x', 5000)], Env);
         Says("2 of 2 records can't be restored", tooLong);
 
-        Says("holds records, newer for one", await Terminal.RunAsync(["restore", folder, "--database", "0"], Env));
+        Says("holds records, such as newer", await Terminal.RunAsync(["restore", folder, "--database", "0"], Env));
         await SucceedAsync("del newer");
         Says("restored 1 of 1 records", await SucceedAsync($"restore {folder} --database 0"));
     }

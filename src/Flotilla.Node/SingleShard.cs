@@ -8,7 +8,7 @@ namespace Flotilla.Node;
 /// A process for one shard, as <c>flotilla shard</c> starts it. It is a node like any other, but is added to no other shard.
 /// Only operators add or remove members of its shard.
 /// </summary>
-/// <remarks>It is not in <c>Compatibility/</c>, because it belongs to <see cref="NodeOptions"/>, and lower parts of a node read it.</remarks>
+/// <remarks>This type is outside <c>Compatibility/</c> because lower layers read it through <see cref="NodeOptions"/>.</remarks>
 /// <param name="Shard">The shard.</param>
 /// <param name="Number">The number of this node in the shard, from 1. Node 1 begins the shard; the others are added to it.</param>
 /// <param name="Peers">

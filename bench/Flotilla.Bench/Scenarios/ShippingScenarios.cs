@@ -65,20 +65,20 @@ internal static class ShippingScenarios
     /// </summary>
     private static async Task TimeAsync(Trial trial, string step, Func<Task> work)
     {
-        var merged = -1.0;
-        while (MergedMiB() > merged)
+        var compacted = -1.0;
+        while (CompactedMiB() > compacted)
         {
-            merged = MergedMiB();
+            compacted = CompactedMiB();
             await Task.Delay(TimeSpan.FromSeconds(2));
         }
 
         var read = ReadMiB();
         await trial.TimeAsync(step, work);
-        trial.Report(step, new Figure("read MiB", ReadMiB() - read), new Figure("merged MiB", MergedMiB() - merged));
+        trial.Report(step, new Figure("read MiB", ReadMiB() - read), new Figure("compacted MiB", CompactedMiB() - compacted));
 
-        double MergedMiB() => trial.Nodes.Servers.Sum(static server => server.Process.MergedMiB);
+        double CompactedMiB() => trial.Nodes.Servers.Sum(static server => server.Process.CompactedMiB);
 
-        double ReadMiB() => trial.Nodes.Servers.Sum(static server => server.Process.ReadMiB) - MergedMiB();
+        double ReadMiB() => trial.Nodes.Servers.Sum(static server => server.Process.ReadMiB) - CompactedMiB();
     }
 
     private static async Task BackUpAsync(Trial trial)

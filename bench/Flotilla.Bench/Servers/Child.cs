@@ -42,7 +42,7 @@ internal sealed class Child : IDisposable
     public double ReadMiB => (FieldOf(Read("io"), "rchar:") / (1 << 20)) - ReadMiBOf("program-files");
 
     /// <summary>The part of <see cref="ReadMiB"/> that RocksDB's threads have read for compactions.</summary>
-    public double MergedMiB => ReadMiBOf("rocksdb");
+    public double CompactedMiB => ReadMiBOf("rocksdb");
 
     /// <summary>The threads that exist now, with their totals so far.</summary>
     public List<ThreadUse> Threads()

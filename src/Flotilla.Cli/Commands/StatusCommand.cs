@@ -128,7 +128,7 @@ internal sealed class StatusCommand : CliCommand
             {
                 (true, true) => "yes",
                 (true, false) => "no answer",
-                (false, true) => "cut off",
+                (false, true) => "partitioned",
                 _ => "no",
             };
             string[] cells =

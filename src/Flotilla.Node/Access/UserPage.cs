@@ -10,7 +10,7 @@ internal sealed class UserPage
     /// <summary>Space is reserved for this many tokens per user, so that a token can always be rotated before it expires.</summary>
     private const int ReservedTokens = 2;
 
-    // Relaxed escaping is safe, since this JSON is never embedded in HTML. A plus sign in a hash must not take six characters.
+    // Relaxed escaping is safe, since this JSON is never embedded in HTML. A "+" in a hash must not take six characters.
     private static readonly AccessJson Plain =
         new(new JsonSerializerOptions(AccessJson.Default.Options) { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping });
 

@@ -53,7 +53,7 @@ internal sealed class FleetSurvey(
         cluster.Nodes.Keys.Where(node => cluster.TraitsOf(node) is not null).Select(NodeOf), [.. cluster.Table.Shards.Select(Of)])
     {
         Replicas = Replicas ?? 0,
-        MovesUnasked = cluster.Level >= FormatLevel.Placement && cluster.Access.State.IsKnown && !IsPaused(),
+        AutoBalances = cluster.Level >= FormatLevel.Placement && cluster.Access.State.IsKnown && !IsPaused(),
     };
 
     /// <summary>A shard's membership according to the routing table.</summary>

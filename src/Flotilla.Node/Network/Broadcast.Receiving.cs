@@ -174,7 +174,7 @@ internal sealed partial class Broadcast
         string? missing;
         lock (_receiving)
         {
-            missing = _publishers.FindCutOff();
+            missing = _publishers.FindUnreachable();
         }
 
         if (missing is not null)

@@ -159,7 +159,7 @@ internal sealed partial class PeerTransport
 
     private async Task<PeerSession> ShakeHandsAsync(string address, Hello self)
     {
-        ThrowIfCutOff();
+        ThrowIfPartitioned();
         using var channel = new RpcChannel(
             HostPort.Parse(address),
             new RpcChannelOptions { Credentials = Credentials, Loops = _options.Loops });

@@ -251,7 +251,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     /// <exception cref="HandshakeException">The other process is refused.</exception>
     private async Task CheckAsync(Hello self, Hello remote, RpcDuplex stream)
     {
-        ThrowIfCutOff();
+        ThrowIfPartitioned();
         if (Handshake.Impostor(remote, stream.Security) is { } wrong)
         {
             throw new ImpostorException(wrong);
@@ -290,7 +290,7 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     }
 
     /// <exception cref="HandshakeException">The lab has partitioned this process from all others.</exception>
-    private void ThrowIfCutOff()
+    private void ThrowIfPartitioned()
     {
         if (_options.IsPartitioned())
         {

@@ -141,7 +141,7 @@ internal sealed class Publishers
     }
 
     /// <summary>Before subscribers see a message: finds nodes that are still away since this process lost all its streams.</summary>
-    public string? FindCutOff()
+    public string? FindUnreachable()
     {
         string? missing = null;
         foreach (var known in _known.Values)

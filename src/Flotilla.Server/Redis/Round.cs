@@ -164,8 +164,8 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         subBatch.Arguments += command.Count;
         subBatch.Flags |= command.Data.Flags;
         subBatch.HasScripts |= command.Data.IsScript;
-        subBatch.FreeSpace = command.Dispatch == DispatchKind.Long ? RedisBatch.MaxReplyBytes
-            : Math.Min(subBatch.FreeSpace + space, RedisBatch.MaxReplyBytes);
+        subBatch.ReplySpace = command.Dispatch == DispatchKind.Long ? RedisBatch.MaxReplyBytes
+            : Math.Min(subBatch.ReplySpace + space, RedisBatch.MaxReplyBytes);
         return last;
     }
 
@@ -180,7 +180,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
 
     private Command RequestOf(in SubBatch subBatch, in QueuedCommand first)
     {
-        var space = Math.Max(subBatch.FreeSpace, RequestMemory.Small / _subBatches.Count);
+        var space = Math.Max(subBatch.ReplySpace, RequestMemory.Small / _subBatches.Count);
         var head = client.HeadOf(BatchForm.SubBatch, space)
             with { Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default };
         return (subBatch.Several is null ? PlainRequests.Of(client, in first) : null)
@@ -259,7 +259,7 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
         public bool HasScripts;
         public int Bytes;
         public int Arguments;
-        public int FreeSpace;
+        public int ReplySpace;
         public ReadOnlyMemory<byte> Replies; // The replies that have not been taken yet.
     }
 }

@@ -25,7 +25,7 @@ internal static class Fleets
             : null;
 
     public static Fleet FleetOf(FleetNode[] nodes, ShardMembership[] shards) =>
-        new(nodes, shards) { Replicas = Math.Max(3, shards[0].Voters.Count), MovesUnasked = true };
+        new(nodes, shards) { Replicas = Math.Max(3, shards[0].Voters.Count), AutoBalances = true };
 
     public static NodeId[] Ids(string names) =>
         [.. names.Split(' ', StringSplitOptions.RemoveEmptyEntries).Select(static name => new NodeId(name))];

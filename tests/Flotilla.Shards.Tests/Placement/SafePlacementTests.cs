@@ -159,7 +159,7 @@ public sealed class SafePlacementTests
     public void Two_copies_spread_over_three_equal_zones()
     {
         ShardMembership[] shards = [Shard(1, "a1 a2")];
-        var fleet = new Fleet(Nodes("a1 a2 b1 b2 c1 c2"), shards) { Replicas = 2, MovesUnasked = true };
+        var fleet = new Fleet(Nodes("a1 a2 b1 b2 c1 c2"), shards) { Replicas = 2, AutoBalances = true };
         Assert.Equal(PlacementReason.Zone, PlacementRule.Next(shards[0], fleet)?.Reason);
     }
 

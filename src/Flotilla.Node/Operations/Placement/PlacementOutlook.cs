@@ -92,7 +92,7 @@ internal sealed class PlacementOutlook
             {
                 yield return $"{node.Id} has no --zone, so replicas are added or removed there only on request.";
             }
-            else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_survey.Silences.Works(node.Id) && _fleet.MovesUnasked
+            else if (node.Zone is not null && _fleet.CountOf(node.Id) > 0 && !_survey.Silences.Works(node.Id) && _fleet.AutoBalances
                 && node.Id != _cluster.Self && _survey.Silences.TimeLeftOf(node.Id) is { Ticks: > 0 } left)
             {
                 var how = _cluster.IsAlive(node.Id) ? "makes no progress" : "stays silent";
@@ -117,7 +117,7 @@ internal sealed class PlacementOutlook
     {
         var stuck =
             from one in _shards
-            where _fleet.MovesUnasked && one is { Step: null, Shard.IsCopying: false } && one.Shard.HasMajority
+            where _fleet.AutoBalances && one is { Step: null, Shard.IsCopying: false } && one.Shard.HasMajority
             from node in one.Shard.Gone
             where ZoneOf(node) is not null
             group node by (Zone: ZoneOf(node), one.IsAsync);
@@ -132,7 +132,7 @@ internal sealed class PlacementOutlook
         var relieved = _shards.SelectMany(static one => one.Shard.Moving.Append(one.Step?.From ?? default)).ToHashSet();
         var unrelieved =
             from node in _fleet.Nodes
-            where _fleet.MovesUnasked && node.IsCrowded && _cluster.IsAlive(node.Id) && _fleet.CountOf(node.Id) > 0
+            where _fleet.AutoBalances && node.IsCrowded && _cluster.IsAlive(node.Id) && _fleet.CountOf(node.Id) > 0
             where !relieved.Contains(node.Id) && !_shards.Exists(one => one.Shard.Has(node.Id) && one.Shard.IsCopying)
             select node;
         return unrelieved.GroupBy(static node => node.Zone!, static node => node.Id, StringComparer.Ordinal)
@@ -144,7 +144,7 @@ internal sealed class PlacementOutlook
     // The rule never lowers the number of voters. Of four in three zones, two are in one.
     private IEnumerable<string> Surplus() => (
         from one in _shards
-        where _fleet.MovesUnasked && one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 } }
+        where _fleet.AutoBalances && one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 } }
         where one.Shard.Voters.Count > _fleet.Replicas && !_fleet.SurvivesZone(one.Shard)
         let zones = one.Shard.Voters.GroupBy(ZoneOf, StringComparer.Ordinal).ToList()
         where zones.Count(static zone => zone.Key is not null) >= 3
@@ -155,7 +155,7 @@ internal sealed class PlacementOutlook
     // Names the zones that a shard lacks, and in which no node has the capacity for it.
     private IEnumerable<string> Unspread() => (
         from one in _shards
-        where _fleet is { MovesUnasked: true, Zones.CanSurviveZone: true }
+        where _fleet is { AutoBalances: true, Zones.CanSurviveZone: true }
         where one is { Step: null, Shard: { IsCopying: false, Silent.Count: 0, Impaired.Count: 0 } } && !_fleet.SurvivesZone(one.Shard)
         from zone in _fleet.Zones.Names.Except(one.Shard.Voters.Select(ZoneOf), StringComparer.Ordinal)
         where _fleet.Nodes.All(node => node.Zone != zone || node.SpareBytes <= one.Shard.Bytes)

@@ -147,7 +147,7 @@ public sealed class Fleet
     public required int Replicas { get; init; }
 
     /// <summary>Whether replicas may move between nodes with a zone, although no operator has asked for it.</summary>
-    public bool MovesUnasked { get; init; }
+    public bool AutoBalances { get; init; }
 
     /// <summary>All nodes.</summary>
     public IEnumerable<FleetNode> Nodes => _nodes.Values;

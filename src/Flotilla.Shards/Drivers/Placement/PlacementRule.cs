@@ -58,7 +58,7 @@ public static class PlacementRule
         ArgumentNullException.ThrowIfNull(shard);
         ArgumentNullException.ThrowIfNull(fleet);
         var lostLearners = shard.Learners.Count(learner => shard.Gone.Contains(learner) && fleet.Find(learner)?.Zone is not null);
-        if (shard.Voters.Count + shard.Learners.Count - (fleet.MovesUnasked ? lostLearners : 0) < fleet.Replicas)
+        if (shard.Voters.Count + shard.Learners.Count - (fleet.AutoBalances ? lostLearners : 0) < fleet.Replicas)
         {
             return BestAddition(shard, fleet) is { IsNone: false } added ? new(shard.Shard, PlacementReason.Missing, default, added) : null;
         }
@@ -151,7 +151,7 @@ public static class PlacementRule
 
     // A voter of which nothing is known yet may be in any zone.
     private static bool MayMoveUnasked(ShardMembership shard, Swap swap, Fleet fleet) =>
-        fleet.MovesUnasked
+        fleet.AutoBalances
         && swap is { From.Zone: not null, To: { Zone: not null, IsUnstable: false } }
         && shard.Voters.All(voter => fleet.Find(voter) is not null);
 

@@ -26,7 +26,7 @@ internal static class Repository
     private static readonly string[] TextExtensions =
     [
         ".cs", ".csproj", ".props", ".targets", ".slnx", ".json", ".md", ".txt", ".sh", ".py", ".proto", ".patch", ".html",
-        ".css", ".js", ".editorconfig", ".yml", ".yaml", ".service", ".env", ".tsv", "",
+        ".css", ".js", ".ts", ".tsx", ".editorconfig", ".yml", ".yaml", ".service", ".env", ".tsv", "",
     ];
 
     public static string Root { get; } = FindRoot();

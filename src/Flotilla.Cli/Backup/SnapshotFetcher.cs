@@ -70,7 +70,7 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
     /// <inheritdoc/>
     public void Dispose() => _http.Dispose();
 
-    private async Task<(BackupSnapshotDocument Snapshot, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
+    private async Task<(BackupViewDocument Snapshot, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
     {
         _reason = null;
         for (var (begun, turn) = (NowMs, 0); ; turn++)
@@ -102,7 +102,7 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
     }
 
     private async ValueTask<bool> TryFetchAsync(
-        ulong clusterId, BackupSnapshotDocument snapshot, KeptShardDocument shard, CancellationToken stop)
+        ulong clusterId, BackupViewDocument snapshot, KeptShardDocument shard, CancellationToken stop)
     {
         var isOnly = only is not null
             && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
@@ -132,7 +132,7 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
     }
 
     // Nodes renew a backup snapshot only while they send it, but a slow store may also delay the backup between two shards.
-    private async Task RenewAsync(BackupSnapshotDocument snapshot, HostPort first, PeriodicTimer timer)
+    private async Task RenewAsync(BackupViewDocument snapshot, HostPort first, PeriodicTimer timer)
     {
         while (await timer.WaitForNextTickAsync())
         {
@@ -141,7 +141,7 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
     }
 
     // Also runs after Ctrl+C. If the request fails, the backup snapshot expires by itself.
-    private async Task TellAsync(HttpMethod method, BackupSnapshotDocument snapshot, HostPort first)
+    private async Task TellAsync(HttpMethod method, BackupViewDocument snapshot, HostPort first)
     {
         foreach (var endpoint in Endpoints.Prepend(first).Distinct().Take(2))
         {
@@ -167,11 +167,11 @@ internal sealed class SnapshotFetcher(FlotillaClient client, ShardSource source,
         }
     }
 
-    private static async Task<BackupSnapshotDocument?> SnapshotOfAsync(HttpResponseMessage answer, CancellationToken stop)
+    private static async Task<BackupViewDocument?> SnapshotOfAsync(HttpResponseMessage answer, CancellationToken stop)
     {
         try
         {
-            return await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupSnapshotDocument, stop);
+            return await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupViewDocument, stop);
         }
         catch (JsonException)
         {

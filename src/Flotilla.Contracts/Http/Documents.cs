@@ -435,5 +435,5 @@ public sealed record ShardLifeDocument(int Shard, string State, string? Node, st
 [JsonSerializable(typeof(RingRequest))]
 [JsonSerializable(typeof(ChangeDocument))]
 [JsonSerializable(typeof(ShardLifeDocument))]
-[JsonSerializable(typeof(BackupSnapshotDocument))]
+[JsonSerializable(typeof(BackupViewDocument))]
 public sealed partial class DocumentsJson : JsonSerializerContext;

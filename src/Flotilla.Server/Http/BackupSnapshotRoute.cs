@@ -47,6 +47,6 @@ internal static class BackupSnapshotRoute
         var shards = snapshot.Shards
             .Select(static kept => new KeptShardDocument(kept.Shard.Value, [.. kept.Nodes.Select(node => $"{node}")]));
         await exchange.Send(
-            200, new BackupSnapshotDocument($"{snapshot.Id:x16}", [.. shards]), DocumentsJson.Default.BackupSnapshotDocument);
+            200, new BackupViewDocument($"{snapshot.Id:x16}", [.. shards]), DocumentsJson.Default.BackupViewDocument);
     }
 }

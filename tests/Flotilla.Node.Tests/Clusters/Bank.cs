@@ -43,15 +43,15 @@ internal static class Bank
     public static string AccountIn(this WholeNode node, int shard) => Accounts.First(
         key => Slot.Of(Bytes(key).Span).Value is var slot && node.StatusOf(shard)!.Ranges.Any(r => r.First <= slot && slot <= r.Last));
 
-    public static async Task<BackupSnapshotDocument> CreateSnapshotAsync(this HttpClient http)
+    public static async Task<BackupViewDocument> CreateSnapshotAsync(this HttpClient http)
     {
         using var answer = await http.PostAsync("/backup", null);
         Assert.True(answer.IsSuccessStatusCode, await answer.Content.ReadAsStringAsync());
-        return (await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupSnapshotDocument))!;
+        return (await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupViewDocument))!;
     }
 
     /// <summary>Reads a backup snapshot from the last running node of each shard, checks its total, and releases the snapshot.</summary>
-    public static async Task<Dictionary<string, long>> RestoreAsync(this SimulatedCluster cluster, BackupSnapshotDocument snapshot)
+    public static async Task<Dictionary<string, long>> RestoreAsync(this SimulatedCluster cluster, BackupViewDocument snapshot)
     {
         var balances = new List<KeyValuePair<string, long>>();
         foreach (var (shard, nodes) in snapshot.Shards)

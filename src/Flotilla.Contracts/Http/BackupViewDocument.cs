@@ -5,7 +5,7 @@ namespace Flotilla.Contracts.Http;
 /// </summary>
 /// <param name="View">The ID of the snapshot, to pass to <c>GET /backup?shard=N&amp;view=…</c>.</param>
 /// <param name="Shards">For each shard, the nodes that hold its part of the snapshot.</param>
-public sealed record BackupSnapshotDocument(string View, IReadOnlyList<KeptShardDocument> Shards);
+public sealed record BackupViewDocument(string View, IReadOnlyList<KeptShardDocument> Shards);
 
 /// <summary>The nodes that hold the backup snapshot of one shard, with the leader first.</summary>
 public sealed record KeptShardDocument(int Shard, IReadOnlyList<string> Nodes);

@@ -14,7 +14,7 @@ public sealed class PinnedPhraseTests
     [InlineData("Node/Access/SecurityWarnings.cs", "all certificates", 1)]
     [InlineData("Node/Operations/Meters/StrainMonitor.cs", "Flotilla(\"hot-keys\")", 1)]
     [InlineData("Server/Insight/SizePage.cs", "The total is right", 1)]
-    [InlineData("Server/Requests/Problems.cs", " Nothing was ", 1)]
+    [InlineData("Server/Requests/Problems.cs", " Nothing was ", 21)]
     [InlineData("Scripts/ScriptRun.cs", "\"ERR the script was stopped, and nothing was written: \"", 1)]
     [InlineData("Scripts/Budget.cs", " ran longer", 2)]
     [InlineData("Scripts/Budget.cs", " memory", 2)]

@@ -32,8 +32,8 @@ public sealed partial class VocabularyTests
         new("earlier programs", "compatibility commands"),
     ];
 
-    /// <summary>Words that the code also has in their everyday meaning or in released names, but that the manual's prose avoids.</summary>
-    private static readonly PrivateWord[] InTheManual =
+    /// <summary>Words that the code also has in their everyday meaning or in released names, but that prose for users avoids.</summary>
+    private static readonly PrivateWord[] InProse =
     [
         new("rights", "permissions"),
         new("(?<!makes? )room", "free space, capacity"),
@@ -43,14 +43,26 @@ public sealed partial class VocabularyTests
         new("1 in 100", "p99, 1 %"),
     ];
 
-    /// <summary>Names that releases have published, and that programs depend on.</summary>
-    private static readonly string[] ReleasedNames = ["RefusedPatience", "flotilla_lateness_seconds"];
+    /// <summary>Names that releases have published, and parts of Redis replies, which all replicas must word alike.</summary>
+    private static readonly string[] ReleasedNames =
+    [
+        "RefusedPatience", "flotilla_lateness_seconds", "--rights-max-age", "\\\"rights\\\"",
+        "has not made room in time", "no room for its writes",
+    ];
 
     [GeneratedRegex("(?<=[a-z])(?=[A-Z])|_")]
     private static partial Regex BetweenWordsOfName();
 
     [GeneratedRegex(@"```.*?```|`[^`]*`|\]\([^)]*\)", RegexOptions.Singleline)]
     private static partial Regex CodeOrLinkTarget();
+
+    // Comments are matched too, so that a quotation mark in one does not begin a string.
+    [GeneratedRegex("""//.*|(?<literal>"(?:[^"\\\n]|\\.)*")""")]
+    private static partial Regex CommentOrLiteral();
+
+    // An interpolated string may read a released property, such as user.Rights.
+    [GeneratedRegex(@"\.[A-Z]\w*")]
+    private static partial Regex MemberAccess();
 
     [Fact]
     public void No_file_has_a_private_word() =>
@@ -65,8 +77,14 @@ public sealed partial class VocabularyTests
         Findings.None(
             Repository.Files
                 .Where(static file => file.Extension == ".md" && (file.IsUnder("docs") || !file.Path.Contains('/')))
-                .SelectMany(static file => Find(InTheManual, ProseOf(file))),
+                .SelectMany(static file => Find(InProse, ProseOf(file))),
             "Use the term of the field, or put a released name in backticks:");
+
+    [Fact]
+    public void No_message_has_a_private_word() =>
+        Findings.None(
+            Repository.CSharp.Where(static file => file.IsUnder("src")).SelectMany(static file => Find(InProse, MessagesOf(file))),
+            "Use the term of the field:");
 
     [Theory]
     [InlineData("private readonly TimeSpan _patience;", true)]
@@ -80,15 +98,20 @@ public sealed partial class VocabularyTests
     public void Private_words_are_found_in_names_and_across_lines(string text, bool isFound) =>
         Assert.Equal(isFound, Find(Everywhere, WithNamesAsWords(new SourceFile("Sample.cs", text))).Any());
 
-    private static SourceFile WithNamesAsWords(SourceFile file)
-    {
-        var text = file.Text;
-        foreach (var name in ReleasedNames)
-        {
-            text = text.Replace(name, "", StringComparison.Ordinal);
-        }
+    private static string WithoutReleasedNames(string text) =>
+        ReleasedNames.Aggregate(text, static (rest, name) => rest.Replace(name, "", StringComparison.Ordinal));
 
-        return file with { Text = BetweenWordsOfName().Replace(text, " ") };
+    private static SourceFile WithNamesAsWords(SourceFile file) =>
+        file with { Text = BetweenWordsOfName().Replace(WithoutReleasedNames(file.Text), " ") };
+
+    // A literal without a space is the name of a field, a flag or an event, and not a message.
+    private static SourceFile MessagesOf(SourceFile source)
+    {
+        var lines = WithoutReleasedNames(source.Text).Split('\n').Select(static line => string.Concat(
+            CommentOrLiteral().Matches(line)
+                .Select(static match => MemberAccess().Replace(match.Groups["literal"].Value, ""))
+                .Where(static literal => literal.Contains(' '))));
+        return source with { Text = string.Join('\n', lines) };
     }
 
     // The line breaks stay, so that a finding has the number of its line.

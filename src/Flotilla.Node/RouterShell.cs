@@ -263,8 +263,8 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     {
     }
 
-    /// <summary>Asks the nodes of the flags until one tells about the cluster. Returns null then, else why the last one did not.</summary>
-    private async Task<string?> QueryAroundAsync(HttpClient http, CancellationToken stop)
+    /// <summary>Queries the configured nodes until one describes the cluster. Returns null on success, or the last error.</summary>
+    private async Task<string?> DiscoverClusterAsync(HttpClient http, CancellationToken stop)
     {
         string? reason = null;
         foreach (var node in _options.Nodes)
@@ -335,7 +335,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
             }
 
             using var http = Machine.Current.HttpClient(QueryTimeout, router._options.Credentials);
-            var reason = await router.QueryAroundAsync(http, stop);
+            var reason = await router.DiscoverClusterAsync(http, stop);
             if (reason is not null && _said != reason && !stop.IsCancellationRequested)
             {
                 router._log.RouterKnowsNothing(reason, string.Join(", ", router._options.Nodes));

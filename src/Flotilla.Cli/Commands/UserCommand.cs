@@ -147,6 +147,8 @@ internal sealed class UserCommand : CliCommand
 
         var mayEnd = found.Users.Any(static user => user.Ends is not null);
         var hasDatabases = found.Users.Any(static user => user.RedisDatabase is not null);
+
+        // Scripts read these column names from the tab-separated output. They are the names of the JSON fields.
         string[] columns = mayEnd ? ["user", "rights", "tokens", "ends"] : ["user", "rights", "tokens"];
         var grid = new Grid("users", hasDatabases ? [.. columns, "Redis database"] : columns);
         foreach (var user in found.Users)

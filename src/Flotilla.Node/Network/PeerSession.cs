@@ -174,7 +174,7 @@ internal sealed partial class PeerSession : IPublicationStream
     public void SendHeartbeat(uint loop) => Say(loop, static (queue, loop) => queue.AddHeartbeat(loop));
 
     /// <summary>Tells the other side how full this node's memory and disk are, if that has changed.</summary>
-    public void TellSpace(int percent, long budget, long diskSpace)
+    public void ReportSpace(int percent, long budget, long diskSpace)
     {
         lock (_gate)
         {

@@ -103,7 +103,7 @@ internal sealed class MemoryMonitor : PeriodicTask
         {
             if (link is { IsRouter: false, Session: { } session })
             {
-                session.TellSpace(percent, _budget, Disk().UsableSpace);
+                session.ReportSpace(percent, _budget, Disk().UsableSpace);
                 if (session.MemoryBudget > 0)
                 {
                     Members.Learn(link.Peer, session.MemoryBudget);

@@ -86,7 +86,7 @@ public sealed class Final_refusals
         int Puts() => server.Requests.Count(static seen => seen.Method == "PUT");
         server.Script = seen => seen.Method != "PUT" ? null : Puts() == 1 ? new Twist.Break(Apply: true) : Refusals[0];
         var result = await Terminal.RunAsync(["put", "a", "1"], server.Env);
-        Assert.Contains("the answer was 401", result.Err, StringComparison.Ordinal);
+        Assert.Contains("a later retry was answered with 401", result.Err, StringComparison.Ordinal);
         Assert.Equal((6, 2), (result.Exit, Puts()));
     }
 

@@ -9,6 +9,8 @@ namespace Flotilla.Testing;
 /// </summary>
 public static class TestPorts
 {
+    private const int MaxAttempts = 100_000;
+
     // A UDP socket with the same number reserves a port until this process exits.
     private static readonly List<Socket> Reserved = [];
 
@@ -17,14 +19,21 @@ public static class TestPorts
     {
         lock (Reserved)
         {
-            while (true)
+            for (var attempt = 0; attempt < MaxAttempts; attempt++)
             {
                 var first = Random.Shared.Next(10_000, 20_000 - count);
+                var reservedBefore = Reserved.Count;
                 if (Enumerable.Range(first, count).All(TryReserve))
                 {
                     return first;
                 }
+
+                // If failed attempts kept their ports, each would make the next less likely to succeed, until no port was left.
+                Reserved[reservedBefore..].ForEach(static reservation => reservation.Dispose());
+                Reserved.RemoveRange(reservedBefore, Reserved.Count - reservedBefore);
             }
+
+            throw new InvalidOperationException($"Found no {count} free ports in a row in {MaxAttempts} attempts.");
         }
     }
 

@@ -18,7 +18,9 @@ internal sealed class QuotaCommand : CliCommand
     private static readonly Flag<RedisDatabase?> Database = new(
         "--database", "NAME", "Apply the quota to this Redis database. A prefix then refers to keys within the database",
         Readers.Database)
-            { IsOnlyTyped = true };
+    {
+        IsOnlyTyped = true,
+    };
 
     private static readonly Toggle Evict = new(
         "--evict", "With set: treat the records as a cache, and evict the least recently used ones when the quota is full");

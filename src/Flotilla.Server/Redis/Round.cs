@@ -181,8 +181,10 @@ internal sealed class Round(RedisClient client, PipelineMemory memory)
     private Command RequestOf(in SubBatch subBatch, in QueuedCommand first)
     {
         var space = Math.Max(subBatch.ReplySpace, RequestMemory.Small / _subBatches.Count);
-        var head = client.HeadOf(BatchForm.SubBatch, space)
-            with { Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default };
+        var head = client.HeadOf(BatchForm.SubBatch, space) with
+        {
+            Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default,
+        };
         return (subBatch.Several is null ? PlainRequests.Of(client, in first) : null)
             ?? RedisBatch.Of(subBatch.Several ?? [first.Arguments()], [], head);
     }

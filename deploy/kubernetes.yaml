@@ -1,4 +1,4 @@
-# Three nodes in the namespace "default". docs/operate/deploy.md has the commands for the image and the certificates.
+# Three nodes in the namespace "default". docs/operate/kubernetes.md has the commands for the image and the certificates.
 apiVersion: v1
 kind: Service
 metadata: {name: flotilla}

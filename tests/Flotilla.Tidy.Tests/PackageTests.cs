@@ -27,7 +27,7 @@ public sealed partial class PackageTests
     [Theory]
     [InlineData("deploy/kubernetes.yaml")]
     [InlineData("deploy/kubernetes-backup.yaml")]
-    [InlineData("docs/operate/deploy.md")]
+    [InlineData("docs/operate/kubernetes.md")]
     public void The_image_is_named_with_the_version_of_this_release(string path)
     {
         var version = XDocument.Parse(Repository.Find("Directory.Build.props")!.Text).Descendants("Version").Single().Value;

@@ -138,6 +138,7 @@ for i in 1 2 3 4 5; do
 done
 follow docs/operate/deploy.md
 until_true "flotilla status shows no warnings" has_no_warnings
+follow docs/operate/kubernetes.md
 runs_in_pods
 follow docs/operate/security.md
 until_true "the renewed certificate counts" shows_new_certificate

@@ -9,6 +9,7 @@ set -euo pipefail
 timeout_s=60
 logs="said bench.log flotilla-?.log machines/*/var/lib/flotilla.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
+. "$root/tests/acceptance/shared/follow.sh"
 
 if [ "${1:-}" != --inside ]; then
     needs_namespaces -npf --mount-proc
@@ -33,59 +34,11 @@ fi
 PACKAGE_VERSION=0 scripts/release/package.sh "$root/src/Flotilla.Cli/bin/Release/net10.0" "$(dpkg --print-architecture)" \
     artifacts/release --quick
 
-# What must happen before the commands under a heading, so that they make sense. Each of these headings must be there.
-declare -A before=(
+# What must happen before the commands under a heading, so that they make sense.
+before=(
     ["docs/operate/grow-and-shrink.md Replace a dead node"]="end_machine 10.0.0.3"
     ["docs/operate/grow-and-shrink.md A node that lost its disk"]="ssh root@10.0.0.2 'systemctl stop flotilla; rm -rf /var/lib/flotilla'"
 )
-
-wrong=()
-
-# run PLACE COMMAND: runs a command once, in this shell.
-run() {
-    local began=$SECONDS code=0
-    printf '%% %s: %s' "$1" "$2"
-    : > said
-    FLOTILLA_TIMEOUT=${timeout_s}s eval "$2" >> said 2>&1 < /dev/null || code=$?
-    cat said >> heard
-    if [ "$code" -ne 0 ]; then
-        wrong+=("$1 exited with code $code: $2$(tail -n 5 said)")
-        printf 'WRONG %s\n' "${wrong[-1]}"
-    fi
-    [ $((SECONDS - began)) -lt 3 ] || echo "  ($((SECONDS - began)) s)"
-}
-
-# follow PAGE: runs the commands of its blocks of shell code. A command ends where the shell finds it complete.
-follow() {
-    local page=$1 line number=0 from=0 command="" is_code="" heading
-    echo "== $page"
-    while IFS= read -r -u 7 line; do
-        number=$((number + 1))
-        case $line in
-            '```bash' | '```sh') is_code=1 ;;
-            '```'*)
-                [ -z "$command" ] || fail "$page:$from: the command has no end: $command"
-                is_code=""
-                ;;
-            '#'*)
-                heading="$page ${line#*# }"
-                if [ -z "$is_code" ] && [ -n "${before[$heading]:-}" ]; then
-                    eval "${before[$heading]}" || fail "before $heading"
-                    unset "before[$heading]"
-                fi
-                ;;&
-            *)
-                [ -n "$is_code" ] || continue
-                [ -n "$command" ] || from=$number
-                command+=$line$'\n'
-                if [[ $line != *\\ ]] && bash -n <<< "$command" 2> /dev/null; then
-                    run "$page:$from" "$command"
-                    command=""
-                fi
-                ;;
-        esac
-    done 7< "$root/$page"
-}
 
 # n1 shows the certificate that was made last.
 shows_new_certificate() {
@@ -152,6 +105,5 @@ follow docs/operate/backup.md
 for i in 1 2 4 5; do
     end_machine "10.0.0.$i" # Only processes that have exited count in this script's CPU time.
 done
-[ ${#before[@]} -eq 0 ] || fail "no such headings: ${!before[*]}"
-[ ${#wrong[@]} -eq 0 ] || fail "${#wrong[@]} commands: $(printf '\n%s' "${wrong[@]}")"
+all_commands_worked
 echo accepted

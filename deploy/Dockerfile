@@ -1,6 +1,7 @@
 # After scripts/release.sh: docker build -f deploy/Dockerfile -t flotilla artifacts/release
-FROM debian:12-slim
-RUN apt-get update && apt-get install -y --no-install-recommends libssl3 ca-certificates && rm -rf /var/lib/apt/lists/*
+FROM docker.io/library/debian:12-slim
+# curl is for health checks, and for reading a pod's zone from Kubernetes.
+RUN apt-get update && apt-get install -y --no-install-recommends libssl3 ca-certificates curl && rm -rf /var/lib/apt/lists/*
 RUN useradd --uid 1654 --user-group --home-dir /var/lib/flotilla flotilla && install -d -o 1654 -g 1654 -m 0700 /var/lib/flotilla
 ARG TARGETARCH
 ADD flotilla-*-linux-${TARGETARCH:-amd64}.tar.gz /opt/

@@ -3,7 +3,7 @@
 # systemd create cgroups, mounts, bridges and firewall rules. Here they can do so only below cgroups that this script creates inside the
 # caller's, and nothing of it outlasts the command. Needs root.
 #
-#   tests/release/shared/isolate.sh COMMAND…
+#   tests/release/shared/isolate.sh [--keep-network] COMMAND…        --keep-network is for commands that download packages
 set -euo pipefail
 
 # Prints a line for each mounted cgroup hierarchy: its folder, its type and its options.
@@ -50,8 +50,15 @@ mount_cgroups_again() {
 if [ "$1" = --inside ]; then
     mount_cgroups_again
     mount -t tmpfs -o mode=755 tmpfs /run
-    ip link set lo up
+    ip -oneline link show lo up | grep -q . || ip link set lo up
     exec "${@:2}"
+fi
+
+namespaces=(--pid --mount --cgroup --ipc --uts)
+if [ "$1" = --keep-network ]; then
+    shift
+else
+    namespaces+=(--net)
 fi
 
 mapfile -t cgroups < <(own_cgroups | sed "s|\$|/flotilla-test-$$|")
@@ -61,5 +68,5 @@ create_cgroups
     for cgroup in "${cgroups[@]}"; do
         echo "$BASHPID" > "$cgroup/cgroup.procs"
     done
-    exec unshare --pid --fork --kill-child --mount-proc --net --cgroup --ipc --uts "$0" --inside "$@"
+    exec unshare "${namespaces[@]}" --fork --kill-child --mount-proc "$0" --inside "$@"
 )

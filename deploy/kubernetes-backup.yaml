@@ -1,6 +1,9 @@
-# A nightly backup of the cluster of kubernetes.yaml. Fill in the image and the store. The token needs only the backup permission.
-#
-#   kubectl create secret generic flotilla-backup --from-file=certs/ca.crt --from-file=backup.token --from-file=s3.secret
+# A nightly backup of the cluster of kubernetes.yaml. Fill in the image and the store. docs/operate/kubernetes.md has the commands for
+# the secret.
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: flotilla-backup} # has no permissions in Kubernetes; on EKS, it can have an IAM role
+---
 apiVersion: batch/v1
 kind: CronJob
 metadata: {name: flotilla-backup}
@@ -16,6 +19,7 @@ spec:
         spec:
           restartPolicy: Never
           enableServiceLinks: false
+          serviceAccountName: flotilla-backup
           automountServiceAccountToken: false
           securityContext: {runAsNonRoot: true, runAsUser: 1654, runAsGroup: 1654, fsGroup: 1654, seccompProfile: {type: RuntimeDefault}}
           containers:
@@ -30,13 +34,12 @@ spec:
                 - {name: FLOTILLA_S3_REGION, value: us-east-1}
                 - {name: FLOTILLA_S3_ACCESS_KEY, value: flotilla}
                 - {name: FLOTILLA_S3_SECRET_KEY_FILE, value: /etc/flotilla-backup/s3.secret}
-                - {name: TMPDIR, value: /var/tmp}
-              resources: # a shard's keys are buffered on disk before the upload
+              resources: # a shard's keys are buffered in /tmp before the upload
                 requests: {cpu: 500m, memory: 512Mi, ephemeral-storage: 2Gi}
-              securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+              securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
               volumeMounts:
                 - {name: secrets, mountPath: /etc/flotilla-backup}
-                - {name: scratch, mountPath: /var/tmp}
+                - {name: tmp, mountPath: /tmp}
           volumes:
             - {name: secrets, secret: {secretName: flotilla-backup, defaultMode: 0440}}
-            - {name: scratch, emptyDir: {}}
+            - {name: tmp, emptyDir: {}}

@@ -1,4 +1,19 @@
-# Three nodes in the namespace "default". docs/operate/kubernetes.md has the commands for the image and the certificates.
+# A cluster of three nodes. docs/operate/kubernetes.md has the commands for the image, the certificates and other namespaces.
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: flotilla}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: flotilla-read-zone}
+rules: [{apiGroups: [""], resources: [nodes], verbs: [get]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: flotilla-read-zone}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: flotilla-read-zone}
+subjects: [{kind: ServiceAccount, name: flotilla, namespace: default}] # any other namespace needs a binding of its own
+---
 apiVersion: v1
 kind: Service
 metadata: {name: flotilla}
@@ -26,7 +41,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: flotilla}
 spec:
-  replicas: 3
+  replicas: 3 # after kubectl scale, change this too, or the next kubectl apply stops the added pods
   serviceName: flotilla-nodes
   podManagementPolicy: Parallel # a new cluster bootstraps only when all its initial nodes are running
   minReadySeconds: 10
@@ -34,6 +49,8 @@ spec:
   template:
     metadata: {labels: {app: flotilla}}
     spec:
+      serviceAccountName: flotilla
+      automountServiceAccountToken: false # only the init container gets a token
       enableServiceLinks: false # the service link variables would also begin with FLOTILLA_
       terminationGracePeriodSeconds: 300 # preStop may take four minutes of it
       securityContext:
@@ -52,17 +69,43 @@ spec:
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app: flotilla}}
+      initContainers:
+        - name: zone # saves the zone of the pod's machine, so that the node can restart while the API server is down
+          image: &image registry.example.com/flotilla:1.10.0
+          env:
+            - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+          command:
+            - sh
+            - -ec
+            - |
+              [ ! -s /etc/flotilla-zone/name ] || exit 0 # a pod never moves to another machine
+              if ! machine=$(sed 's/^/Authorization: Bearer /' /etc/kubernetes-api/token |
+                  curl --silent --show-error --fail-with-body --max-time 30 --header @- --cacert /etc/kubernetes-api/ca.crt \
+                      "https://kubernetes.default.svc/api/v1/nodes/$MACHINE")
+              then
+                  printf 'Cannot read the zone of the machine %s from the API server. %s\n' "$MACHINE" "$machine" >&2
+                  exit 1
+              fi
+              label='"labels":{[^}]*"topology.kubernetes.io/zone":"\([^"]*\)"'
+              zone=$(printf %s "$machine" | tr -d ' \n' | sed -n "s|.*$label.*|\1|p")
+              echo "${zone:-main}" | tee /etc/flotilla-zone/name
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests: {cpu: 100m, memory: 64Mi}
+            limits: {memory: 64Mi}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          volumeMounts:
+            - {name: kubernetes-api, mountPath: /etc/kubernetes-api, readOnly: true}
+            - {name: zone, mountPath: /etc/flotilla-zone}
       containers:
         - name: flotilla
-          image: registry.example.com/flotilla:1.10.0
+          image: *image
           envFrom: # has FLOTILLA_BOOTSTRAP_AFTER=off once the cluster runs, so that pods with new volumes never bootstrap a second one
             - configMapRef: {name: flotilla-bootstrap, optional: true}
           env:
             - {name: FLOTILLA_NODE_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # Kubernetes gives pods this label from version 1.35 on. Before that it is empty, all pods are in the zone "main",
-            # and a shard's majority may lie in one real zone.
-            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
-            - {name: DOMAIN, value: flotilla-nodes.default.svc.cluster.local}
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: DOMAIN, value: flotilla-nodes.$(NAMESPACE).svc.cluster.local}
             - {name: FLOTILLA_HTTP, value: "0.0.0.0:8001"}
             - {name: FLOTILLA_RPC, value: "$(FLOTILLA_NODE_ID).$(DOMAIN):50051"}
             - {name: FLOTILLA_RESP, value: "0.0.0.0:6379"}
@@ -72,15 +115,20 @@ spec:
             - name: FLOTILLA_INITIAL_CLUSTER
               value: "flotilla-0=flotilla-0.$(DOMAIN):50051,flotilla-1=flotilla-1.$(DOMAIN):50051,flotilla-2=flotilla-2.$(DOMAIN):50051"
             - {name: FLOTILLA_INITIAL_CLUSTER_TOKEN, value: production}
+            # For preStop, and for commands that you run with kubectl exec.
+            - {name: FLOTILLA_ENDPOINT, value: "127.0.0.1:8001"}
+            - {name: FLOTILLA_CA, value: $(FLOTILLA_CERTS)/ca.crt}
+            - {name: FLOTILLA_CERT, value: $(FLOTILLA_CERTS)/node.crt}
           command: # pods that are added later join the initial nodes
             - sh
-            - -c
+            - -ec
             - |
               case $FLOTILLA_NODE_ID in flotilla-[0-2]) ;; *)
                   unset FLOTILLA_INITIAL_CLUSTER FLOTILLA_INITIAL_CLUSTER_TOKEN
                   export FLOTILLA_JOIN=flotilla-0.$DOMAIN:50051
               esac
-              export FLOTILLA_ZONE=${ZONE:-main} # where Kubernetes does not label pods with their zone, all are in one
+              read -r FLOTILLA_ZONE < /etc/flotilla-zone/name
+              export FLOTILLA_ZONE
               exec flotilla node
           ports:
             - {name: http, containerPort: 8001}
@@ -91,26 +139,26 @@ spec:
           readinessProbe: {httpGet: {path: /readyz, port: http, scheme: HTTPS}, timeoutSeconds: 5, periodSeconds: 5}
           lifecycle:
             preStop: # waits while a shard needs this node for its majority, and then until no Service sends requests to it
-              exec:
-                command:
-                  - sh
-                  - -c
-                  - |
-                    flotilla ok-to-stop $FLOTILLA_NODE_ID --wait 4m \
-                        --endpoint 127.0.0.1:8001 --ca $FLOTILLA_CERTS/ca.crt --cert $FLOTILLA_CERTS/node.crt
-                    sleep 5
+              exec: {command: [sh, -c, "flotilla ok-to-stop $FLOTILLA_NODE_ID --wait 4m; sleep 5"]}
           resources: # a node uses memory up to its limit; a CPU limit would delay heartbeats
             requests: {cpu: "1", memory: 4Gi}
             limits: {memory: 4Gi}
-          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /var/lib/flotilla}
+            - {name: tmp, mountPath: /tmp}
+            - {name: zone, mountPath: /etc/flotilla-zone, readOnly: true}
             - {name: flotilla-0, mountPath: /etc/flotilla/flotilla-0}
             - {name: flotilla-1, mountPath: /etc/flotilla/flotilla-1}
             - {name: flotilla-2, mountPath: /etc/flotilla/flotilla-2}
             - {name: flotilla-3, mountPath: /etc/flotilla/flotilla-3}
             - {name: flotilla-4, mountPath: /etc/flotilla/flotilla-4}
       volumes:
+        - {name: tmp, emptyDir: {}}
+        - {name: zone, emptyDir: {}}
+        - name: kubernetes-api
+          projected:
+            sources: [{serviceAccountToken: {path: token}}, {configMap: {name: kube-root-ca.crt}}]
         - {name: flotilla-0, secret: {secretName: flotilla-0, defaultMode: 0440}}
         - {name: flotilla-1, secret: {secretName: flotilla-1, defaultMode: 0440}}
         - {name: flotilla-2, secret: {secretName: flotilla-2, defaultMode: 0440}}

@@ -49,6 +49,13 @@ shows_new_certificate() {
 # The command costs half a second of CPU time, so it is not repeated at once.
 has_no_warnings() { ./flotilla status 2> said > /dev/null && [ ! -s said ] || ! sleep 1; }
 
+# follow_until PAGE HEADING: follows a copy of the page that ends at this heading.
+follow_until() {
+    mkdir -p "$(dirname "$1")"
+    sed "/^#* $2\$/q" "$root/$1" > "$1"
+    root=$PWD follow "$1"
+}
+
 # The probes of the pods succeed, also of one that is added, and a pod serves while Kubernetes waits for its preStop.
 runs_in_pods() {
     echo "== the pods of deploy/kubernetes.yaml"
@@ -91,8 +98,11 @@ for i in 1 2 3 4 5; do
 done
 follow docs/operate/deploy.md
 until_true "flotilla status shows no warnings" has_no_warnings
-follow docs/operate/kubernetes.md
+mv certs certs-of-machines
+follow_until docs/operate/kubernetes.md "Run commands in a pod" # The rest is for tests/release/kubernetes.sh.
 runs_in_pods
+mv certs certs-of-pods
+mv certs-of-machines certs
 follow docs/operate/security.md
 until_true "the renewed certificate counts" shows_new_certificate
 begin_load --clients 4 --exactly-once

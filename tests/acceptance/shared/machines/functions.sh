@@ -90,6 +90,7 @@ begin_pod() {
         # As Kubernetes does for a pod with fsGroup.
         chgrp -R "${group[0]}" "$own$path"; chmod "$mode" "$own$path"/*
     done
+    install -D -m 644 <(echo main) "$own/etc/flotilla-zone/name" # What the init container writes.
     mkdir -p "$own${data[0]}/lost+found"
     chgrp "${group[0]}" "$own${data[0]}"
     chmod 2775 "$own${data[0]}"

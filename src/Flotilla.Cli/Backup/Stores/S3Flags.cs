@@ -17,7 +17,7 @@ internal static class S3Flags
     private static readonly Flag<string> AccessKey = new("--s3-access-key", "ID", "The id of the access key", Word);
     private static readonly Flag<string> SecretKey = new("--s3-secret-key-file", "FILE", "File with the secret key", Readers.SomeText);
     private static readonly Toggle CloudCredentials = new(
-        "--s3-cloud-credentials", "Instead of a key, use AWS environment variables and profiles, then the instance metadata service");
+        "--s3-cloud-credentials", "Instead of a key, use AWS environment variables, web identity (IRSA), profiles or instance metadata");
     private static readonly Flag<TimeSpan> GiveUpAfter = new(
         "--s3-give-up-after", "TIME", "Stop if the object store fails for this long",
         Readers.Time(TimeSpan.FromSeconds(1), TimeSpan.FromDays(1)), "5m");
@@ -75,8 +75,10 @@ internal static class S3Flags
                 RequestChecksumCalculation = RequestChecksumCalculation.WHEN_REQUIRED,
                 ResponseChecksumValidation = ResponseChecksumValidation.WHEN_REQUIRED,
             };
-            var retries = new S3Retries(endpoint, invocation.Get(GiveUpAfter), invocation.Shell.Time, invocation.Warn);
-            return new S3Store(key is null ? new AmazonS3Client(config) : new AmazonS3Client(key, config), retries, bucket, folder)
+            var timeout = invocation.Get(GiveUpAfter);
+            var cloud = key is null ? new S3CloudCredentials(timeout, invocation.Shell.Time, invocation.Warn) : null;
+            var retries = new S3Retries(endpoint, timeout, invocation.Shell.Time, invocation.Warn) { Credentials = cloud };
+            return new S3Store(new AmazonS3Client((AWSCredentials?)key ?? cloud, config), retries, bucket, folder)
             {
                 Encryption = encryption,
                 KmsKey = invocation.TryGet(KmsKey, out var kmsKey) ? kmsKey : null,

@@ -10,10 +10,10 @@ using Flotilla.Server;
 namespace Flotilla.Cli.Backup.Stores;
 
 /// <summary>
-/// Retries requests to an object store. The SDK's own retries are off, because they give up within seconds, but wait forever for an
-/// unresponsive server.
+/// Retries requests to an object store, or to the source of its credentials. The SDK's own retries give up within seconds, but wait
+/// forever for an unresponsive server.
 /// </summary>
-/// <param name="server">The store's address, for messages.</param>
+/// <param name="server">The server's address or name, for messages.</param>
 /// <param name="timeout">How long one request may keep failing.</param>
 /// <param name="time">The clock.</param>
 /// <param name="warn">Reports failures, at most one a minute.</param>
@@ -26,14 +26,24 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
     /// <summary>The clock.</summary>
     public TimeProvider Time => time;
 
+    /// <summary>Refreshed before each attempt; null if the requests need no credentials, or use a fixed key.</summary>
+    public S3CloudCredentials? Credentials { get; init; }
+
     /// <summary>Sends a request until it succeeds. A long one calls the action whenever it makes progress.</summary>
     /// <exception cref="FileNotFoundException">The object or the upload is missing.</exception>
     /// <exception cref="StoreException">It is refused, or has failed for too long.</exception>
     public async Task<T> SendAsync<T>(string what, Func<Action, CancellationToken, Task<T>> request, CancellationToken stop)
     {
-        var (begun, silence, pause) = (time.GetTimestamp(), timeout / 4, TimeSpan.FromMilliseconds(100));
+        var begun = time.GetTimestamp();
+        var silence = timeout / 4;
+        var pause = TimeSpan.FromMilliseconds(100);
         for (var isFirst = true; ; isFirst = false)
         {
+            if (Credentials is not null)
+            {
+                await Credentials.RefreshAsync(stop);
+            }
+
             using var limit = new TimeLimit(silence, time, stop);
             try
             {
@@ -71,6 +81,7 @@ internal sealed class S3Retries(string server, TimeSpan timeout, TimeProvider ti
     private static bool MayPass(Exception problem) => problem switch
     {
         AmazonServiceException { ErrorCode: "RequestTimeout" or "BadDigest" or "IncompleteBody" or "OperationAborted" } => true,
+        AmazonServiceException { ErrorCode: "Throttling" or "IDPCommunicationError" } => true, // STS sends these with status 400.
         AmazonServiceException { StatusCode: var status } => (int)status is < 300 or 408 or 429 or (>= 500 and not 501),
         { InnerException: AuthenticationException } => false,
         _ => problem is HttpRequestException or IOException or SocketException or OperationCanceledException or TimeoutException

@@ -29,9 +29,9 @@ internal sealed class ModeCommand : CliCommand
         : base(
             "mode",
             "Shows or switches the replication mode of each shard. Clients can keep reading and writing during a switch. "
-                + "The mode decides which replicas must have a write on disk before it is acknowledged: a majority (raft), every in-sync "
-                + "replica (sync), every in-sync replica, with each forwarding to the next (chain), a majority without a leader "
-                + "(quorum), or one replica (async).",
+                + "The mode decides which replicas must have a write on disk before it is acknowledged. Mode raft waits for a majority. "
+                + "Modes sync and chain wait for every in-sync replica; in chain, each replica forwards the write to the next. "
+                + "Mode quorum has no leader, and waits for a majority. Mode async waits for one replica.",
             "flotilla mode", "shows the mode and the in-sync replicas of every shard",
             "flotilla mode sync", "shows what would be rejected or could be lost, then switches all shards",
             "flotilla mode sync --dry-run", "shows the consequences without switching",

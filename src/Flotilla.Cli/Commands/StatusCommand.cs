@@ -199,7 +199,7 @@ internal sealed class StatusCommand : CliCommand
     private static Grid Placement(PlacementDocument placement)
     {
         var grid = new Grid("replica placement", "placement");
-        grid.Add($"All shards survive {placement.Survives}.");
+        grid.Add(FaultTolerance.Describe(placement));
         foreach (var step in placement.Next.DefaultIfEmpty("Nothing is being copied."))
         {
             grid.Add(step);

@@ -1,3 +1,4 @@
+using Flotilla.Cli.Status;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Calls;
@@ -84,7 +85,7 @@ internal static class ClusterChecks
             .Distinct(StringComparer.OrdinalIgnoreCase).Order(StringComparer.Ordinal).ToList();
         var found = string.Join(' ', [
             zones.Count == 0 ? "No node has a zone." : $"Zones: {ClusterProblems.Names(zones)}.",
-            $"All shards survive {placement.Survives}.",
+            FaultTolerance.Describe(placement),
             .. placement.Next.Take(1)]);
         return zones.Count == 2
             ? Warning("zones", $"{found} With two zones, one of them holds a shard's majority. Start a node in a third zone.")

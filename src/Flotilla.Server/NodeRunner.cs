@@ -75,6 +75,8 @@ public sealed class NodeRunner : INodeRunner
 
         await using (host)
         {
+            loggers.CreateLogger("Flotilla.Node").PlansResources(HeapLimit.Plan.Total >> 20, Machine.Current.Cores, options.Loops);
+
             // The first garbage collections are the slowest, so run one before the first clients arrive.
             GC.Collect();
             TellSystemd();

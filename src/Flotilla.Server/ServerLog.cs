@@ -36,6 +36,11 @@ internal static partial class ServerLog
             + "If it was a member before, flotilla status says how it gets its replicas back.")]
     public static partial void Rejoined(this ILogger log, NodeId node, ulong clusterId);
 
+    [LoggerMessage(
+        EventId = 3011, Level = LogLevel.Information,
+        Message = "This node plans for {Memory} MiB of memory. CPU cores: {Cores}. Event loops: {Loops}.")]
+    public static partial void PlansResources(this ILogger log, long memory, double cores, int loops);
+
     [LoggerMessage(EventId = 3008, Level = LogLevel.Information, Message = "Node {Node} has bootstrapped cluster {ClusterId:x16}.")]
     public static partial void Bootstrapped(this ILogger log, NodeId node, ulong clusterId);
 

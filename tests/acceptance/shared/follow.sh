@@ -34,7 +34,7 @@ follow() {
             '#'*)
                 heading="$page ${line#*# }"
                 if [ -z "$is_code" ] && [ -n "${before[$heading]:-}" ]; then
-                    eval "${before[$heading]}" || fail "before $heading"
+                    eval "${before[$heading]}" # With `|| fail`, `set -e` would not apply to it.
                     unset "before[$heading]"
                 fi
                 ;;&
@@ -49,6 +49,17 @@ follow() {
                 ;;
         esac
     done 7< "$root/$page"
+}
+
+# follow_section PAGE HEADING: runs the commands under that heading, up to the next heading, and fails if one of them fails. The other
+# lines are blanked in a copy of the page, so that the line numbers stay.
+follow_section() {
+    mkdir -p "sections/${1%/*}"
+    awk -v heading="$2" '/^#+ / { inside = substr($0, index($0, " ") + 1) == heading } { print inside ? $0 : "" }' \
+        "$root/$1" > "sections/$1"
+    grep -q '^```bash' "sections/$1" || fail "$1 has no commands under the heading: $2"
+    root=$PWD/sections follow "$1"
+    all_commands_worked
 }
 
 # Fails if a command of a page has failed, or if a heading of `before` was not found.

@@ -11,17 +11,13 @@ set -euo pipefail
 timeout_s=1200
 logs="dev.log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/../acceptance/shared/prelude.sh"
+. "$root/tests/release/shared/debian-system.sh"
 libraries=ca-certificates,libicu72,libssl3,libstdc++6
-pristine=${XDG_CACHE_HOME:-$HOME/.cache}/flotilla-debian-$(cksum <<< "$libraries" | cut -d' ' -f1)
 copy="/ann/my work/flotilla"
 
 make_system() {
-    if [ ! -e "$pristine" ]; then
-        rm -rf --one-file-system "$pristine.new"
-        mkdir -p "$pristine.new"
-        unshare -m debootstrap --variant=minbase --include="$libraries" bookworm "$pristine.new" > /dev/null || fail "debootstrap"
-        mv "$pristine.new" "$pristine"
-    fi
+    local pristine
+    pristine=$(debian_system "$libraries")
     cp -a "$pristine" system
     mkdir -p system/opt/dotnet "system$copy"
     ln -s /opt/dotnet/dotnet system/usr/bin/dotnet

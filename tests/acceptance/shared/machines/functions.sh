@@ -34,26 +34,10 @@ begin_machine() {
     done
 }
 
-# change_root ADDRESS SYSTEM: from now on the machine has only the files of a copy of this folder, and the stand-in for systemd.
-change_root() {
-    local copy=$machines/$1/copy
-    cp -a "$2" "$copy"
-    cp "$machines_functions" "${machines_functions%/*}/systemctl" "$copy/usr/bin"
-    mkdir -p "$copy/run/systemd/system"
-    echo 'Dpkg::Use-Pty "false";' > "$copy/etc/apt/apt.conf.d/no-terminal"
-    on "$1" "mount --bind '$copy' '$copy' && mount -t proc proc '$copy/proc'"
-    ln -s copy "$machines/$1/root"
-}
-
-# on ADDRESS COMMAND: runs a command of the shell on a machine, in the present folder if it has that.
+# on ADDRESS COMMAND: runs a command of the shell on a machine, in the present folder.
 on() {
     [ -e "$machines/$1/pid" ] || { echo "there is no machine $1" >&2; return 255; }
-    local enter=(nsenter -t "$(cat "$machines/$1/pid")" -n -m --root)
-    if [ -e "$machines/$1/root" ]; then
-        "${enter[@]}" env -i PATH=/usr/sbin:/usr/bin HOME=/ DEBIAN_FRONTEND=noninteractive chroot "$machines/$1/root" bash -c "$2"
-    else
-        "${enter[@]}" bash -c "cd $(printf %q "$PWD") && $2"
-    fi
+    nsenter -t "$(cat "$machines/$1/pid")" -n -m --root bash -c "cd $(printf %q "$PWD") && $2"
 }
 
 # end_machine ADDRESS: kills all of its processes, as if its power failed.

@@ -1,18 +1,7 @@
-# A cluster of three nodes. docs/operate/kubernetes.md has the commands for the image, the certificates and other namespaces.
+# A cluster of three nodes. docs/operate/kubernetes.md has the commands for the image, the certificates and the zones.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: flotilla}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata: {name: flotilla-read-zone}
-rules: [{apiGroups: [""], resources: [nodes], verbs: [get]}]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: flotilla-read-zone}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: flotilla-read-zone}
-subjects: [{kind: ServiceAccount, name: flotilla, namespace: default}] # any other namespace needs a binding of its own
 ---
 apiVersion: v1
 kind: Service
@@ -47,7 +36,9 @@ spec:
   minReadySeconds: 10
   selector: {matchLabels: {app: flotilla}}
   template:
-    metadata: {labels: {app: flotilla}}
+    metadata:
+      labels: {app: flotilla}
+      annotations: {kubectl.kubernetes.io/default-container: flotilla}
     spec:
       serviceAccountName: flotilla
       automountServiceAccountToken: false # only the init container gets a token
@@ -70,25 +61,29 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector: {matchLabels: {app: flotilla}}
       initContainers:
-        - name: zone # saves the zone of the pod's machine, so that the node can restart while the API server is down
+        - name: zone # saves the pod's zone, so that the node can restart while the API server is down
           image: &image registry.example.com/flotilla:1.10.0
           env:
+            - {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
           command:
             - sh
             - -ec
             - |
-              [ ! -s /etc/flotilla-zone/name ] || exit 0 # a pod never moves to another machine
-              if ! machine=$(sed 's/^/Authorization: Bearer /' /etc/kubernetes-api/token |
-                  curl --silent --show-error --fail-with-body --max-time 30 --header @- --cacert /etc/kubernetes-api/ca.crt \
-                      "https://kubernetes.default.svc/api/v1/nodes/$MACHINE")
-              then
-                  printf 'Cannot read the zone of the machine %s from the API server. %s\n' "$MACHINE" "$machine" >&2
-                  exit 1
+              cd /etc/flotilla-zone
+              [ ! -s name ] || exit 0 # a pod never moves to another machine
+              if [ -z "$ZONE" ]; then # before Kubernetes 1.35, only the machine has the label
+                  status=$(sed 's/^/Authorization: Bearer /' /etc/kubernetes-api/token |
+                      curl --silent --show-error --max-time 30 --header @- --cacert /etc/kubernetes-api/ca.crt \
+                          --output machine.json --write-out '%{http_code}' "https://kubernetes.default.svc/api/v1/nodes/$MACHINE")
+                  label='"labels":{[^}]*"topology.kubernetes.io/zone":"\([^"]*\)"'
+                  case $status in
+                      200) ZONE=$(tr -d ' \n' < machine.json | sed -n "s|.*$label.*|\1|p") ;;
+                      403) echo "The ServiceAccount has no permission to read the zone of the machine $MACHINE." >&2 ;;
+                      *) echo "Cannot read the zone of the machine $MACHINE: $(cat machine.json)" >&2; exit 1 ;;
+                  esac
               fi
-              label='"labels":{[^}]*"topology.kubernetes.io/zone":"\([^"]*\)"'
-              zone=$(printf %s "$machine" | tr -d ' \n' | sed -n "s|.*$label.*|\1|p")
-              echo "${zone:-main}" | tee /etc/flotilla-zone/name
+              echo "${ZONE:-main}" | tee name
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 100m, memory: 64Mi}

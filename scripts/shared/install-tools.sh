@@ -15,6 +15,7 @@ tools=(
     "chromium|chromium|scripts/console.sh --browser"
     "curl|curl|command -v curl"
     "dpkg|dpkg|command -v dpkg-deb"
+    "flake8|python3-flake8|command -v flake8"
     "git|git|command -v git"
     "iproute2|iproute|command -v ip"
     "jq|jq|command -v jq"

@@ -18,8 +18,8 @@ namespace Flotilla.Shards.Admission;
 /// data, so the shard refuses to grow as soon as one voter is full.</para> <list type="number">
 /// <item>Only the replica that decides on a write refuses it: the leader before it proposes, or the coordinator before it stores. Every
 /// replica takes what is in the log or comes from a coordinator, whatever its memory. So replicas never differ in what they apply.</item>
-/// <item>Only commands that may add records are refused. Deletes, increments of existing counters, renewals of leases, expiry,
-/// elections, membership changes and snapshots continue. So a full cluster can be emptied.</item>
+/// <item>Only commands that may add records are refused. Deletes, increments of existing counters, renewals of leases,
+/// <see cref="RecordMoves"/>, expiry, elections, membership changes and snapshots continue. So a full cluster can be emptied.</item>
 /// <item>Retries are accepted, because their clients must learn the outcome. There are only as many as writes were
 /// in flight when the memory filled up. But clients may call any write a retry. So while a voter is far above its
 /// budget, retries wait too, and their outcome stays unknown unless it is stored.</item>
@@ -34,11 +34,13 @@ public sealed class CapacityRules : ReplicaPart
     private const int LongestLeaseBytes = 1024;
 
     private readonly RegisterHost _registers;
+    private readonly RecordMoves _moves;
 
     internal CapacityRules(ReplicaContext context, RegisterHost registers)
         : base(context)
     {
         _registers = registers;
+        _moves = new RecordMoves(context);
         Quotas = new QuotaRules(context);
     }
 
@@ -115,7 +117,9 @@ public sealed class CapacityRules : ReplicaPart
     {
         // The node calls this before the command is validated. The replica refuses a malformed command later.
         return ParsedCommand.TryParse(in command, out var parsed) && parsed.MayGrow(Exists) && !RenewsLease(in command, coldCountersExist)
-            && !Machine.TryRecall(in command, outlived: false, out _);
+            && !IsMove(parsed.Atomic) && !Machine.TryRecall(in command, outlived: false, out _);
+
+        bool IsMove(List<Command>? batch) => _moves.AwaitsRecords(batch) ? coldCountersExist : _moves.IsMove(batch, static _ => true);
 
         bool Exists(ReadOnlyMemory<byte> key) =>
             Machine.Store.Fetch(key.Span) ? Machine.Store.TryGet(key.Span, out _) : coldCountersExist;

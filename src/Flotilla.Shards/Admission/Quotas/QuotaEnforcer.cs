@@ -21,6 +21,7 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
     private readonly Queue<HeldWrite> _waiting = new();
     private readonly HashSet<ReadOnlyMemory<byte>> _waitingKeys = new(SameBytes.Instance);
     private readonly BytesUnderWay _underWay = new();
+    private readonly RecordMoves _moves = new(context);
     private (LogIndex Applied, long DiskLimit, bool IsDiskShort, bool IsStuck) _seen;
     private bool _isWoken;
 
@@ -135,12 +136,14 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         foreach (var quota in quotas.OrderBy(rules.FreesSpace))
         {
             var space = rules.FreeSpaceOf(quota);
-            if (space > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command))
+            if (space > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command)
+                || _moves.IsMove(write.Atomic, key => rules.Table.IndexOf(key.Span) == quota))
             {
                 continue;
             }
 
             obstacle = quota;
+            lacksRecord |= _moves.AwaitsRecords(write.Atomic);
             return space > 0 || lacksRecord || rules.FreesSpace(quota) ? Judgement.Waits : Judgement.IsRefused;
         }
 

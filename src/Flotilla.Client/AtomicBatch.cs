@@ -61,6 +61,20 @@ public sealed class AtomicBatch
     public AtomicBatch Increment(FlotillaBytes key, long delta, TimeSpan? timeToLive) =>
         Add(new AtomicStep.Increment(key, delta) { TimeToLive = timeToLive });
 
+    /// <summary>
+    /// Adds a step that enqueues a job. Against the batch's limit, a job counts as one step, or as three steps if it has an ID.
+    /// </summary>
+    /// <param name="queue">The queue.</param>
+    /// <param name="payload">The job's data; at most 256 KiB as JSON.</param>
+    /// <param name="delay">How long the job waits before it can run, by the cluster's clock. A negative delay counts as none.</param>
+    /// <param name="id">An ID of at most 200 characters that prevents duplicates; null for none. If the queue has accepted a job with this
+    /// ID before, the job is skipped and the other writes still commit. An ID is kept until 24 hours after its job was due.</param>
+    public AtomicBatch Enqueue<T>(JobQueue<T> queue, T payload, TimeSpan delay = default, string? id = null)
+    {
+        ArgumentNullException.ThrowIfNull(queue);
+        return Add(queue.StepFor(payload, delay, id));
+    }
+
     private AtomicBatch Add(AtomicStep step)
     {
         _steps.Add(step);
@@ -71,6 +85,7 @@ public sealed class AtomicBatch
 /// <summary>A step of an <see cref="AtomicBatch"/>.</summary>
 [JsonDerivedType(typeof(Check), "check"), JsonDerivedType(typeof(Put), "put")]
 [JsonDerivedType(typeof(Delete), "delete"), JsonDerivedType(typeof(Increment), "increment")]
+[JsonDerivedType(typeof(Enqueue), "enqueue")]
 public abstract record AtomicStep
 {
     private AtomicStep()
@@ -111,6 +126,27 @@ public abstract record AtomicStep
 
         internal override BatchCommand Command => BatchCommand.Increment(Key.Memory, Delta, TimeToLive);
     }
+
+    /// <summary>A step that enqueues a job. <c>Queue</c> is the queue's name, and <c>Payload</c> is the job's data as JSON.</summary>
+    public sealed record Enqueue(string Queue, FlotillaBytes Payload) : AtomicStep
+    {
+        /// <summary>Gets the key prefix of the application that owns the queue.</summary>
+        public string Prefix { get; init; } = "";
+
+        /// <summary>Gets how long the job waits before it can run.</summary>
+        public TimeSpan Delay { get; init; }
+
+        /// <summary>Gets the ID that prevents duplicates of the job; null for none.</summary>
+        public string? Id { get; init; }
+
+        /// <summary>Gets the W3C <c>traceparent</c> of the span that the job's handler continues; null for none.</summary>
+        public string? TraceParent { get; init; }
+
+        /// <summary>Gets the W3C <c>tracestate</c> of that span; null for none.</summary>
+        public string? TraceState { get; init; }
+
+        internal override BatchCommand Command => throw new InvalidOperationException("JobCommit replaces a job with plain steps.");
+    }
 }
 
 /// <summary>The result of committing an <see cref="AtomicBatch"/>.</summary>
@@ -123,11 +159,16 @@ public sealed record CommitResult(bool Committed)
     /// </summary>
     public RecordVersion Version { get; init; }
 
-    /// <summary>Gets the version that each step wrote, in step order. Checks and deletes have <see cref="RecordVersion.None"/>.</summary>
+    /// <summary>
+    /// Gets the version that each step wrote, in step order. Checks, deletes and jobs have <see cref="RecordVersion.None"/>.
+    /// </summary>
     public IReadOnlyList<RecordVersion> Versions { get; init; } = [];
 
     /// <summary>Gets the new value of the counter after each increment step, in step order.</summary>
     public IReadOnlyList<long> Sums { get; init; } = [];
+
+    /// <summary>Gets the IDs of the jobs that were skipped as duplicates, in step order.</summary>
+    public IReadOnlyList<string> DuplicateJobIds { get; init; } = [];
 
     /// <summary>Gets the check that failed, or null if the batch was committed.</summary>
     public AtomicStep.Check? FailedCheck { get; init; }

@@ -28,7 +28,11 @@ public sealed partial class FlotillaClient
     /// at most once, even if it is retried. Shards in <c>quorum</c> or <c>async</c> mode reject atomic batches.</summary>
     /// <param name="commands">1 to 1000 puts, deletes, increments and checks, with at most 1 MiB of keys and values.</param>
     /// <param name="cancel">Cancels the call.</param>
-    public async ValueTask<AtomicResult> AtomicAsync(IReadOnlyList<BatchCommand> commands, CancellationToken cancel = default)
+    public ValueTask<AtomicResult> AtomicAsync(IReadOnlyList<BatchCommand> commands, CancellationToken cancel = default) =>
+        AtomicAsync(commands, waitsForCapacity: true, cancel);
+
+    internal async ValueTask<AtomicResult> AtomicAsync(
+        IReadOnlyList<BatchCommand> commands, bool waitsForCapacity, CancellationToken cancel)
     {
         ArgumentNullException.ThrowIfNull(commands);
         var indexes = Enumerable.Range(0, commands.Count).ToArray();
@@ -43,6 +47,7 @@ public sealed partial class FlotillaClient
                 Slots = [.. commands.Select(static command => KeySlot.Of(command.Key.Span))],
                 Body = body.Written,
                 ContentType = KvRequest.Json,
+                WaitsForCapacity = waitsForCapacity,
             },
             response =>
             {

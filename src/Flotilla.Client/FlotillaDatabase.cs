@@ -1,6 +1,8 @@
+using System.Collections.Concurrent;
 using System.Globalization;
 using System.Runtime.CompilerServices;
 using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
 using Flotilla.Contracts.Security;
 
 namespace Flotilla.Client;
@@ -16,6 +18,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     private const int MaxQueryLength = 65_000;
 
     private readonly CancellationTokenSource _closed = new();
+    private readonly ConcurrentDictionary<QueueKeys, ShardClock> _clocks = [];
     private readonly Lazy<HttpClient> _watching = new(() => FlotillaWatch.NewHttpClient(options));
 
     /// <summary>
@@ -154,30 +157,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
     public async ValueTask<CommitResult> CommitAsync(AtomicBatch batch, CancellationToken cancel = default)
     {
         ArgumentNullException.ThrowIfNull(batch);
-        AtomicStep[] steps = [.. batch.Steps];
-        if (steps.Length == 0)
-        {
-            return new CommitResult(Committed: true);
-        }
-
-        await LeaveContext();
-        using var call = Begin("COMMIT");
-        var end = await Client.AtomicAsync(Array.ConvertAll(steps, static step => step.Command), cancel);
-        if (!IsOk(call, end.Outcome, end.Error, cancel))
-        {
-            var failed = steps.ElementAtOrDefault(end.Error?.Command ?? -1);
-            return new CommitResult(Committed: false) { FailedCheck = failed as AtomicStep.Check };
-        }
-
-        RecordVersion[] versions = [.. steps.Zip(
-            end.Results, static (step, done) => step is AtomicStep.Put or AtomicStep.Increment ? VersionOf(done.Version) : default)];
-        return new CommitResult(Committed: true)
-        {
-            Version = Array.Find(versions, static version => version != RecordVersion.None),
-            Versions = versions,
-            Sums = [.. end.Results.Where((_, index) => steps[index] is AtomicStep.Increment)
-                .Select(static sum => long.Parse(sum.Value.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture))],
-        };
+        return await CommitAsync([.. batch.Steps], waitsForCapacity: true, cancel).ConfigureAwait(false);
     }
 
     /// <inheritdoc/>
@@ -226,6 +206,47 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         {
             _watching.Value.Dispose();
         }
+    }
+
+    /// <summary>The clock of the shard that stores a queue.</summary>
+    internal ShardClock ClockOf(QueueKeys queue)
+    {
+        ObjectDisposedException.ThrowIf(_closed.IsCancellationRequested, this);
+        return _clocks.GetOrAdd(queue, static (queue, client) => new ShardClock(client, queue), Client);
+    }
+
+    /// <summary>Commits the steps of a batch. See also <see cref="KvRequest.WaitsForCapacity"/>.</summary>
+    internal ValueTask<CommitResult> CommitAsync(AtomicStep[] steps, bool waitsForCapacity, CancellationToken cancel) =>
+        Array.Exists(steps, static step => step is AtomicStep.Enqueue)
+            ? new JobCommit(this, steps, waitsForCapacity).RunAsync(cancel)
+            : CommitPlainAsync(steps, waitsForCapacity, cancel);
+
+    /// <summary>Commits steps that enqueue no job.</summary>
+    internal async ValueTask<CommitResult> CommitPlainAsync(AtomicStep[] steps, bool waitsForCapacity, CancellationToken cancel)
+    {
+        if (steps.Length == 0)
+        {
+            return new CommitResult(Committed: true);
+        }
+
+        await LeaveContext();
+        using var call = Begin("COMMIT");
+        var end = await Client.AtomicAsync(Array.ConvertAll(steps, static step => step.Command), waitsForCapacity, cancel);
+        if (!IsOk(call, end.Outcome, end.Error, cancel))
+        {
+            var failed = steps.ElementAtOrDefault(end.Error?.Command ?? -1);
+            return new CommitResult(Committed: false) { FailedCheck = failed as AtomicStep.Check };
+        }
+
+        RecordVersion[] versions = [.. steps.Zip(
+            end.Results, static (step, done) => step is AtomicStep.Put or AtomicStep.Increment ? VersionOf(done.Version) : default)];
+        return new CommitResult(Committed: true)
+        {
+            Version = Array.Find(versions, static version => version != RecordVersion.None),
+            Versions = versions,
+            Sums = [.. end.Results.Where((_, index) => steps[index] is AtomicStep.Increment)
+                .Select(static sum => long.Parse(sum.Value.Span, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture))],
+        };
     }
 
     /// <summary>Reads distinct keys as one consistent snapshot. Returns null if they do not fit into one request.</summary>
@@ -280,7 +301,7 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         ? version
         : throw new FlotillaException(CallOutcome.Unknown, "bad_answer", "bad_answer: the answer has no version. Is this a Flotilla node?");
 
-    private static FlotillaRecord RecordOf(RecordDocument item) =>
+    internal static FlotillaRecord RecordOf(RecordDocument item) =>
         RecordOf(RecordBytes.KeyOf(item), RecordBytes.ValueOf(item), item.Type, item.Version, FlotillaRecord.ExpiryOf(item.ExpiresAtMs));
 
     private static FlotillaRecord RecordOf(
@@ -335,7 +356,8 @@ public sealed class FlotillaDatabase(FlotillaClientOptions options) : IFlotillaD
         while (cursor is not null && returned < range.Limit);
     }
 
-    private async ValueTask<ListResponse> ListAsync(FlotillaBytes prefix, int limit, string? cursor, CancellationToken cancel)
+    /// <summary>Reads one page of a listing.</summary>
+    internal async ValueTask<ListResponse> ListAsync(FlotillaBytes prefix, int limit, string? cursor, CancellationToken cancel)
     {
         await LeaveContext();
         using var call = Begin("SCAN");

@@ -126,6 +126,26 @@ public sealed class FlotillaTransaction
     }
 
     /// <summary>
+    /// Enqueues a job when the transaction commits. Against the transaction's limit, a job counts as one write, or as three writes if it
+    /// has an ID.
+    /// </summary>
+    /// <param name="queue">The queue.</param>
+    /// <param name="payload">The job's data; at most 256 KiB as JSON.</param>
+    /// <param name="delay">How long the job waits before it can run, by the cluster's clock. A negative delay counts as none.</param>
+    /// <param name="id">An ID of at most 200 characters that prevents duplicates; null for none. If the queue has accepted a job with this
+    /// ID before, the job is skipped and the other writes still commit. An ID is kept until 24 hours after its job was due.</param>
+    public void Enqueue<T>(JobQueue<T> queue, T payload, TimeSpan delay = default, string? id = null)
+    {
+        ArgumentNullException.ThrowIfNull(queue);
+        var job = queue.StepFor(payload, delay, id);
+        lock (_gate)
+        {
+            CountStep(job.Payload.Memory.Length);
+            _writes.Add(job);
+        }
+    }
+
+    /// <summary>
     /// Requires that the record has the specified version at commit time, before this transaction's writes are applied. Pass
     /// <see cref="RecordVersion.None"/> to require that the key does not exist. If the check fails, nothing is written, the transaction is
     /// not retried, and <c>TransactAsync</c> throws a <see cref="FlotillaException"/> with the code <c>version_mismatch</c>.

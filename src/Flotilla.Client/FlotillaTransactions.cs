@@ -15,6 +15,9 @@ public static class FlotillaTransactions
     private const double SlowestCommitMs = 10;
     private static readonly FlotillaClientOptions Defaults = new() { Endpoints = [] };
 
+    /// <summary>Commits the batch of one run, as <see cref="IFlotillaDatabase.CommitAsync"/> does.</summary>
+    internal delegate ValueTask<CommitResult> Commit(AtomicBatch batch, CancellationToken cancel);
+
     /// <summary>
     /// Runs a function as an optimistic transaction. Its writes are committed if no record that it read has changed; otherwise the function
     /// runs again. The transaction is strictly serializable and takes effect at most once.
@@ -47,11 +50,21 @@ public static class FlotillaTransactions
     {
         ArgumentNullException.ThrowIfNull(database);
         ArgumentNullException.ThrowIfNull(function);
+        return await database.TransactAsync(function, commit: null, cancel);
+    }
+
+    /// <summary>
+    /// Runs a transaction. If <paramref name="commit"/> is not null, it commits each run that returns, even a run without writes. A worker
+    /// uses it to add the completion of its job to the batch.
+    /// </summary>
+    internal static async Task<T> TransactAsync<T>(
+        this IFlotillaDatabase database, Func<FlotillaTransaction, Task<T>> function, Commit? commit, CancellationToken cancel)
+    {
         var options = (database as FlotillaDatabase)?.Client.Options ?? Defaults;
         using var measured = new MeasuredTransaction(options.TimeProvider);
         try
         {
-            return await RunUntilCommittedAsync(database, function, options, measured, cancel);
+            return await RunUntilCommittedAsync(database, function, commit, options, measured, cancel);
         }
         catch (Exception failure)
         {
@@ -61,7 +74,7 @@ public static class FlotillaTransactions
     }
 
     private static async Task<T> RunUntilCommittedAsync<T>(
-        IFlotillaDatabase database, Func<FlotillaTransaction, Task<T>> function, FlotillaClientOptions options,
+        IFlotillaDatabase database, Func<FlotillaTransaction, Task<T>> function, Commit? commit, FlotillaClientOptions options,
         MeasuredTransaction measured, CancellationToken cancel)
     {
         var (time, ahead) = (options.TimeProvider, ReadAhead.None);
@@ -71,10 +84,13 @@ public static class FlotillaTransactions
             cancel.ThrowIfCancellationRequested();
             var transaction = new FlotillaTransaction(database, ahead, cancel);
             var run = RunAsync(function, transaction);
-            var commits = await ReturnsAsync(run) && transaction.Writes.Count + transaction.Required.Count > 0;
+            var commits = await ReturnsAsync(run) && (commit is not null || transaction.Writes.Count + transaction.Required.Count > 0);
             cancel.ThrowIfCancellationRequested();
             var sent = time.GetTimestamp();
-            if (await (commits ? TryCommitAsync(database, transaction, cancel) : ReadsHoldAsync(database, transaction, cancel)))
+            var isFinal = commits
+                ? await TryCommitAsync(database, transaction, commit ?? database.CommitAsync, cancel)
+                : await ReadsHoldAsync(database, transaction, cancel);
+            if (isFinal)
             {
                 return await run;
             }
@@ -131,12 +147,13 @@ public static class FlotillaTransactions
         }
     }
 
-    private static async Task<bool> TryCommitAsync(IFlotillaDatabase database, FlotillaTransaction transaction, CancellationToken cancel)
+    private static async Task<bool> TryCommitAsync(
+        IFlotillaDatabase database, FlotillaTransaction transaction, Commit commit, CancellationToken cancel)
     {
         try
         {
             var batch = new AtomicBatch([.. transaction.Checks, .. transaction.Required, .. transaction.Writes]);
-            var result = await database.CommitAsync(batch, cancel).ConfigureAwait(false);
+            var result = await commit(batch, cancel).ConfigureAwait(false);
             return result.FailedCheck is { } failed && transaction.Required.Contains(failed) ? throw Mismatch(failed) : result.Committed;
         }
         catch (FlotillaException lost) when (lost.Outcome == CallOutcome.Unknown && transaction.Writes.Count == 0)

@@ -13,7 +13,7 @@ namespace Flotilla.Client;
 /// retries have failed. A write takes effect at most once. A cancelled call throws <see cref="OperationCanceledException"/>, but a
 /// cancelled write may still have taken effect. <para>A fake or a wrapper needs to implement only the members without a default
 /// implementation. If it interprets the steps of a batch, it must honor <see cref="AtomicStep.Put.KeepExpiry"/> and
-/// <see cref="AtomicStep.Increment.TimeToLive"/>.</para>
+/// <see cref="AtomicStep.Increment.TimeToLive"/>. A batch that enqueues jobs has <see cref="AtomicStep.Enqueue"/> steps.</para>
 /// </remarks>
 public interface IFlotillaDatabase
 {

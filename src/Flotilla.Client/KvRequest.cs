@@ -48,6 +48,9 @@ internal sealed record KvRequest
     /// </summary>
     public bool IsAdministrative { get; init; }
 
+    /// <summary>Whether status 429, as from a full quota, is retried. False if the caller handles that status itself.</summary>
+    public bool WaitsForCapacity { get; init; } = true;
+
     /// <summary>Allows a stale read.</summary>
     public bool Stale { get; init; }
 

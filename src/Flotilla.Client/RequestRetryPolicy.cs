@@ -164,6 +164,9 @@ internal sealed class RequestRetryPolicy(KvRequest request, WriteKeys keys, Flot
                 }
 
                 break;
+            case Verdict.Again when reply.Error.Status == 429 && !_request.WaitsForCapacity:
+                _last = reply.Error;
+                return GiveUp();
             case Verdict.Again when reply.Leader is { } leader && leader != by:
                 (Hint, _last) = (leader, reply.Error);
                 Pause = ++_hints > HintsFollowedAtOnce ? Backoff(_hints, jitter()) : TimeSpan.Zero;

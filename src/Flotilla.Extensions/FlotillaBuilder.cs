@@ -3,6 +3,7 @@ using Flotilla.Client;
 using Flotilla.Extensions.Caching;
 using Flotilla.Extensions.Caching.Hybrid;
 using Flotilla.Extensions.Locks;
+using Flotilla.Extensions.Queues;
 using Medallion.Threading;
 using Microsoft.AspNetCore.DataProtection.KeyManagement;
 using Microsoft.AspNetCore.OutputCaching;
@@ -156,6 +157,42 @@ public sealed class FlotillaBuilder
         return Keeps(options.Prefix).NeedsOrder("locks");
 
         static FlotillaLocks Locks(IServiceProvider provider) => provider.GetRequiredService<FlotillaLocks>();
+    }
+
+    /// <summary>
+    /// Registers a <see cref="JobQueue{T}"/> with the application's prefix, so that your services can enqueue jobs. If several queues have
+    /// the same type of job, select one with <c>[FromKeyedServices(name)]</c>. To run the jobs in this process, call <c>WithWorker</c>.
+    /// </summary>
+    /// <typeparam name="T">The type of the jobs' payloads.</typeparam>
+    /// <param name="name">The queue's name: 1 to 100 ASCII letters, digits, hyphens, underscores and dots.</param>
+    /// <param name="json">The serializer options for the payloads; null for <see cref="JsonSerializerOptions.Web"/>.</param>
+    public FlotillaBuilder WithQueue<T>(string name, JsonSerializerOptions? json = null)
+    {
+        QueueServices.AddQueue<T>(_registration, name, json);
+        return NeedsOrder("job queues");
+    }
+
+    /// <summary>
+    /// Runs the jobs of a queue in this process, as a hosted service. Also registers the queue, as <see cref="WithQueue"/> does.
+    /// </summary>
+    /// <typeparam name="T">The type of the jobs' payloads.</typeparam>
+    /// <typeparam name="THandler">The handler. It is registered as a scoped service, unless you have registered it yourself.</typeparam>
+    /// <param name="name">The queue's name: 1 to 100 ASCII letters, digits, hyphens, underscores and dots.</param>
+    /// <param name="concurrency">The maximum number of the queue's jobs that this process runs at the same time.</param>
+    public FlotillaBuilder WithWorker<T, THandler>(string name, int concurrency = JobWorkerOptions.DefaultConcurrency)
+        where THandler : class, IJobHandler<T> => WithWorker<T, THandler>(name, new JobWorkerOptions { Concurrency = concurrency });
+
+    /// <summary>
+    /// Runs the jobs of a queue in this process, with options for retries, leases and shutdown. Also registers the queue, as
+    /// <see cref="WithQueue"/> does.
+    /// </summary>
+    public FlotillaBuilder WithWorker<T, THandler>(string name, JobWorkerOptions options)
+        where THandler : class, IJobHandler<T>
+    {
+        ArgumentNullException.ThrowIfNull(options);
+        WithQueue<T>(name);
+        QueueServices.AddWorker<T, THandler>(_registration, name, options);
+        return Keeps($"queue/{{{name}}}/");
     }
 
     /// <summary>

@@ -25,6 +25,7 @@ internal sealed class FlotillaHealthCheck(IFlotillaDatabase database, Registrati
         [
             .. config.Nodes.Where(static node => !node.Alive).Select(static node => $"node {node.Id} does not answer"),
             .. registration.Watches.Select(static watch => watch.Problem).OfType<string>(),
+            .. registration.Problems.Select(static problem => problem()).OfType<string>(),
             .. registration.Settings.Select(static settings => settings.Problem).OfType<string>(),
         ];
         return (ShardProblem(config) ?? await ReadProblemAsync(cancellationToken)) is { } problem

@@ -34,6 +34,9 @@ internal sealed class Registration(string connection, IServiceCollection service
     /// <summary>The watches that exist so far.</summary>
     public ConcurrentQueue<EndlessWatch> Watches { get; } = [];
 
+    /// <summary>Each function returns a present problem of the workers for the health check, or null.</summary>
+    public ConcurrentQueue<Func<string?>> Problems { get; } = [];
+
     /// <summary>The providers of live settings, once the application has started.</summary>
     public ConcurrentQueue<FlotillaConfigurationProvider> Settings { get; } = [];
 }

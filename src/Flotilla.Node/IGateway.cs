@@ -136,6 +136,9 @@ public sealed record ScanAnswer(
     /// <summary>The <see cref="ScanPage.Moment"/> of each shard that has reported one.</summary>
     public IReadOnlyList<ReadOnlyMemory<byte>> Moments { get; init; } = [];
 
+    /// <summary>The lowest <see cref="ScanPage.TimeMs"/> of the shards that were read.</summary>
+    public long TimeMs { get; init; }
+
     /// <summary>Some records are the state of some replica, and may be stale. Otherwise all are linearizable.</summary>
     public bool IsStale { get; init; }
 }

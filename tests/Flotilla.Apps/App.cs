@@ -41,6 +41,8 @@ public sealed class App : IDisposable
 
     public int Id => _process.Id;
 
+    public bool HasExited => _process.HasExited;
+
     /// <summary>The lines that the process has printed. Throws if it has exited with an error.</summary>
     public IReadOnlyList<string> Lines => _process.HasExited && !_errors.IsEmpty
         ? throw new InvalidOperationException(string.Join('\n', _errors))

@@ -3,6 +3,7 @@ using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using Flotilla.Client;
 using Flotilla.Extensions.Locks;
+using Flotilla.Extensions.Tests.Queues;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
@@ -124,6 +125,38 @@ public sealed class TelemetryTests : IDisposable
 
         clock.Advance(lease);
         await _measured.UntilAsync(() => Measured("flotilla.lock.losses").Count == 1, "the loss is counted");
+    }
+
+    [Fact]
+    public async Task A_job_continues_the_trace_of_its_enqueuer_and_its_queue_reports_depth_age_and_failures()
+    {
+        var queue = new JobQueue<string>(WorkerApp.Queue, _own);
+        using var request = new Activity("request").Start();
+        await _shared.Database.EnqueueAsync(queue, "fails", id: "7");
+        await _shared.Database.EnqueueAsync(queue, "later", TimeSpan.FromDays(1));
+        request.Stop();
+
+        var options = WorkerApp.Lasting with { MaxAttempts = 2, RetryDelay = TimeSpan.Zero };
+        var app = new WorkerApp(_shared.Cluster.ConnectionString, _own, static (_, _, _) => throw new IOException(), options);
+        await using (await app.StartAsync())
+        {
+            await _measured.UntilAsync(() => Measured("flotilla.job.failures ").Count == 2, "both attempts have failed");
+            await Eventually.IsTrueAsync(() => Task.FromResult(Observe("flotilla.queue.age ").Count > 0), "the queue is reported");
+            Assert.Equal(["emails waiting", "emails delayed", "emails running", "emails dead"], Measured("flotilla.queue.depth ").Take(4));
+        }
+
+        Assert.Equal(["dead System.IO.IOException", "retried System.IO.IOException"], Measured("flotilla.job.failures emails ").Order());
+        Assert.Equal(["dead", "retried"], Measured("flotilla.job.duration emails ").Order());
+        var attempts = _spans.Where(static span => span.DisplayName == "process emails").ToList();
+        Assert.Equal([request.Id, request.Id], attempts.Select(static span => span.ParentId));
+        Assert.All(attempts, static span => Assert.Equal(ActivityStatusCode.Error, span.Status));
+        Assert.All(attempts, static span => Assert.Equal("7", span.GetTagItem("messaging.message.id")));
+    }
+
+    private List<string> Observe(string start)
+    {
+        _meters.RecordObservableInstruments();
+        return Measured(start);
     }
 
     /// <summary>The rest of each measurement that begins so.</summary>

@@ -13,6 +13,7 @@ public sealed partial class PollingTests
         "Cli.Tests/FromRedis/Connecting.cs",
         "Cluster.Tests/",
         "Extensions.Tests/ProcessTests.cs",
+        "Extensions.Tests/Queues/QueueQuotaTests.cs",
 
         // Libraries with their own threads and clocks: the caches, RocksDB and the garbage collector.
         "Extensions.Tests/CacheOutageTests.cs",
@@ -21,6 +22,7 @@ public sealed partial class PollingTests
         "Extensions.Tests/HybridCacheTests.cs",
         "Extensions.Tests/LockTests.cs",
         "Extensions.Tests/Stress/",
+        "Extensions.Tests/TelemetryTests.cs",
         "Storage.Tests/Records/RocksDiskTests.cs",
 
         // Kestrel, TLS, the kernel's sockets, and real threads.

@@ -21,6 +21,7 @@ internal static class CommandList
             new ScanCommand(),
             new ElementsCommand(),
             new WatchCommand(),
+            new QueueCommand(),
             new SendBatchCommand(),
             new LoadCommand(),
             new CopyRedisCommand(),

@@ -97,6 +97,7 @@ internal sealed class MergedScan(ClusterState cluster, Func<ReplicaRequest, Valu
                         Count = RedisDatabase.PrefixLength(request.Prefix.Span) > 0 ? pages[0].Page.Count
                             : pages.Aggregate((long?)0, static (sum, part) => part.Slots is null ? sum + part.Page.Count : null),
                         Moments = [.. pages.Where(static part => !part.Page.Moment.IsEmpty).Select(static part => part.Page.Moment)],
+                        TimeMs = pages.Min(static part => part.Page.TimeMs),
                         IsStale = options.Stale || modes.Contains(ShardMode.Async),
                     };
                 }

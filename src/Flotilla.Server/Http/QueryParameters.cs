@@ -66,6 +66,15 @@ internal enum Parameters
 
     /// <summary><c>salt</c>: a backup wants fingerprints with this salt instead of values.</summary>
     Salt = 524288,
+
+    /// <summary><c>name</c>: the name of a job queue.</summary>
+    Name = 1048576,
+
+    /// <summary><c>state</c>: the state of jobs.</summary>
+    State = 2097152,
+
+    /// <summary><c>id</c>: the ID of a job.</summary>
+    Id = 4194304,
 }
 
 /// <summary>The parameters of one request, split but not decoded.</summary>
@@ -132,6 +141,15 @@ internal ref struct QueryParameters
 
     /// <summary>Raw <c>salt</c>.</summary>
     public ReadOnlySpan<char> Salt { get; private set; }
+
+    /// <summary>Raw <c>name</c>.</summary>
+    public ReadOnlySpan<char> Name { get; private set; }
+
+    /// <summary>Raw <c>state</c>.</summary>
+    public ReadOnlySpan<char> State { get; private set; }
+
+    /// <summary>Raw <c>id</c>.</summary>
+    public ReadOnlySpan<char> Id { get; private set; }
 
     /// <summary>True if the parameter was given, even with an empty value.</summary>
     public readonly bool Has(Parameters parameter) => (_present & parameter) != Parameters.None;
@@ -204,6 +222,9 @@ internal ref struct QueryParameters
         "keepExpiry" => Parameters.KeepExpiry,
         "view" => Parameters.View,
         "salt" => Parameters.Salt,
+        "name" => Parameters.Name,
+        "state" => Parameters.State,
+        "id" => Parameters.Id,
         _ => Parameters.None,
     };
 
@@ -213,7 +234,7 @@ internal ref struct QueryParameters
         ReadOnlySpan<string> all =
         [
             "key", "val", "keyBase64", "prefix", "limit", "cursor", "consistency", "forward", "ttlSeconds", "verbose", "shard", "from",
-            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry", "view", "salt",
+            "keys", "prepare", "node", "values", "heartbeatSeconds", "keepExpiry", "view", "salt", "name", "state", "id",
         ];
         foreach (var name in all)
         {
@@ -290,6 +311,15 @@ internal ref struct QueryParameters
                 break;
             case Parameters.KeepExpiry:
                 KeepExpiry = value;
+                break;
+            case Parameters.Name:
+                Name = value;
+                break;
+            case Parameters.State:
+                State = value;
+                break;
+            case Parameters.Id:
+                Id = value;
                 break;
             default:
                 break;

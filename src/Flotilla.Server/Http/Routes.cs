@@ -172,6 +172,21 @@ internal enum Route
 
     /// <summary>Set or remove a quota.</summary>
     ConfigQuota,
+
+    /// <summary>The job queues, with their depth and age.</summary>
+    Queues,
+
+    /// <summary>A page of a queue's jobs.</summary>
+    QueueJobs,
+
+    /// <summary>Enqueue dead jobs again.</summary>
+    QueueRetry,
+
+    /// <summary>Delete jobs.</summary>
+    QueuePurge,
+
+    /// <summary>The time of a queue's shard.</summary>
+    QueueTime,
 }
 
 /// <summary>Who may use a route when access control is on (docs/operate/security.md).</summary>
@@ -271,6 +286,11 @@ internal static class Routes
         new(Route.PlanLeave, "/raft/plan-leave", Verbs.Post, RouteAccess.Operate),
         new(Route.Quotas, "/quotas", Verbs.Get, RouteAccess.User),
         new(Route.ConfigQuota, "/config/quota", Verbs.Put | Verbs.Delete, RouteAccess.Admin),
+        new(Route.Queues, "/queues", Verbs.Get, RouteAccess.Records),
+        new(Route.QueueJobs, "/queues/jobs", Verbs.Get, RouteAccess.Records),
+        new(Route.QueueRetry, "/queues/retry", Verbs.Post, RouteAccess.Records),
+        new(Route.QueuePurge, "/queues/purge", Verbs.Post, RouteAccess.Records),
+        new(Route.QueueTime, "/queues/time", Verbs.Get, RouteAccess.Records),
     ];
 
     /// <summary>The route for a raw path.</summary>
@@ -319,6 +339,11 @@ internal static class Routes
             "/config/mode" => Route.ConfigMode,
             "/config/quota" => Route.ConfigQuota,
             "/quotas" => Route.Quotas,
+            "/queues" => Route.Queues,
+            "/queues/jobs" => Route.QueueJobs,
+            "/queues/retry" => Route.QueueRetry,
+            "/queues/purge" => Route.QueuePurge,
+            "/queues/time" => Route.QueueTime,
             "/config/ring" => Route.ConfigRing,
             _ when path.StartsWith("/Get/", StringComparison.Ordinal) => Route.PathGet,
             _ when path.StartsWith("/Put/", StringComparison.Ordinal) => Route.PathPut,

@@ -3,6 +3,7 @@ using Flotilla.Node.Access;
 using Flotilla.Server.Console;
 using Flotilla.Server.Http.Compatibility;
 using Flotilla.Server.Metrics;
+using Flotilla.Server.Queues;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Http;
@@ -18,6 +19,7 @@ internal sealed class ServedRoutes(
     private readonly TogetherRoute _together = new(served.Gateway, options);
     private readonly BatchRoute _batch = new(served.Gateway, options);
     private readonly ElementsRoute _elements = new(served.Gateway, options);
+    private readonly QueueRoutes _queues = new(served.Gateway, options);
     private readonly InsightRoutes _insight = new(served, options);
     private readonly OkToStopRoute _okToStop = new(served.Gateway, options.Credentials);
     private readonly RedisRoute _redis = new(served.Gateway, options);
@@ -86,6 +88,8 @@ internal sealed class ServedRoutes(
                 return _batch.Answer(exchange, target);
             case Route.Elements:
                 return _elements.Answer(exchange, target);
+            case Route.Queues or Route.QueueJobs or Route.QueueRetry or Route.QueuePurge or Route.QueueTime:
+                return _queues.Answer(exchange, target);
             case Route.Traffic or Route.Sizes:
                 return _insight.Answer(exchange, target);
             case Route.OkToStop:

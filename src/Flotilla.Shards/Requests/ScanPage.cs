@@ -33,6 +33,9 @@ public sealed record ScanPage(ResultCode Code, IReadOnlyList<Record> Records, bo
     /// </summary>
     public ulong Absences { get; init; }
 
+    /// <summary>The shard's wall time at the read, in Unix milliseconds. 0 from earlier releases, and in the register modes.</summary>
+    public long TimeMs { get; init; }
+
     /// <summary>The page for a client: its expiry times are wall times instead of log times.</summary>
     internal ScanPage InWallTime(ShardTime time) => time.OffsetMs == 0
         ? this

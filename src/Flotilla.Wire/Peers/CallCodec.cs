@@ -303,6 +303,7 @@ internal static class CallCodec
     {
         var proto = new Proto.Page { Code = (uint)page.Code, More = page.More, Slots = SlotBits.Of(page.Slots), Absences = page.Absences };
         proto.Moment = Check.Wrap(page.Moment);
+        proto.TimeMs = (ulong)page.TimeMs;
         if (page.Count is { } count)
         {
             proto.Count = (ulong)count;
@@ -340,6 +341,7 @@ internal static class CallCodec
         {
             Slots = SlotBits.Read(proto.Slots),
             Absences = proto.Absences,
+            TimeMs = Check.NonNegative(proto.TimeMs),
             Moment = proto.Moment.IsEmpty ? default : proto.Moment.Memory,
             Count = proto.HasCount ? Check.NonNegative(proto.Count) : null,
         };

@@ -20,6 +20,7 @@ public sealed class Json_output
         ["copy-redis"] = "",
         ["elements"] = "", // It needs a collection: see Copying_collections.
         ["watch"] = "",
+        ["queue"] = "queue list",
         ["status"] = "status",
         ["monitor"] = "monitor --count 1",
         ["slowlog"] = "slowlog",

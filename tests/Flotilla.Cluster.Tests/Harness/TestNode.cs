@@ -43,7 +43,7 @@ internal sealed class TestNode(string id)
     public void Start(string[] arguments)
     {
         string[] command = [.. Under, "dotnet", Program, .. arguments];
-        Process = Shell.Start(command[0], command[1..]);
+        Process = Shell.Start(command[0], command[1..], takesInput: true);
         Process.OutputDataReceived += Hear;
         Process.ErrorDataReceived += Hear;
         Process.BeginOutputReadLine();
@@ -88,6 +88,9 @@ internal sealed class TestNode(string id)
 
     /// <summary>Waits until the process has exited by itself, and its output is complete.</summary>
     public Task EndedAsync() => Process!.WaitForExitAsync();
+
+    /// <summary>Sends a line to the node's standard input.</summary>
+    public void Tell(string line) => Process!.StandardInput.WriteLine(line);
 
     public void Pause() => Shell.Signal(Process!, "STOP");
 

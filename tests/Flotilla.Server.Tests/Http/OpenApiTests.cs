@@ -14,7 +14,7 @@ public sealed class OpenApiTests
     private static readonly string[] Elsewhere =
     [
         "/backup", "/watch", "/console/{part}", "/console/report", "/console/scale", "/users", "/users/{name}", "/users/{name}/token",
-        "/raft/ok-to-stop",
+        "/raft/ok-to-stop", "/queues", "/queues/jobs", "/queues/retry", "/queues/purge", "/queues/time",
     ];
 
     private static readonly string[] Reads = ["/kv/{key}", "/kv", "/get", "/Get/{key}", "/elements"];
@@ -115,6 +115,7 @@ public sealed class OpenApiTests
                 "/raft/maintenance" => "nodeid=n2&seconds=60",
                 "/raft/transfer" or "/raft/recover" => "shard=1",
                 "/config/quota" when method == "DELETE" => "prefix=a",
+                "/queues/jobs" or "/queues/retry" or "/queues/purge" or "/queues/time" => "name=emails",
                 _ => "",
             };
             var body = (path, method) switch
@@ -149,8 +150,11 @@ public sealed class OpenApiTests
     private static bool IsPossible(string path, string method, ResultCode result)
     {
         var isRead = method is "GET" or "HEAD" && Reads.Contains(path, StringComparer.Ordinal);
+        var isOfQueue = path.StartsWith("/queues", StringComparison.Ordinal);
         return result switch
         {
+            ResultCode.Indeterminate or ResultCode.SessionExpired when isOfQueue => method is "POST",
+            ResultCode.VersionMismatch when isOfQueue => false,
             ResultCode.Indeterminate or ResultCode.SessionExpired => !isRead,
             ResultCode.NotFound => isRead || path == "/delete" || method is "DELETE" or "PATCH",
             ResultCode.VersionMismatch when path is "/elements" => false,

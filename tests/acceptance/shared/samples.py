@@ -76,7 +76,7 @@ def prints(code):
 def as_method(name, code):
     usings, rest = code.split("\n\n", 1)
     statements, types = re.split(r"^(?=\[|(?:\w+ )*(?:class|record|struct|interface|enum) )|\Z", rest, maxsplit=1, flags=re.M)
-    if "JsonAsync" in code:
+    if "JsonAsync" in code or "new JobQueue" in code:
         usings += "\n#pragma warning disable IL2026, IL3050"  # JSON by reflection. All other samples must be fit for trimming.
     return f"{usings}\nnamespace {name};\nstatic class Sample {{ public static async Task Run() {{\n{statements}}} }}\n{types}"
 

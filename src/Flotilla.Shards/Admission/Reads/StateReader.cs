@@ -134,7 +134,8 @@ internal sealed class StateReader(ReplicaContext context) : ReplicaPart(context)
             return new(ReadState.Late, dueMs);
         }
 
-        Output.Pages.Add((read.Id, page.InWallTime(Ownership.Time)));
+        var timeMs = Ownership.Time.ToWall(Math.Max(atMs, Machine.LogTimeMs));
+        Output.Pages.Add((read.Id, page.InWallTime(Ownership.Time) with { TimeMs = timeMs }));
         return new(ReadState.Answered);
     }
 }

@@ -1,0 +1,64 @@
+using Flotilla.Cli.Commands;
+using Flotilla.Cli.Output;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
+using Flotilla.Server;
+
+namespace Flotilla.Cli.Queues;
+
+/// <summary>Runs <c>flotilla queue retry</c> and <c>flotilla queue purge</c>, page by page. Methods return the exit code.</summary>
+internal sealed class QueueChange(Invocation invocation, FlotillaClient client, JobSelection jobs)
+{
+    private Shell Shell => invocation.Shell;
+
+    /// <summary>Enqueues the selected dead jobs again.</summary>
+    public Task<int> RetryAsync() => RunAsync("retried", cursor => client.RetryJobsAsync(jobs, cursor, Shell.Stop));
+
+    /// <summary>Deletes the selected jobs, after asking unless <paramref name="isConfirmed"/>.</summary>
+    public async Task<int> PurgeAsync(bool isConfirmed)
+    {
+        var state = JobKey.NameOf(jobs.State);
+        var which = jobs.Id is null ? $"all {state} jobs" : $"the {state} job {Printable.Field(jobs.Id)}";
+        var question = $"This permanently deletes {which} of the queue {jobs.Queue}.\n";
+        return isConfirmed || await Consent.AskAsync(Shell, question, "Nothing was deleted.")
+            ? await RunAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop))
+            : ExitCode.Failed;
+    }
+
+    private async Task<int> RunAsync(string done, Func<string?, ValueTask<DocumentResult<JobChangeDocument>>> changePage)
+    {
+        var changed = 0;
+        string? cursor = null;
+        do
+        {
+            var (outcome, page, error) = await changePage(cursor);
+            if (page is null)
+            {
+                if (changed > 0)
+                {
+                    Shell.Tell($"{done} {Count(changed)} before the following error; repeat the command for the others");
+                }
+
+                return CommonFlags.Explain(invocation, outcome, error, ifUnknown: "repeat the command");
+            }
+
+            changed += page.Jobs;
+            cursor = page.Cursor;
+        }
+        while (cursor is not null);
+
+        if (CommonFlags.Json(invocation))
+        {
+            Json.WriteLine(Shell.Out, new JobChangeDocument(changed, Cursor: null));
+        }
+        else if (changed > 0)
+        {
+            Shell.Out.WriteLine($"{done} {Count(changed)}");
+        }
+
+        return changed > 0 ? ExitCode.Done : QueueListing.ExplainNoJobs(Shell, jobs);
+    }
+
+    private static string Count(int count) => count == 1 ? "1 job" : $"{count} jobs";
+}

@@ -1,0 +1,136 @@
+using System.Text;
+using System.Text.Json.Serialization.Metadata;
+using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
+
+namespace Flotilla.Client;
+
+/// <summary>Extension methods that enqueue jobs, and that inspect and manage job queues.</summary>
+public static class FlotillaQueues
+{
+    /// <summary>
+    /// Enqueues one job. To enqueue a job atomically with other writes, use <c>Enqueue</c> of a transaction or an atomic batch.
+    /// </summary>
+    /// <param name="database">The database.</param>
+    /// <param name="queue">The queue.</param>
+    /// <param name="payload">The job's data; at most 256 KiB as JSON.</param>
+    /// <param name="delay">How long the job waits before it can run, by the cluster's clock. A negative delay counts as none.</param>
+    /// <param name="id">An ID of at most 200 characters that prevents duplicates; null for none. The job is skipped if the queue has
+    /// accepted a job with this ID before. An ID is kept until 24 hours after its job was due.</param>
+    /// <param name="cancel">Cancels the call. A job that is already in flight may still be enqueued.</param>
+    /// <returns>True if the job was enqueued; false if it was skipped as a duplicate.</returns>
+    public static async ValueTask<bool> EnqueueAsync<T>(
+        this IFlotillaDatabase database, JobQueue<T> queue, T payload, TimeSpan delay = default, string? id = null,
+        CancellationToken cancel = default)
+    {
+        ArgumentNullException.ThrowIfNull(database);
+        var result = await database.CommitAsync(new AtomicBatch().Enqueue(queue, payload, delay, id), cancel).ConfigureAwait(false);
+        return result.DuplicateJobIds.Count == 0;
+    }
+
+    /// <summary>Gets the depth and age of an application's queues (<c>GET /queues</c>).</summary>
+    /// <param name="client">The client.</param>
+    /// <param name="prefix">The application's key prefix, as it passes it to <c>WithPrefix</c>.</param>
+    /// <param name="name">The name of one queue; null for all queues that have records.</param>
+    /// <param name="cursor">The cursor of the previous page; null for the first page.</param>
+    /// <param name="cancel">Cancels the call.</param>
+    public static ValueTask<DocumentResult<QueuesDocument>> QueuesAsync(
+        this FlotillaClient client, string prefix = "", string? name = null, string? cursor = null, CancellationToken cancel = default)
+    {
+        var request = RequestFor("GET", "/queues", prefix, name, Field("cursor", cursor));
+        return SendAsync(client, request, QueueDocumentsJson.Default.QueuesDocument, cancel);
+    }
+
+    /// <summary>Gets a page of the selected jobs with their payloads and errors, oldest first (<c>GET /queues/jobs</c>).</summary>
+    /// <param name="client">The client.</param>
+    /// <param name="jobs">Selects the jobs.</param>
+    /// <param name="limit">The maximum number of jobs on the page, from 1 to 1,000.</param>
+    /// <param name="cursor">The cursor of the previous page; null for the first page.</param>
+    /// <param name="cancel">Cancels the call.</param>
+    public static ValueTask<DocumentResult<JobsDocument>> JobsAsync(
+        this FlotillaClient client, JobSelection jobs, int limit = 100, string? cursor = null, CancellationToken cancel = default)
+    {
+        var request = RequestFor("GET", "/queues/jobs", jobs, $"{StateField(jobs)}&limit={limit}{Field("cursor", cursor)}");
+        return SendAsync(client, request, QueueDocumentsJson.Default.JobsDocument, cancel);
+    }
+
+    /// <summary>
+    /// Enqueues a page of dead jobs again, each with all its attempts (<c>POST /queues/retry</c>). Repeat the call with the returned cursor
+    /// until the cursor is null.
+    /// </summary>
+    /// <exception cref="ArgumentException">The selection's state is not <see cref="JobState.Dead"/>.</exception>
+    public static ValueTask<DocumentResult<JobChangeDocument>> RetryJobsAsync(
+        this FlotillaClient client, JobSelection jobs, string? cursor = null, CancellationToken cancel = default)
+    {
+        var request = RequestFor("POST", "/queues/retry", jobs, Field("cursor", cursor));
+        return jobs.State == JobState.Dead
+            ? SendAsync(client, request, QueueDocumentsJson.Default.JobChangeDocument, cancel)
+            : throw new ArgumentException("Only dead jobs can be retried.", nameof(jobs));
+    }
+
+    /// <summary>
+    /// Deletes a page of dead, waiting or delayed jobs (<c>POST /queues/purge</c>). Repeat the call with the returned cursor until the
+    /// cursor is null.
+    /// </summary>
+    public static ValueTask<DocumentResult<JobChangeDocument>> PurgeJobsAsync(
+        this FlotillaClient client, JobSelection jobs, string? cursor = null, CancellationToken cancel = default)
+    {
+        var request = RequestFor("POST", "/queues/purge", jobs, StateField(jobs) + Field("cursor", cursor));
+        return SendAsync(client, request, QueueDocumentsJson.Default.JobChangeDocument, cancel);
+    }
+
+    /// <summary>Gets the time of a queue's shard (<c>GET /queues/time</c>).</summary>
+    internal static ValueTask<DocumentResult<QueueTimeDocument>> QueueTimeAsync(this FlotillaClient client, QueueKeys queue)
+    {
+        var request = RequestFor("GET", "/queues/time", queue.Prefix, queue.Name, fields: "");
+        return SendAsync(client, request, QueueDocumentsJson.Default.QueueTimeDocument, CancellationToken.None);
+    }
+
+    private static string Field(string name, string? value) => value is null ? "" : $"&{name}={Uri.EscapeDataString(value)}";
+
+    private static string StateField(JobSelection jobs)
+    {
+        ArgumentNullException.ThrowIfNull(jobs);
+        return Field("state", JobKey.NameOf(jobs.State));
+    }
+
+    private static KvRequest RequestFor(string method, string path, JobSelection jobs, string fields)
+    {
+        ArgumentNullException.ThrowIfNull(jobs);
+        return RequestFor(method, path, jobs.Prefix, jobs.Queue, Field("id", jobs.Id) + fields);
+    }
+
+    private static KvRequest RequestFor(string method, string path, string prefix, string? name, string fields)
+    {
+        var target = $"{path}?prefix={Uri.EscapeDataString(prefix)}{Field("name", name)}{fields}";
+        var request = method is "GET" ? new KvRequest { Method = method, Path = target } : ChangeRequests.RepeatableChange(method, target);
+
+        // The key sends the request to the leader of the queue's shard.
+        return name is null
+            ? request with { NeedsAllShards = true }
+            : request with { Key = Encoding.UTF8.GetBytes(new QueueKeys(prefix, name).Folder) };
+    }
+
+    private static async ValueTask<DocumentResult<T>> SendAsync<T>(
+        FlotillaClient client, KvRequest request, JsonTypeInfo<T> type, CancellationToken cancel)
+        where T : class
+    {
+        ArgumentNullException.ThrowIfNull(client);
+        var result = await client.DocumentAsync(request, type, cancel).ConfigureAwait(false);
+        return result.Error is { Code: "unknown_route" } unknown
+            ? result with { Error = unknown with { Message = "job queues need release 1.10.0 or later on all nodes" } }
+            : result;
+    }
+}
+
+/// <summary>Selects the jobs of a queue that are in one state, to list, retry or purge them.</summary>
+/// <param name="Queue">The queue's name.</param>
+/// <param name="State">The state of the jobs.</param>
+public sealed record JobSelection(string Queue, JobState State)
+{
+    /// <summary>Gets the application's key prefix, as it passes it to <c>WithPrefix</c>. The default is an empty string.</summary>
+    public string Prefix { get; init; } = "";
+
+    /// <summary>Gets the ID of the job to select. The default is null, which selects all jobs in the state.</summary>
+    public string? Id { get; init; }
+}

@@ -1,0 +1,100 @@
+using Flotilla.Contracts.Queues;
+
+namespace Flotilla.Client;
+
+/// <summary>
+/// Commits a batch that enqueues jobs. Nodes know only plain steps, so each job becomes a put, and a job with an ID also gets a check that
+/// the ID is unused. If such a check fails, nothing was written, so the batch is sent again without its duplicates.
+/// </summary>
+internal sealed class JobCommit(FlotillaDatabase database, AtomicStep[] steps, bool waitsForCapacity)
+{
+    // The jobs that are still part of the batch, by the index of their step.
+    private readonly Dictionary<int, NewJob> _jobs = [];
+
+    /// <summary>Commits the batch. The result describes the caller's steps, not the plain steps.</summary>
+    public async ValueTask<CommitResult> RunAsync(CancellationToken cancel)
+    {
+        await CreateJobsAsync(cancel).ConfigureAwait(false);
+        while (true)
+        {
+            AtomicStep[] plain = [.. Enumerable.Range(0, steps.Length).SelectMany(PlainStepsOf)];
+            var result = await database.CommitPlainAsync(plain, waitsForCapacity, cancel).ConfigureAwait(false);
+            if (result.Committed)
+            {
+                return Committed(result);
+            }
+
+            if (result.FailedCheck is not { } failed || !RemoveJobs(job => ReferenceEquals(job.IdCheck, failed)))
+            {
+                return result;
+            }
+
+            await RemoveOtherDuplicatesAsync(cancel).ConfigureAwait(false);
+        }
+    }
+
+    private async ValueTask CreateJobsAsync(CancellationToken cancel)
+    {
+        var idKeys = new HashSet<FlotillaBytes>();
+        foreach (var (index, step) in steps.Index())
+        {
+            if (step is AtomicStep.Enqueue enqueue)
+            {
+                NewJob.ThrowIfInvalid(enqueue.Payload, enqueue.Delay, enqueue.Id);
+                var queue = new QueueKeys(enqueue.Prefix, enqueue.Queue);
+                var now = await database.ClockOf(queue).ReadAsync(cancel).ConfigureAwait(false);
+                var job = new NewJob(enqueue, queue, now.LatestMs);
+                if (job.IdCheck is null || idKeys.Add(job.IdCheck.Key))
+                {
+                    _jobs.Add(index, job);
+                }
+            }
+        }
+    }
+
+    private IReadOnlyList<AtomicStep> PlainStepsOf(int index) =>
+        steps[index] is AtomicStep.Enqueue ? _jobs.GetValueOrDefault(index)?.Steps ?? [] : [steps[index]];
+
+    // A batch with one duplicate often has many. One read finds them all, whereas each commit would find only the first.
+    private async ValueTask RemoveOtherDuplicatesAsync(CancellationToken cancel)
+    {
+        var idKeys = _jobs.Values.Select(static job => job.IdCheck).OfType<AtomicStep.Check>().Select(static check => check.Key);
+        var records = await database.GetManyAsync(idKeys, cancel).ConfigureAwait(false);
+        var used = records.OfType<FlotillaRecord>().Select(static record => record.Key).ToHashSet();
+        RemoveJobs(job => job.IdCheck is { } check && used.Contains(check.Key));
+    }
+
+    private bool RemoveJobs(Func<NewJob, bool> isDuplicate)
+    {
+        var duplicates = _jobs.Where(job => isDuplicate(job.Value)).ToList();
+        duplicates.ForEach(duplicate => _jobs.Remove(duplicate.Key));
+        return duplicates.Count > 0;
+    }
+
+    private CommitResult Committed(CommitResult plain)
+    {
+        var versions = new RecordVersion[steps.Length];
+        var duplicates = new List<string>();
+        var next = 0;
+        foreach (var (index, step) in steps.Index())
+        {
+            if (step is not AtomicStep.Enqueue enqueue)
+            {
+                versions[index] = plain.Versions[next];
+            }
+            else if (!_jobs.ContainsKey(index))
+            {
+                duplicates.Add(enqueue.Id!);
+            }
+
+            next += PlainStepsOf(index).Count;
+        }
+
+        return plain with
+        {
+            Version = Array.Find(versions, static version => version != RecordVersion.None),
+            Versions = versions,
+            DuplicateJobIds = duplicates,
+        };
+    }
+}

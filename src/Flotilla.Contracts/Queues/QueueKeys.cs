@@ -1,0 +1,95 @@
+using System.Buffers;
+using Flotilla.Contracts.Http;
+
+namespace Flotilla.Contracts.Queues;
+
+/// <summary>
+/// The keys of one job queue (docs/internals/queues.md). Enqueuers, workers and nodes all build them here. They begin with
+/// <c>PREFIXqueue/{NAME}/</c>, so they share one slot.
+/// </summary>
+internal sealed record QueueKeys
+{
+    private const int MaxNameLength = 100;
+    private const int MaxPrefixLength = 256;
+
+    private static readonly SearchValues<char> NameCharacters =
+        SearchValues.Create("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.");
+
+    /// <summary>Builds the keys for an application's prefix and a queue's name.</summary>
+    /// <exception cref="ArgumentException">The prefix or the name is not valid.</exception>
+    public QueueKeys(string prefix, string name)
+    {
+        ArgumentNullException.ThrowIfNull(prefix);
+        ArgumentNullException.ThrowIfNull(name);
+        if (PrefixRefusal(prefix) is { } wrongPrefix)
+        {
+            throw new ArgumentException(wrongPrefix, nameof(prefix));
+        }
+
+        Name = NameRefusal(name) is { } wrongName ? throw new ArgumentException(wrongName, nameof(name)) : name;
+        Prefix = WithSlash(prefix);
+        Folder = $"{RootOf(prefix)}{name}}}/";
+    }
+
+    /// <summary>The application's prefix, with its final slash.</summary>
+    public string Prefix { get; }
+
+    /// <summary>The queue's name.</summary>
+    public string Name { get; }
+
+    /// <summary>The common prefix of all the queue's keys.</summary>
+    public string Folder { get; }
+
+    /// <summary>Tells an operator what to do if the queue <see cref="IsEvictable"/>.</summary>
+    public string EvictionWarning => $"a quota with eviction covers the queue {Name}, and could delete its jobs. "
+        + $"Give the queue its own quota without --evict: flotilla quota set {ShellLine.Word(Folder)} 10GiB";
+
+    /// <summary>The common prefix of the keys of all queues of an application. A queue's name follows it.</summary>
+    public static string RootOf(string prefix) => WithSlash(prefix) + "queue/{";
+
+    /// <summary>Why a queue cannot have this name; null if it can.</summary>
+    public static string? NameRefusal(string name) =>
+        name.Length is 0 or > MaxNameLength || name.AsSpan().ContainsAnyExcept(NameCharacters)
+            ? $"A queue's name has 1 to {MaxNameLength} ASCII letters, digits, hyphens, underscores and dots. "
+                + "Give the application's key prefix separately."
+            : null;
+
+    /// <summary>Why an application's queues cannot have this prefix; null if they can.</summary>
+    public static string? PrefixRefusal(string prefix) =>
+        prefix.Length > MaxPrefixLength || prefix.Contains('{', StringComparison.Ordinal)
+            ? $"A queue's prefix has at most {MaxPrefixLength} characters. It cannot contain a brace, because the name is the hash tag."
+            : null;
+
+    /// <summary>The name of the queue to which a key belongs, given the key's text after <see cref="RootOf"/>; null for none.</summary>
+    public static string? NameIn(ReadOnlySpan<char> afterRoot)
+    {
+        var end = afterRoot.IndexOf("}/", StringComparison.Ordinal);
+        var name = afterRoot[..Math.Max(0, end)].ToString();
+        return NameRefusal(name) is null ? name : null;
+    }
+
+    /// <summary>The common prefix of the keys of the jobs in one state.</summary>
+    public string FolderOf(JobState state) => $"{Folder}{JobKey.NameOf(state)}/";
+
+    /// <summary>The key of a job's record.</summary>
+    public string KeyOf(JobKey job) => Folder + job;
+
+    /// <summary>The key of the record which shows that a job with this ID was enqueued recently.</summary>
+    public string KeyOfId(string id) => $"{Folder}id/{id}";
+
+    /// <summary>Parses the key of one of this queue's jobs. Returns null for any other key.</summary>
+    public JobKey? JobOf(ReadOnlySpan<char> key) =>
+        key.StartsWith(Folder, StringComparison.Ordinal) ? JobKey.Parse(key[Folder.Length..]) : null;
+
+    /// <summary>Whether one of the cluster's quotas could evict any of the queue's records.</summary>
+    public bool IsEvictable(IReadOnlyList<(string Prefix, bool Evicts)> quotas)
+    {
+        // Of the quotas around the queue, only the one with the longest prefix counts.
+        var around = quotas.Where(quota => Folder.StartsWith(quota.Prefix, StringComparison.Ordinal));
+        var inside = quotas.Where(quota => quota.Prefix.StartsWith(Folder, StringComparison.Ordinal));
+        return around.OrderBy(static quota => quota.Prefix.Length).LastOrDefault().Evicts || inside.Any(static quota => quota.Evicts);
+    }
+
+    // WithPrefix in Flotilla.Extensions has the same rule, so "shop" and "shop/" name the same queues everywhere.
+    private static string WithSlash(string prefix) => prefix is [.., var last] && char.IsLetterOrDigit(last) ? prefix + "/" : prefix;
+}

@@ -1,0 +1,171 @@
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Extensions.Queues;
+
+/// <summary>What <c>WithWorker</c> has registered for one queue.</summary>
+internal sealed record WorkerSetup(string Queue, JobWorkerOptions Options, Func<IServiceProvider, JobCall> CallOf);
+
+/// <summary>The hosted service that starts and stops all workers of a process. They share one watch.</summary>
+internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
+{
+    private static readonly TimeSpan QuotaCheckPause = TimeSpan.FromSeconds(2);
+
+    private readonly FlotillaDatabase _database;
+    private readonly ILogger _logger;
+    private readonly string _root;
+    private readonly Dictionary<string, Worker> _workers = new(StringComparer.Ordinal);
+    private readonly EndlessWatch _watch;
+    private readonly CancellationTokenSource _stop = new();
+    private readonly CancellationTokenSource _abort = new();
+    private QueueGauges? _gauges;
+    private Task _running = Task.CompletedTask;
+    private volatile string? _quotaProblem;
+
+    public WorkerHost(IServiceProvider services, Registration registration, IEnumerable<WorkerSetup> setups)
+    {
+        // A worker needs more than the interface offers, so it bypasses a wrapper or a fake.
+        _database = services.GetRequiredService<IFlotillaDatabase>() as FlotillaDatabase ?? services.GetRequiredService<FlotillaDatabase>();
+        _logger = services.GetRequiredService<ILoggerFactory>().CreateLogger("Flotilla.Extensions.Queues");
+        _root = QueueKeys.RootOf(registration.Prefix);
+        var suspects = new SuspectTurn();
+        foreach (var (queue, options, callOf) in setups)
+        {
+            var store = new JobStore(_database, new QueueKeys(registration.Prefix, queue));
+            var worker = new Worker(store, options, callOf(services), suspects, new WorkerLog(_logger, store.Keys, store.Time));
+            _workers.Add(queue, worker);
+            registration.Problems.Enqueue(() => worker.Problem);
+        }
+
+        _watch = new EndlessWatch(_database, _root, NoteChange, NoteMissedChanges, () => _logger);
+        registration.Watches.Enqueue(_watch);
+        registration.Problems.Enqueue(() => _quotaProblem);
+    }
+
+    /// <inheritdoc/>
+    public Task StartingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    /// <summary>Starts the workers. If the cluster is down, the application still starts, and the workers follow when it is back.</summary>
+    /// <exception cref="InvalidOperationException">A quota could evict jobs.</exception>
+    public async Task StartAsync(CancellationToken cancellationToken)
+    {
+        var (_, quotas, _) = await _database.Client.QuotasAsync(cancellationToken);
+        if (quotas is not null && EvictionRefusal(quotas) is { } refusal)
+        {
+            throw new InvalidOperationException($"The workers cannot start: {refusal}");
+        }
+
+        using (ExecutionContext.SuppressFlow())
+        {
+            _running = Task.Run(() => RunAsync(hasCheckedQuotas: quotas is not null), CancellationToken.None);
+        }
+    }
+
+    /// <inheritdoc/>
+    public Task StartedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    /// <summary>Stops claiming jobs, without waiting for the other services to stop.</summary>
+    public Task StoppingAsync(CancellationToken cancellationToken) => _stop.CancelAsync();
+
+    /// <summary>Waits for the running jobs, and returns those that take too long to their queues.</summary>
+    public async Task StopAsync(CancellationToken cancellationToken)
+    {
+        await _stop.CancelAsync();
+        await using var timeout = cancellationToken.Register(() => _ = _abort.CancelAsync());
+        await _running;
+    }
+
+    /// <inheritdoc/>
+    public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _ = _stop.CancelAsync();
+        _ = _abort.CancelAsync();
+        _watch.Dispose();
+        _gauges?.Dispose();
+        foreach (var worker in _workers.Values)
+        {
+            worker.Dispose();
+        }
+    }
+
+    private string? EvictionRefusal(QuotasDocument document)
+    {
+        var quotas = document.Quotas.Select(static quota => (quota.Prefix, quota.Evict)).ToList();
+        return _workers.Values.Select(static worker => worker.Keys).FirstOrDefault(queue => queue.IsEvictable(quotas))?.EvictionWarning;
+    }
+
+    private async Task RunAsync(bool hasCheckedQuotas)
+    {
+        if (hasCheckedQuotas || await WaitForSafeQuotasAsync())
+        {
+            _watch.Start();
+            using var gauges = _gauges = new QueueGauges(_database.Client, [.. _workers.Values.Select(static worker => worker.Keys)]);
+            await Task.WhenAll(_workers.Values.Select(RunWorkerAsync));
+            _watch.Dispose();
+        }
+    }
+
+    private async Task RunWorkerAsync(Worker worker)
+    {
+        using var abort = new TimeLimit(Timeout.InfiniteTimeSpan, _database.Clock(), _abort.Token);
+        await using var shutdown = _stop.Token.Register(() => abort.Restart(worker.Options.ShutdownTimeout));
+        WorkerLog.LogStarted(_logger, worker.Keys.Name, worker.Keys.Folder, worker.Options.Concurrency);
+        await worker.RunAsync(_stop.Token, abort.Token);
+    }
+
+    // Returns false if the application stops first.
+    private async Task<bool> WaitForSafeQuotasAsync()
+    {
+        try
+        {
+            while (true)
+            {
+                var (_, quotas, error) = await _database.Client.QuotasAsync(_stop.Token);
+                var problem = quotas is null ? $"the cluster's quotas cannot be read ({error!.Code})" : EvictionRefusal(quotas);
+                var earlier = _quotaProblem;
+                _quotaProblem = problem is null ? null : $"the workers have not started: {problem}";
+                if (problem is null)
+                {
+                    return true;
+                }
+
+                if (_quotaProblem != earlier)
+                {
+                    WorkerLog.LogNotStarted(_logger, problem);
+                }
+
+                await Task.Delay(QuotaCheckPause, _database.Clock(), _stop.Token);
+            }
+        }
+        catch (Exception) when (_stop.IsCancellationRequested)
+        {
+            return false;
+        }
+    }
+
+    private void NoteChange(FlotillaChange change)
+    {
+        var key = change.Key.ToString();
+        if (QueueKeys.NameIn(key.AsSpan(_root.Length)) is { } name && _workers.TryGetValue(name, out var worker)
+            && worker.Keys.JobOf(key) is { } job)
+        {
+            worker.NoteChange(change.Kind, job);
+        }
+    }
+
+    private void NoteMissedChanges()
+    {
+        foreach (var worker in _workers.Values)
+        {
+            worker.NoteMissedChanges();
+        }
+    }
+}

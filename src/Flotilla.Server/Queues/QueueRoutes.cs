@@ -1,0 +1,113 @@
+using System.Text;
+using System.Text.Json;
+using System.Text.Json.Serialization.Metadata;
+using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
+using Flotilla.Node;
+using Flotilla.Server.Http;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Server.Queues;
+
+/// <summary>
+/// The routes under <c>/queues</c>, which the command line, the console and the workers' metrics use. Jobs are ordinary records, so these
+/// routes only read and write records, with the permissions of the caller.
+/// </summary>
+internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
+{
+    // A retry has a check, a delete and a put for each job, and a page of jobs is changed by one atomic batch.
+    private const int JobsPerRetry = 100;
+    private const int JobsPerPurge = 500;
+
+    // The time in a key is a client's estimate of the shard's time, which is ahead by as long as a read has taken.
+    private const int ClockErrorMs = 1000;
+
+    private readonly QueueReader _reader = new(gateway, limits);
+
+    /// <summary>Answers a request.</summary>
+    public Task Answer(HttpExchange exchange, RequestTarget target) =>
+        QueueRequest.Parse(exchange, target.Query, limits, out var problem) is { } request
+            ? AnswerAsync(exchange, request)
+            : exchange.Fail(Problems.BadRequest, problem);
+
+    private static Task Reply<T>(HttpExchange exchange, T document, JsonTypeInfo<T> type)
+    {
+        var json = JsonScratch.Begin(out var writer);
+        JsonSerializer.Serialize(writer, document, type);
+        exchange.ResponseHeaders.CacheControl = "no-store";
+        return RecordAnswers.SendItems(exchange, json);
+    }
+
+    private static string? CursorOf(JobPage page, long beganMs) => page.Next is { } next ? new QueueCursor(beganMs, next).ToString() : null;
+
+    private async Task AnswerAsync(HttpExchange exchange, QueueRequest request)
+    {
+        var json = QueueDocumentsJson.Default;
+        try
+        {
+            await (exchange.Route switch
+            {
+                Route.QueueTime => Reply(exchange, await _reader.TimeAsync(request.Queue!, request.Call), json.QueueTimeDocument),
+                Route.Queues => Reply(exchange, await _reader.QueuesAsync(request), json.QueuesDocument),
+                Route.QueueJobs => Reply(exchange, await ListAsync(request), json.JobsDocument),
+                _ => Reply(exchange, await ChangeAsync(exchange, request), json.JobChangeDocument),
+            });
+        }
+        catch (QueueException failure)
+        {
+            await RecordAnswers.Failed(exchange, failure.Answer);
+        }
+    }
+
+    private async Task<JobsDocument> ListAsync(QueueRequest request)
+    {
+        var page = await _reader.JobsAsync(request, request.Limit);
+        return new JobsDocument(page.Jobs.ConvertAll(static job => job.ToDocument()), CursorOf(page, beganMs: 0));
+    }
+
+    private async Task<JobChangeDocument> ChangeAsync(HttpExchange exchange, QueueRequest request)
+    {
+        exchange.Act = request.Queue!.FolderOf(request.State);
+        var retries = exchange.Route == Route.QueueRetry;
+        var page = await _reader.JobsAsync(request, retries ? JobsPerRetry : JobsPerPurge);
+
+        // Retried jobs can fail again, and producers can keep enqueuing. The key of a delayed job does not show when it was written.
+        var beganMs = request.Cursor?.BeganMs ?? page.TimeMs;
+        var jobs = page.Jobs.FindAll(job => request.State == JobState.Delayed || job.Key.AtMs <= beganMs + ClockErrorMs);
+        var cursor = jobs.Count < page.Jobs.Count ? null : CursorOf(page, beganMs);
+        if (jobs.Count == 0)
+        {
+            return new JobChangeDocument(Jobs: 0, cursor);
+        }
+
+        var commands = retries ? Retries(request.Queue, jobs, page.TimeMs) : jobs.ConvertAll(static job => Command.Delete(job.Record.Key));
+        var answer = await gateway.ExecuteAsync(Command.Atomic(commands), request.Call);
+        if (answer.Result.Code == ResultCode.VersionMismatch)
+        {
+            // Another operator has changed one of the jobs, so the next request reads this page again.
+            return new JobChangeDocument(Jobs: 0, new QueueCursor(beganMs, jobs[0].Record.Key).ToString());
+        }
+
+        if (answer.Result.Code != ResultCode.Ok)
+        {
+            throw new QueueException(answer);
+        }
+
+        // A worker may have claimed a waiting job in the meantime. Its delete then finds nothing.
+        var missing = AtomicBatch.ResultsOf(answer.Result).Count(static result => result.Code == ResultCode.NotFound);
+        return new JobChangeDocument(jobs.Count - missing, cursor);
+    }
+
+    private static List<Command> Retries(QueueKeys queue, List<ListedJob> jobs, long nowMs)
+    {
+        var commands = jobs.ConvertAll(static job => Command.Check(job.Record.Key, job.Record.Version));
+        foreach (var (key, record, value) in jobs)
+        {
+            var waiting = Encoding.UTF8.GetBytes(queue.KeyOf(key with { State = JobState.Waiting, AtMs = nowMs, Attempts = 0 }));
+            commands.Add(Command.Delete(record.Key));
+            commands.Add(Command.Put(waiting, value is null ? record.Value : (value with { Error = null }).Encode()));
+        }
+
+        return commands;
+    }
+}

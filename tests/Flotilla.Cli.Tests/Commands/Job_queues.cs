@@ -1,0 +1,55 @@
+using Flotilla.Cli.Tests.Fakes;
+using Flotilla.Client;
+
+namespace Flotilla.Cli.Tests.Commands;
+
+public sealed class Job_queues
+{
+    private const string Dead = "shop/queue/{emails}/dead/1700000000000-aaaaaaaaaaaaaaaaaaaaaaa";
+
+    // This is also what release 1.10.0 stores, so these bytes must stay readable.
+    private const string Stored =
+        """{"format":1,"enqueuedAtMs":1600000000000,"id":"ID","error":"IOException: \u001b[2J\n   at Send()","payload":{"order":17}}""";
+
+    [Fact]
+    public async Task An_operator_finds_a_dead_job_reads_its_error_and_retries_or_purges_it()
+    {
+        await using var cluster = await ProxiedCluster.StartAsync(1, shards: 2);
+        Task<CliResult> RunAsync(string line, string? input = null) => Terminal.RunAsync(Terminal.Words(line), cluster.Env, input);
+        foreach (var id in "123")
+        {
+            cluster[0].Set($"{Dead}{id}-010", ((FlotillaBytes)Stored.Replace("ID", $"order-{id}", StringComparison.Ordinal)).ToArray());
+        }
+
+        Assert.Contains("give its prefix with --prefix", (await RunAsync("queue list")).Err, StringComparison.Ordinal);
+        Assert.EndsWith("\nemails\t0\t0\t0\t3\t-\n", (await RunAsync("queue list --prefix shop")).Out, StringComparison.Ordinal);
+
+        var listed = await RunAsync("queue jobs emails --prefix shop/ --limit 2");
+        Assert.Contains("\norder-2\t10\t2023-11-14T22:13:20Z\tIOException: ", listed.Out, StringComparison.Ordinal);
+        Assert.Contains("only the first 2 jobs", listed.Err, StringComparison.Ordinal);
+        var shown = (await RunAsync("queue jobs emails --prefix shop/ --job order-3")).Out;
+        Assert.Matches("(?s)enqueued: 2020-09-13.*payload: {\"order\":17}\n.*\n   at Send", shown);
+        Assert.DoesNotContain('\u001b', listed.Out + shown);
+
+        Assert.Equal("retried 1 job\n", (await RunAsync("queue retry emails --prefix shop/ --job order-2")).Out);
+        Assert.Equal(3, (await RunAsync("queue retry emails --prefix shop/ --job order-2")).Exit);
+        Assert.Equal(1, (await RunAsync("queue purge emails --prefix shop/", "no")).Exit);
+        Assert.Equal("purged 2 jobs\n", (await RunAsync("queue purge emails --prefix shop/", "yes")).Out);
+        Assert.Contains("\nemails\t1\t0\t0\t0\t", (await RunAsync("queue list --prefix shop/")).Out, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("queue show", "list, jobs, retry or purge")]
+    [InlineData("queue retry", "a queue is needed")]
+    [InlineData("queue jobs shop/emails", "--prefix shop/")]
+    [InlineData("queue retry emails --state delayed", "--state does not apply")]
+    [InlineData("queue purge emails --state running --yes", "cannot be purged")]
+    public async Task A_wrong_command_line_is_explained_before_any_request(string line, string explanation)
+    {
+        await using var cluster = await ProxiedCluster.StartAsync(1, shards: 1);
+        var result = await Terminal.RunAsync(Terminal.Words(line), cluster.Env);
+        Assert.Equal(2, result.Exit);
+        Assert.Contains(explanation, result.Err, StringComparison.Ordinal);
+        Assert.Empty(cluster[0].Requests);
+    }
+}

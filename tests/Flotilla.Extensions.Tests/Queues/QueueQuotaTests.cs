@@ -1,0 +1,73 @@
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+
+namespace Flotilla.Extensions.Tests.Queues;
+
+/// <summary>Queues under quotas.</summary>
+[Slow]
+public sealed class QueueQuotaTests(SharedCluster shared) : QueueTest(shared)
+{
+    [Fact]
+    public async Task Competing_workers_drain_a_queue_that_is_far_over_its_quota_and_failures_still_end()
+    {
+        var payloads = Enumerable.Range(0, 300).Select(static i => i < 5 ? "bad" : $"{i}");
+        await Db.CommitAsync(payloads.Aggregate(new AtomicBatch(), (batch, payload) => batch.Enqueue(Emails, payload)));
+        await FillQuotaAsync(Folder);
+
+        var options = WorkerApp.Lasting with { MaxAttempts = 2, RetryDelay = TimeSpan.Zero };
+        await using var first = await StartAsync(CountAsync, options);
+        await using var second = await StartAsync(CountAsync, options);
+        await Shared.UntilAsync(Own + "done/", static records => records.Count == 295, "all good jobs have run");
+        await UntilAsync(JobState.Dead, 5);
+        Assert.DoesNotContain(first.Log.All.Concat(second.Log.All), static line => line.Id is not (52 or 53));
+
+        Task CountAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel)
+        {
+            tx.Increment($"{Own}done/{job.Payload}");
+            return job.Payload is "bad" ? throw new IOException("bad") : Task.CompletedTask;
+        }
+    }
+
+    [Fact]
+    public async Task A_job_whose_writes_exceed_a_quota_waits_for_space_without_running_again()
+    {
+        await Db.PutAsync(Own + "{full}/filler", "x");
+        await FillQuotaAsync(Own + "{full}/");
+        await Db.EnqueueAsync(Emails, "a");
+        await using var app = await StartAsync((_, tx, _) =>
+        {
+            tx.Put(Own + "{full}/receipt", "sent");
+            return Task.CompletedTask;
+        });
+        await app.LoggedAsync(60);
+
+        await SetQuotaAsync(Own + "{full}/", maxBytes: 1 << 20);
+        await DrainedAsync();
+        Assert.Single(app.Calls);
+        Assert.Equal("sent", await Db.GetStringAsync(Own + "{full}/receipt"));
+    }
+
+    [Fact]
+    public async Task Workers_refuse_to_start_under_a_quota_that_evicts_until_the_queue_has_its_own()
+    {
+        await SetQuotaAsync(Own, maxBytes: 1 << 20, evict: true);
+        await using var refused = new WorkerApp(Shared.Cluster.ConnectionString, Own);
+        var failure = await Assert.ThrowsAsync<InvalidOperationException>(refused.StartAsync);
+        Assert.Contains($"flotilla quota set '{Folder}'", failure.Message);
+        Assert.True((await Db.Client.QueuesAsync(Own, Emails.Name)).Document!.Queues[0].Evictable);
+
+        await SetQuotaAsync(Folder, maxBytes: 1 << 20);
+        await using var app = await StartAsync();
+        await Db.EnqueueAsync(Emails, "a");
+        await DrainedAsync();
+    }
+
+    // A new quota is enforced once the shard has counted its records.
+    private async Task FillQuotaAsync(string prefix)
+    {
+        await SetQuotaAsync(prefix, maxBytes: 1);
+        await Eventually.IsTrueAsync(
+            async () => (await Db.Client.QuotasAsync()).Document!.Quotas.Any(quota => quota.Prefix == prefix && quota.Counted),
+            "the quota is counted");
+    }
+}

@@ -14,6 +14,8 @@ export interface Deed {
     /** The same with the `flotilla` command; null if it has none. */
     command: string | null;
     isDangerous?: boolean;
+    /** Sends the call, if that takes more than one request. */
+    send?: () => Promise<Answer<ChangeAnswer>>;
     /** Called when the action has succeeded. */
     onDone?: () => void;
 }
@@ -37,7 +39,7 @@ export function Act(props: { deed: Deed; label?: string; disabled?: boolean }) {
     );
 }
 
-interface ChangeAnswer {
+export interface ChangeAnswer {
     done?: boolean;
     detail?: string;
     shards?: { shard: number; done: boolean; detail: string }[];
@@ -82,7 +84,7 @@ export function ActionDialog() {
         // No longer in the way: the page behind it shows what happens now.
         dialog.current?.close();
         dialog.current?.show();
-        const result = await send<ChangeAnswer>(deed.call);
+        const result = await (deed.send?.() ?? send<ChangeAnswer>(deed.call));
         if (result.ok) {
             deed.onDone?.();
         }

@@ -12,6 +12,7 @@ import { ChaosView } from "./views/chaos";
 import { DataView } from "./views/data";
 import { MetricsView } from "./views/metrics";
 import { OverviewView } from "./views/overview";
+import { QueuesView } from "./views/queues";
 import { RingView } from "./views/ring";
 import { ShardsView } from "./views/shards";
 import { TimelineView } from "./views/timeline";
@@ -30,6 +31,7 @@ const views: Record<string, [string, View]> = {
     cap: ["CAP tuning", CapView],
     timeline: ["Failover timeline", TimelineView],
     data: ["Data browser", DataView],
+    queues: ["Queues", QueuesView],
     users: ["Users", UsersView],
     chaos: ["Chaos lab", ChaosView],
 };
@@ -44,7 +46,7 @@ export function App() {
     const hello = useKnown("hello");
     const question = useKnown("question");
     const refusal = useKnown("refusal");
-    const obstacle = useObstacle(name === "data" ? "/kv" : "");
+    const obstacle = useObstacle(name === "data" ? "/kv" : name === "queues" ? "/queues" : "");
     const main = useRef<HTMLElement>(null);
     useEffect(() => {
         const moved = () => setPlace(place());

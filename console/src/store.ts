@@ -88,7 +88,7 @@ export function forget(): void {
  */
 export function useObstacle(path = ""): string | null {
     const hello = useKnown("hello");
-    return hello?.user && path.startsWith("/kv") ? null : (hello?.readOnly ?? null);
+    return hello?.user && /^\/(kv|queues)/.test(path) ? null : (hello?.readOnly ?? null);
 }
 
 /** The newest committed entry of each shard, at the times at which it was heard. */

@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { address, call, newPage, show as showOn, startBrowser, startCluster, violations } from "./cluster.js";
 
-const views = ["overview", "ring", "shards", "metrics", "traffic", "cap", "timeline", "data", "chaos"];
+const views = ["overview", "ring", "shards", "metrics", "traffic", "cap", "timeline", "data", "queues", "chaos"];
 const hostile = "<img src=x onerror=document.title='broken'>";
 let cluster, browser, page;
 const elsewhere = createServer((_, answer) => answer.setHeader("Content-Type", "text/html").end("<title>Else</title>"));
@@ -308,6 +308,39 @@ test("The overview shows the CPU load and the last backup", async () => {
     await tile("Last backup")
         .getByText(/^\d+ min ago$/)
         .waitFor();
+});
+
+test("The view of queues shows dead jobs with their errors as text, and retries and purges them", async () => {
+    const job = number => ({
+        op: "put",
+        key: `shop/queue/{emails}/dead/1700000000000-${String(number).padStart(24, "0")}-010`,
+        value: JSON.stringify({ format: 1, enqueuedAtMs: 1, id: `job-${number}`, error: hostile, payload: [number] }),
+    });
+    await call("POST", "/batch", { commands: Array.from({ length: 250 }, (_, number) => job(number)) });
+    const own = await open("n1", { bypassCSP: true });
+    await show("queues", own);
+    await own.getByText("No queue has jobs under this prefix").waitFor();
+    await own.getByLabel("Key prefix of the application").fill("shop");
+    await own.getByRole("button", { name: "emails" }).click();
+    const first = own.getByRole("row").filter({ has: own.getByRole("rowheader", { name: "job-0", exact: true }) });
+    await first.getByText(hostile).first().click();
+    await first.getByText("[0]").waitFor();
+    assert.deepEqual(await violations(own), []);
+
+    const dialog = own.getByRole("dialog");
+    const confirm = async (name, outcome) => {
+        await dialog.getByRole("button", { name }).click();
+        await dialog.getByText(outcome).waitFor();
+        await dialog.getByRole("button", { name: "Close" }).click();
+    };
+    await first.getByRole("button", { name: "Purge" }).click();
+    await confirm("Purge this job", "Done. Purged 1 job.");
+    await own.getByRole("button", { name: "Retry all" }).click();
+    await confirm("Retry all dead jobs", "Done. Retried 249 jobs.");
+    await own.getByText("This queue has no dead jobs.").waitFor();
+    await own.getByRole("cell", { name: "249", exact: true }).waitFor();
+    assert.equal(await own.title(), "Queues · Flotilla");
+    await own.close();
 });
 
 test("No view breaks WCAG 2.2 AA or is cut off, light on a laptop and dark on a phone", async () => {

@@ -30,9 +30,11 @@ public sealed partial class TestHygieneTests
     [Fact]
     public void Every_project_is_in_the_solution()
     {
+        // The examples need Flotilla's packages, so tests/acceptance/installed.sh builds them.
+        var projects = Repository.Projects.Where(static project => !project.IsUnder("examples"));
         var solution = Repository.Find("Flotilla.slnx")!.Text;
         Findings.None(
-            Repository.Projects.Select(p => p.Path).Where(path => !solution.Contains($"Path=\"{path}\"", StringComparison.Ordinal)),
+            projects.Select(p => p.Path).Where(path => !solution.Contains($"Path=\"{path}\"", StringComparison.Ordinal)),
             "Add to Flotilla.slnx, or scripts/test.sh and the checks never see it:");
     }
 

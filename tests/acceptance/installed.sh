@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Installs Flotilla as the manual says, from packages, and uses it in an empty folder outside the checkout: the command as a .NET
-# tool, and every C# sample of the manual.
+# tool, and every C# sample of the manual. Also runs the sample shop and its tests.
 #
 #   tests/acceptance/installed.sh          exit code 0 and "accepted", or what was different and exit code 1
 set -euo pipefail
 
 timeout_s=120
-logs="data/dev/logs/*.log dev.log samples/*/log"
+logs="data/dev/logs/*.log dev.log shop.log samples/*/log"
 . "$(dirname -- "${BASH_SOURCE[0]}")/shared/prelude.sh"
 
 install() {
@@ -36,6 +36,7 @@ install() {
     known=$(cd "$root" && dotnet nuget locals global-packages --list | sed 's/^[^:]*: //')
     export NUGET_PACKAGES=$folder/packages RestoreAdditionalProjectSources=$packages RestoreFallbackFolders=$known
     dotnet build samples -v quiet -nologo -nodeReuse:false
+    dotnet build "$root/examples/shop" -v quiet -nologo -nodeReuse:false
     apart "$root/tests/acceptance/installed.sh"
 }
 
@@ -44,22 +45,28 @@ curl() { command curl --max-time 10 "$@"; }
 
 prints() { [ "$(eval "$1")" = "$2" ]; }
 
-# serve SAMPLE: starts it, and runs the commands that follow it in the manual.
-serve() {
-    local pid command
-    ASPNETCORE_URLS=http://127.0.0.1:5000 ConnectionStrings__flotilla=127.0.0.1:8001 ASPIRE_ALLOW_UNSECURED_TRANSPORT=true \
-        ASPIRE_DASHBOARD_OTLP_ENDPOINT_URL=http://127.0.0.1:5001 ASPIRE_DASHBOARD_TELEMETRY_OPTOUT=true ASPIRE_VERSION_CHECK_DISABLED=true \
-        dotnet "samples/$1/bin/Debug/net10.0/$1.dll" > "samples/$1/log" 2>&1 < /dev/null &
-    pid=$!
-    pids+=("$pid")
-    until_true "the sample $1 listens" curl -s http://127.0.0.1:5000/nothing
+# Runs the commands on descriptor 7. A comment "=> TEXT" says what a command prints sooner or later.
+run_commands() {
+    local command
     while read -r -u 7 command; do
         if [[ $command == *'# => '* ]]; then
             until_true "$command" prints "$command" "${command#*# => }"
         else
             step "$command"
         fi
-    done 7< "samples/$1/commands"
+    done
+}
+
+# serve SAMPLE: starts it, and runs the commands that follow it in the manual.
+serve() {
+    local pid
+    ASPNETCORE_URLS=http://127.0.0.1:5000 ConnectionStrings__flotilla=127.0.0.1:8001 ASPIRE_ALLOW_UNSECURED_TRANSPORT=true \
+        ASPIRE_DASHBOARD_OTLP_ENDPOINT_URL=http://127.0.0.1:5001 ASPIRE_DASHBOARD_TELEMETRY_OPTOUT=true ASPIRE_VERSION_CHECK_DISABLED=true \
+        dotnet "samples/$1/bin/Debug/net10.0/$1.dll" > "samples/$1/log" 2>&1 < /dev/null &
+    pid=$!
+    pids+=("$pid")
+    until_true "the sample $1 listens" curl -s http://127.0.0.1:5000/nothing
+    run_commands 7< "samples/$1/commands"
     kill "$pid"
     wait "$pid" || fail "the sample $1 did not exit cleanly"
 }
@@ -98,6 +105,17 @@ use_securely() {
     stop TERM
 }
 
+# The shop's one command, the requests of its README, and its tests.
+use_shop() {
+    local shop=$root/examples/shop
+    start shop.log "env SHOP_DATA=$PWD/shop-data $shop/run.sh"
+    until_true "the shop is healthy" prints "curl -s http://127.0.0.1:5000/health" Healthy
+    run_commands 7< <(grep '^curl ' "$shop/README.md")
+    stop TERM
+    step "dotnet $shop/Shop.Tests/bin/Debug/net10.0/Shop.Tests.dll -noColor"
+    [ "$code" -eq 0 ] && [[ $said =~ Total:\ [1-9] ]] || fail "the tests of the shop did not pass"
+}
+
 use() {
     start dev.log "tools/flotilla dev"
     until_true "the cluster is ready" answers localhost:3000/readyz
@@ -123,6 +141,7 @@ use() {
     done
     stop TERM
     use_securely
+    use_shop
     echo accepted
 }
 

@@ -69,8 +69,8 @@ public static class FlotillaQueues
     }
 
     /// <summary>
-    /// Deletes a page of dead, waiting or delayed jobs (<c>POST /queues/purge</c>). Repeat the call with the returned cursor until the
-    /// cursor is null.
+    /// Deletes a page of the selected jobs (<c>POST /queues/purge</c>). A running job is deleted only if its lease has expired. Repeat the
+    /// call with the returned cursor until the cursor is null.
     /// </summary>
     public static ValueTask<DocumentResult<JobChangeDocument>> PurgeJobsAsync(
         this FlotillaClient client, JobSelection jobs, string? cursor = null, CancellationToken cancel = default)

@@ -14,6 +14,8 @@ public static class JobWorkerApp
 {
     public const string Poison = "poison";
 
+    private static readonly TimeSpan SlowJob = TimeSpan.FromMilliseconds(100);
+
     public static JobQueue<string> Queue { get; } = new("orders");
 
     public static async Task RunAsync(string connection, int maxAttempts, TimeSpan lease)
@@ -36,7 +38,8 @@ public static class JobWorkerApp
                 System.Diagnostics.Process.GetCurrentProcess().Kill();
             }
 
-            // The reads and this write ignore the token, so only the fence stops a worker that has lost its job.
+            // The handler ignores its token, so only the fence stops a worker that has lost its job. Faults meet the slow jobs.
+            await Task.Delay(job.Payload.EndsWith('3') ? SlowJob : TimeSpan.Zero, CancellationToken.None);
             if (await tx.GetAsync($"order/{job.Payload}") is null)
             {
                 await database.PutAsync($"orphan/{job.Payload}", "", cancel: CancellationToken.None);

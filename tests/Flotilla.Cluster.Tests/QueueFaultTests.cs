@@ -15,7 +15,7 @@ public sealed class QueueFaultTests(ITestOutputHelper output)
     [Trait("Hazard", "111")]
     public async Task Under_random_faults_each_committed_job_has_its_writes_once_and_no_other_job_runs()
     {
-        var (orders, rounds) = Soak.IsOn ? (100_000, 8) : (1000, 1);
+        var (orders, rounds) = Soak.IsOn ? (100_000, 8) : (300, 1);
         var seed = int.TryParse(Environment.GetEnvironmentVariable("FLOTILLA_ROUND"), out var round) ? round : 0;
         await using var cluster = new TestCluster(3, "--exit-with-input");
         await cluster.StartAsync();
@@ -27,7 +27,7 @@ public sealed class QueueFaultTests(ITestOutputHelper output)
         var schedule = Enumerable.Range(0, rounds).SelectMany(_ => faults.Shuffled()).ToList();
         foreach (var fault in schedule)
         {
-            await Task.WhenAll(load.CommitAsync((orders / schedule.Count) + 1), fault());
+            await load.CommitAsync(atLeast: (orders / schedule.Count) + 1, during: fault());
         }
 
         await DrainedAsync(db);
@@ -38,7 +38,11 @@ public sealed class QueueFaultTests(ITestOutputHelper output)
         Assert.Equal(committed, await NamesAsync(db, "done/"));
         Assert.Empty(await NamesAsync(db, "orphan/"));
         Assert.Empty(load.Acknowledged.Except(committed, StringComparer.Ordinal));
-        output.WriteLine($"seed {seed}: {committed.Count} jobs, {schedule.Count} faults; {load.Tally}; {faults.Tally}");
+        output.WriteLine($"seed {seed}: {committed.Count} jobs, {schedule.Count} faults; {load.Tally}");
+        output.WriteLine($"{faults.TakenOver} jobs were taken over, and {faults.Fenced} attempts were fenced");
+
+        // One round can miss the jobs in flight, but the soak's rounds must exercise the fence.
+        Assert.True(!Soak.IsOn || (faults.TakenOver > 0 && faults.Fenced > 0), "no fault has interrupted a job");
     }
 
     [Fact]

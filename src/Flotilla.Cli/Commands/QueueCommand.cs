@@ -2,7 +2,6 @@ using System.CommandLine;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Queues;
 using Flotilla.Client;
-using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
 
 namespace Flotilla.Cli.Commands;
@@ -77,7 +76,6 @@ internal sealed class QueueCommand : CliCommand
         {
             "jobs" => await new QueueListing(invocation, client).PrintJobsAsync(jobs, invocation.Get(Limit)),
             "retry" => await new QueueChange(invocation, client, jobs).RetryAsync(),
-            _ when jobs.State == JobState.Running => throw new UsageException("running jobs cannot be purged: stop their workers first"),
             _ => await new QueueChange(invocation, client, jobs).PurgeAsync(isConfirmed: invocation.Get(Yes)),
         };
     }

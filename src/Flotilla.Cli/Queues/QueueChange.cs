@@ -20,7 +20,8 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
     {
         var state = JobKey.NameOf(jobs.State);
         var which = jobs.Id is null ? $"all {state} jobs" : $"the {state} job {Printable.Field(jobs.Id)}";
-        var question = $"This permanently deletes {which} of the queue {jobs.Queue}.\n";
+        var spared = jobs.State == JobState.Running ? " A job whose lease has not expired is kept." : "";
+        var question = $"This permanently deletes {which} of the queue {jobs.Queue}.{spared}\n";
         return isConfirmed || await Consent.AskAsync(Shell, question, "Nothing was deleted.")
             ? await RunAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop))
             : ExitCode.Failed;
@@ -55,6 +56,12 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
         else if (changed > 0)
         {
             Shell.Out.WriteLine($"{done} {Count(changed)}");
+        }
+
+        if (changed == 0 && jobs.State == JobState.Running)
+        {
+            Shell.Tell("no job was purged: a running job can be purged only after its worker has stopped and its lease has expired");
+            return jobs.Id is null ? ExitCode.Done : ExitCode.NotFound;
         }
 
         return changed > 0 ? ExitCode.Done : QueueListing.ExplainNoJobs(Shell, jobs);

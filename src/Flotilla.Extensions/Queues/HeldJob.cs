@@ -19,17 +19,16 @@ internal sealed class HeldJob : IDisposable
 
     // Null once the job has ended or is lost.
     private StoredJob? _job;
+    private long _renewedAt;
 
-    /// <summary>Starts to renew the lease of a job whose claim was sent at the timestamp <paramref name="claimedAt"/>.</summary>
-    public HeldJob(JobStore store, StoredJob job, TimeSpan lease, long claimedAt, WorkerLog log)
+    public HeldJob(JobStore store, StoredJob job, TimeSpan lease, WorkerLog log)
     {
         _store = store;
         _job = job;
         _lease = lease;
         _log = log;
-        _expired = new CancellationTokenSource(TimeUntil(lease, claimedAt), store.Time);
+        _expired = new CancellationTokenSource(Timeout.InfiniteTimeSpan, store.Time);
         Expired = _expired.Token;
-        _ = KeepAsync(claimedAt);
     }
 
     /// <summary>Cancelled when the lease has expired without a renewal, so that another worker may be running the job.</summary>
@@ -38,12 +37,31 @@ internal sealed class HeldJob : IDisposable
     /// <summary>Whether a write that ends the job may have taken effect without a response. The job then only seems to be lost.</summary>
     public bool IsInDoubt { get; private set; }
 
+    /// <summary>Starts to renew the lease of a job whose claim was sent at the timestamp <paramref name="claimedAt"/>.</summary>
+    /// <exception cref="JobLostException">Another worker has taken the job since.</exception>
+    public async Task StartAsync(long claimedAt, CancellationToken cancel)
+    {
+        // A claim that has waited out an outage has little or nothing left of its lease.
+        _renewedAt = claimedAt;
+        if (TimeUntil(_lease / 3) == TimeSpan.Zero)
+        {
+            await WriteAsync(job => RenewAsync(job, cancel), cancel);
+        }
+
+        ExpireAfter(_job is null ? throw new JobLostException() : TimeUntil(_lease));
+        _ = KeepAsync();
+    }
+
     /// <summary>Commits a handler's batch and completes the job, unless one of the batch's own checks fails.</summary>
     /// <exception cref="JobLostException">This process no longer holds the job.</exception>
+    /// <exception cref="FlotillaException">The batch is invalid, or found no space within the client's timeout.</exception>
     public async ValueTask<CommitResult> CompleteAsync(AtomicBatch batch, CancellationToken cancel)
     {
         CommitResult? result = null;
-        await WriteAsync(CompleteOnceAsync, cancel);
+
+        // Jobs that wait for space must not fill all slots for ever, because the jobs behind them could free that space.
+        var longestWaitForSpace = batch.Steps.Count > 0 ? _store.Database.Client.Options.Timeout : TimeSpan.MaxValue;
+        await WriteAsync(CompleteOnceAsync, cancel, longestWaitForSpace);
         return result ?? throw new JobLostException();
 
         async Task CompleteOnceAsync(StoredJob job)
@@ -74,9 +92,10 @@ internal sealed class HeldJob : IDisposable
         ExpireAfter(Timeout.InfiniteTimeSpan);
     }
 
-    // Runs a write in its turn, unless the job is lost. An outage or a full quota is waited out, so that the handler need not run again.
-    private async Task WriteAsync(Func<StoredJob, Task> write, CancellationToken cancel)
+    // Runs a write in its turn, unless the job is lost. An outage is waited out, so that the handler need not run again.
+    private async Task WriteAsync(Func<StoredJob, Task> write, CancellationToken cancel, TimeSpan? longestWaitForSpace = null)
     {
+        long? firstRefusedAt = null;
         while (true)
         {
             await _turn.WaitAsync(cancel);
@@ -88,6 +107,12 @@ internal sealed class HeldJob : IDisposable
             catch (FlotillaException failure) when (failure.Outcome != CallOutcome.Failed)
             {
                 IsInDoubt |= failure.Outcome == CallOutcome.Unknown;
+                if (failure.Code is "overloaded"
+                    && _store.Time.GetElapsedTime(firstRefusedAt ??= _store.Time.GetTimestamp()) > longestWaitForSpace)
+                {
+                    throw;
+                }
+
                 _log.WriteIsDelayed(failure);
             }
             finally
@@ -99,47 +124,42 @@ internal sealed class HeldJob : IDisposable
         }
     }
 
-    private async Task KeepAsync(long renewedAt)
+    private async Task KeepAsync()
     {
         var stop = _disposed.Token;
-        while (true)
+        try
         {
-            await Task.Delay(TimeUntil(_lease / 3, renewedAt), _store.Time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (stop.IsCancellationRequested)
+            while (_job is not null)
             {
-                return;
-            }
-
-            try
-            {
-                await WriteAsync(RenewOnceAsync, stop);
-            }
-            catch (Exception failure)
-            {
-                if (!stop.IsCancellationRequested)
+                // Nearly every job ends during this delay, which must not cost an exception.
+                await Task.Delay(TimeUntil(_lease / 3), _store.Time, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (stop.IsCancellationRequested)
                 {
-                    _log.CannotRenew(failure);
+                    return;
                 }
 
-                return;
-            }
-
-            if (_job is null)
-            {
-                return;
+                await WriteAsync(job => RenewAsync(job, stop), stop);
             }
         }
-
-        async Task RenewOnceAsync(StoredJob job)
+        catch (Exception failure)
         {
-            renewedAt = _store.Time.GetTimestamp();
-            _job = await _store.RenewAsync(job, _lease, stop);
-            ExpireAfter(_job is null ? TimeSpan.Zero : TimeUntil(_lease, renewedAt));
+            if (!stop.IsCancellationRequested)
+            {
+                _log.CannotRenew(failure);
+            }
         }
     }
 
-    private TimeSpan TimeUntil(TimeSpan duration, long since) =>
-        TimeSpan.FromTicks(Math.Max(0, (duration - _store.Time.GetElapsedTime(since)).Ticks));
+    private async Task RenewAsync(StoredJob job, CancellationToken cancel)
+    {
+        _renewedAt = _store.Time.GetTimestamp();
+        _job = await _store.RenewAsync(job, _lease, cancel);
+        ExpireAfter(_job is null ? TimeSpan.Zero : TimeUntil(_lease));
+    }
+
+    // The time that is left until this long after the last renewal was sent.
+    private TimeSpan TimeUntil(TimeSpan duration) =>
+        TimeSpan.FromTicks(Math.Max(0, (duration - _store.Time.GetElapsedTime(_renewedAt)).Ticks));
 
 #pragma warning disable RS0030 // The source was made with the clock of the store.
     private void ExpireAfter(TimeSpan time) => _expired.CancelAfter(time);

@@ -16,20 +16,25 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
     // A shutdown does not wait longer than this for a cluster that is down. The job's lease then expires instead.
     private static readonly TimeSpan ReleaseTimeout = TimeSpan.FromSeconds(2);
 
-    /// <summary>Runs one attempt. Never throws.</summary>
+    /// <summary>Runs one attempt, and returns how it has ended. Never throws.</summary>
     /// <param name="job">The running job.</param>
     /// <param name="dueMs">When the job became due.</param>
     /// <param name="claimedAt">The timestamp at which the claim was sent.</param>
     /// <param name="abort">Cancelled when a shutdown cannot wait any longer.</param>
-    public async Task RunAsync(StoredJob job, long dueMs, long claimedAt, CancellationToken abort)
+    public async Task<JobResult> RunAsync(StoredJob job, long dueMs, long claimedAt, CancellationToken abort)
     {
         var record = JobRecord.Decode(job.Value.Memory);
         var waited = TimeSpan.FromMilliseconds(job.Key.AtMs - dueMs) - options.Lease;
         using var measured = new MeasuredJob(store.Keys.Name, job.Key, record, waited, store.Time);
-        using var held = new HeldJob(store, job, options.Lease, claimedAt, log);
+        using var held = new HeldJob(store, job, options.Lease, log);
         try
         {
+            await held.StartAsync(claimedAt, abort);
             measured.Result = await AttemptAsync(held, job, record, measured, abort);
+        }
+        catch (JobLostException)
+        {
+            measured.Result = Lost(held, job);
         }
         catch (Exception) when (abort.IsCancellationRequested)
         {
@@ -39,6 +44,8 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
         {
             log.CannotEnd(job, failure);
         }
+
+        return measured.Result;
     }
 
     /// <summary>Makes a job a dead letter, because the lease of its last attempt has expired.</summary>
@@ -60,11 +67,7 @@ internal sealed class JobRunner(JobStore store, JobWorkerOptions options, JobCal
             await Task.Run(() => HandleAsync(held, job.Key, record, abort), abort).Observed().WaitAsync(abort);
             return JobResult.Completed;
         }
-        catch (JobLostException)
-        {
-            return Lost(held, job);
-        }
-        catch (Exception failure) when (!abort.IsCancellationRequested)
+        catch (Exception failure) when (failure is not JobLostException && !abort.IsCancellationRequested)
         {
             var hasExpired = failure is OperationCanceledException && held.Expired.IsCancellationRequested;
             measured.ErrorType = hasExpired ? MeasuredJob.ExpiredLease : (failure as FlotillaException)?.Code ?? failure.GetType().FullName;

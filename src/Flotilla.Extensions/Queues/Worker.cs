@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Threading.Channels;
 using Flotilla.Client;
 using Flotilla.Contracts;
@@ -26,6 +27,7 @@ internal sealed class Worker : IDisposable
     private readonly SuspectTurn _suspects;
     private readonly WorkerLog _log;
     private readonly DueJobs _due = new();
+    private readonly ConcurrentDictionary<(string Serial, int Attempts), bool> _ownAttempts = [];
     private readonly ITimer _timer;
     private readonly Channel<bool> _wakeUps = Channel.CreateBounded<bool>(
         new BoundedChannelOptions(capacity: 1) { FullMode = BoundedChannelFullMode.DropWrite, SingleReader = true });
@@ -151,6 +153,8 @@ internal sealed class Worker : IDisposable
     // Only an abort cancels these writes, because a cancelled claim can leave jobs without a worker until their leases expire.
     private async Task StartAsync(List<StoredJob> jobs, CancellationToken abort)
     {
+        // After an outage, the lease of a job that is still running here has expired. Its renewal or its completion is on the way.
+        jobs.RemoveAll(job => job.Key.State == JobState.Running && _ownAttempts.ContainsKey((job.Key.Serial, job.Key.Attempts)));
         foreach (var job in jobs.Where(HasNoAttemptLeft))
         {
             await _runner.BuryAsync(job, abort);
@@ -188,6 +192,9 @@ internal sealed class Worker : IDisposable
 
     private async Task RunInSlotAsync(StoredJob job, StoredJob due, long claimedAt, CancellationToken abort)
     {
+        var attempt = (job.Key.Serial, job.Key.Attempts);
+        var result = JobResult.Lost;
+        _ownAttempts[attempt] = true;
         try
         {
             if (due.Key.State == JobState.Running)
@@ -196,10 +203,17 @@ internal sealed class Worker : IDisposable
                 MeasuredJob.CountFailure(Keys.Name, JobResult.Retried, MeasuredJob.ExpiredLease);
             }
 
-            await _runner.RunAsync(job, due.Key.AtMs, claimedAt, abort);
+            result = await _runner.RunAsync(job, due.Key.AtMs, claimedAt, abort);
         }
         finally
         {
+            _ownAttempts.TryRemove(attempt, out _);
+            if (result == JobResult.Lost)
+            {
+                // The job's record may still be there, and this worker has skipped it so far.
+                _due.ReadAgain(JobState.Running);
+            }
+
             if (IsSuspect(due))
             {
                 _suspects.Free();

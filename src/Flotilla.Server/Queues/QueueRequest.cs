@@ -50,7 +50,7 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
         var cursor = QueueCursor.Parse(query.Cursor);
         problem = QueueKeys.PrefixRefusal(prefix)
             ?? (namesQueue ? QueueKeys.NameRefusal(name) : null)
-            ?? StateRefusal(state, exchange.Route)
+            ?? (state is null ? "\"state\" must be waiting, delayed, running or dead." : null)
             ?? (limit is null ? $"\"limit\" must be a number from 1 to {MaxLimit}." : null)
             ?? (cursor is null && !query.Cursor.IsEmpty ? "\"cursor\" must come from an earlier response of this route." : null)
             ?? (query.Has(Parameters.Id) && id is "" ? "\"id\" must not be empty. Leave it out to select all jobs." : null);
@@ -70,13 +70,6 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
         Route.QueueRetry => Parameters.Cursor | Parameters.Id,
         Route.QueuePurge => Parameters.Cursor | Parameters.State | Parameters.Id,
         _ => Parameters.None,
-    };
-
-    private static string? StateRefusal(JobState? state, Route route) => state switch
-    {
-        null => "\"state\" must be waiting, delayed, running or dead.",
-        JobState.Running when route == Route.QueuePurge => "Running jobs cannot be purged. Stop their workers first.",
-        _ => null,
     };
 
     private static int? LimitOf(ReadOnlySpan<char> text) =>

@@ -70,11 +70,9 @@ internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
         exchange.Act = request.Queue!.FolderOf(request.State);
         var retries = exchange.Route == Route.QueueRetry;
         var page = await _reader.JobsAsync(request, retries ? JobsPerRetry : JobsPerPurge);
-
-        // Retried jobs can fail again, and producers can keep enqueuing. The key of a delayed job does not show when it was written.
         var beganMs = request.Cursor?.BeganMs ?? page.TimeMs;
-        var jobs = page.Jobs.FindAll(job => request.State == JobState.Delayed || job.Key.AtMs <= beganMs + ClockErrorMs);
-        var cursor = jobs.Count < page.Jobs.Count ? null : CursorOf(page, beganMs);
+        var jobs = page.Jobs.FindAll(job => IsSelected(job.Key, beganMs, page.TimeMs));
+        var cursor = CursorOf(page, beganMs);
         if (jobs.Count == 0)
         {
             return new JobChangeDocument(Jobs: 0, cursor);
@@ -97,6 +95,16 @@ internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
         var missing = AtomicBatch.ResultsOf(answer.Result).Count(static result => result.Code == ResultCode.NotFound);
         return new JobChangeDocument(jobs.Count - missing, cursor);
     }
+
+    private static bool IsSelected(JobKey job, long beganMs, long nowMs) => job.State switch
+    {
+        // A job whose lease has not expired belongs to its worker.
+        JobState.Running => job.AtMs <= nowMs,
+        JobState.Delayed => true,
+
+        // Retried jobs can fail again, and producers can keep enqueuing. A time in the future is from before the clock was set back.
+        _ => job.AtMs <= beganMs + ClockErrorMs || job.AtMs > nowMs + ClockErrorMs,
+    };
 
     private static List<Command> Retries(QueueKeys queue, List<ListedJob> jobs, long nowMs)
     {

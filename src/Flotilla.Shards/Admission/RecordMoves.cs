@@ -42,8 +42,13 @@ internal sealed class RecordMoves(ReplicaContext context) : ReplicaPart(context)
             removedBytes += counts(check.Key) ? check.Key.Length + record.Value.Length : 0;
         }
 
-        return batch!.Where(command => counts(command.Key)).Sum(MostBytesAdded) <= removedBytes;
+        var deleted = KeysOf(batch!, CommandKind.Delete);
+        return batch!.Where(command => counts(command.Key)).Sum(command => MostBytesAdded(command, deleted)) <= removedBytes;
     }
+
+    /// <summary>Whether the batch either fails, or removes a record whose key <paramref name="counts"/> selects.</summary>
+    public static bool Removes(List<Command>? batch, Func<ReadOnlyMemory<byte>, bool> counts) =>
+        ChecksOfRemoved(batch).Exists(check => counts(check.Key));
 
     // The leading checks of records that the batch deletes or overwrites; empty unless it deletes at least one of them.
     private static List<Command> ChecksOfRemoved(List<Command>? batch)
@@ -66,14 +71,18 @@ internal sealed class RecordMoves(ReplicaContext context) : ReplicaPart(context)
     private static HashSet<ReadOnlyMemory<byte>> KeysOf(List<Command> batch, CommandKind kind) =>
         new(batch.Where(command => command.Kind == kind).Select(static command => command.Key), SameBytes.Instance);
 
-    private long MostBytesAdded(Command command)
+    private long MostBytesAdded(Command command, HashSet<ReadOnlyMemory<byte>> deleted)
     {
-        if (!ParsedCommand.MayGrow(in command, key => Machine.Store.Fetch(key.Span) && Machine.Store.TryGet(key.Span, out _)))
+        if (!ParsedCommand.MayGrow(in command, Stays))
         {
             return 0;
         }
 
         return command.Key.Length + (command.Kind == CommandKind.Increment ? LongestCounterBytes : command.Value.Length);
+
+        // An increment after a delete creates the record again.
+        bool Stays(ReadOnlyMemory<byte> key) =>
+            !deleted.Contains(key) && Machine.Store.Fetch(key.Span) && Machine.Store.TryGet(key.Span, out _);
     }
 
     // For a check that fails now. Only a later log entry or a prepared transaction could still give the record the expected version.

@@ -43,7 +43,6 @@ public sealed class Job_queues
     [InlineData("queue retry", "a queue is needed")]
     [InlineData("queue jobs shop/emails", "--prefix shop/")]
     [InlineData("queue retry emails --state delayed", "--state does not apply")]
-    [InlineData("queue purge emails --state running --yes", "cannot be purged")]
     public async Task A_wrong_command_line_is_explained_before_any_request(string line, string explanation)
     {
         await using var cluster = await ProxiedCluster.StartAsync(1, shards: 1);

@@ -22,17 +22,19 @@ internal sealed class OrderLoad(TestCluster cluster) : IDisposable
 
     public string Tally => $"{_refused} transactions did not commit, and {_unknown} had an unknown outcome";
 
-    /// <summary>Runs transactions until this many more have been acknowledged.</summary>
-    public Task CommitAsync(int orders)
+    /// <summary>Runs transactions until a fault has ended, and this many more have been acknowledged.</summary>
+    public async Task CommitAsync(int atLeast, Task during)
     {
-        var goal = Acknowledged.Count + orders;
-        return Task.WhenAll(Enumerable.Range(0, Clients).Select(async _ =>
+        var goal = Acknowledged.Count + atLeast;
+        await Task.WhenAll(Enumerable.Range(0, Clients).Select(async _ =>
         {
-            while (Acknowledged.Count < goal)
+            while (Acknowledged.Count < goal || !during.IsCompleted)
             {
                 await TryOrderAsync(Interlocked.Increment(ref _lastOrder));
+                await Task.Delay(Soak.IsOn ? TimeSpan.Zero : Throttle.Of(Clients));
             }
         }));
+        await during;
     }
 
     public void Dispose() => _db.Dispose();

@@ -13,10 +13,10 @@ internal sealed class QueueFaults : IDisposable
     private const int Workers = 3;
     private const string LeaseSeconds = "1";
 
-    // The log events of a worker that has started, that takes over a job, and whose writes were fenced.
+    // The IDs of log events, which the workers print.
     private const string Started = "50";
-    private const string Recovered = "54";
-    private const string Fenced = "56";
+    private const string TakeOverEvent = "54";
+    private const string FencedEvent = "56";
 
     private static readonly TimeSpan Duration = TimeSpan.FromSeconds(2.5);
     private static readonly TimeSpan LongestLeadTime = TimeSpan.FromMilliseconds(300);
@@ -35,14 +35,11 @@ internal sealed class QueueFaults : IDisposable
         _workers = [.. Enumerable.Range(0, Workers).Select(StartWorker)];
     }
 
-    public string Tally
-    {
-        get
-        {
-            var events = _workers.SelectMany(static worker => worker.Lines).Concat(_eventsOfKilled).ToLookup(static id => id);
-            return $"{events[Recovered].Count()} jobs were taken over, and {events[Fenced].Count()} attempts were fenced";
-        }
-    }
+    /// <summary>How often a worker has taken over a job whose lease had expired.</summary>
+    public int TakenOver => CountOf(TakeOverEvent);
+
+    /// <summary>How often the writes of an attempt were discarded, because its job had been taken over.</summary>
+    public int Fenced => CountOf(FencedEvent);
 
     /// <summary>Every kind of fault, in random order.</summary>
     public IEnumerable<Func<Task>> Shuffled()
@@ -57,6 +54,8 @@ internal sealed class QueueFaults : IDisposable
         Array.ForEach(_workers, static worker => worker.Dispose());
         Array.ForEach([.. _links.SelectMany(static links => links)], static link => link.Dispose());
     }
+
+    private int CountOf(string id) => _workers.SelectMany(static worker => worker.Lines).Concat(_eventsOfKilled).Count(line => line == id);
 
     private App StartWorker(int index)
     {

@@ -1,5 +1,7 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
+using Flotilla.Extensions.Queues;
 
 namespace Flotilla.Extensions.Tests.Queues;
 
@@ -25,7 +27,7 @@ public sealed class LeaseTests(SharedCluster shared) : QueueTest(shared)
         await paused.Host.StopAsync();
         Assert.Equal(["a=1"], await DoneAsync());
         Assert.Empty(await Db.ScanAsync(Folder).ToListAsync());
-        Assert.Equal(56, Assert.Single(paused.Log.All).Id);
+        Assert.Equal([56], paused.Warnings);
 
         async Task FinishLateAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel)
         {
@@ -94,6 +96,44 @@ public sealed class LeaseTests(SharedCluster shared) : QueueTest(shared)
             await Task.Delay(Timeout.Infinite, cancel).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             tx.Increment($"{Own}done/{job.Payload}");
         }
+    }
+
+    [Fact]
+    public async Task A_worker_does_not_take_over_a_job_that_it_is_still_running()
+    {
+        await Db.EnqueueAsync(Emails, "a");
+        await using var app = await StartAsync(CountLateAsync, WorkerApp.Lasting with { MaxAttempts = 1 });
+        await app.CalledAsync(1);
+
+        // The same attempt with an expired lease, as after an outage. The worker reads it before the next job.
+        var running = await Db.ScanAsync(Folder).SingleAsync();
+        var expired = $"{Folder}running/1000000000000{running.Key.ToString()[^29..]}";
+        await Db.CommitAsync(new AtomicBatch().Delete(running.Key).Put(expired, running.Value));
+        await Db.EnqueueAsync(Emails, "b");
+        await app.CalledAsync(2);
+        Assert.Empty(await JobsAsync(JobState.Dead));
+
+        // Once the attempt has ended without removing the record, the worker looks at it again.
+        _mayFinish.SetResult();
+        await UntilAsync(JobState.Dead, 1);
+    }
+
+    [Fact]
+    public async Task A_claim_that_has_outlasted_its_lease_is_renewed_before_the_handler_is_called()
+    {
+        var clock = new ManualClock();
+        using var database = SharedCluster.Connect(Shared.Cluster.ConnectionString, clock);
+        var store = new JobStore(database, new QueueKeys(Own, Emails.Name));
+        await Db.EnqueueAsync(Emails, "a");
+        var waiting = await store.ReadAsync(new JobKey(JobState.Waiting, 0, "", 0), limit: 1, CancellationToken.None);
+        var claimedAt = clock.GetTimestamp();
+        var claimed = Assert.Single(await store.ClaimAsync(waiting.Jobs, Short.Lease, CancellationToken.None));
+        clock.Advance(10 * Short.Lease);
+
+        using var held = new HeldJob(store, claimed, Short.Lease, new WorkerLog(new LogLines(), store.Keys, clock));
+        await held.StartAsync(claimedAt, CancellationToken.None);
+        Assert.False(held.Expired.IsCancellationRequested);
+        Assert.NotEqual(claimed.Version, (await Db.ScanAsync(Folder).SingleAsync()).Version);
     }
 
     [Fact]

@@ -52,6 +52,21 @@ public sealed class QueueAdministrationTests(SharedCluster shared) : QueueTest(s
         Assert.Equal(250, waiting.Count(static job => job is { Attempts: 0, Error: null }));
     }
 
+    [Fact]
+    public async Task A_purge_spares_a_valid_lease_and_finds_dead_jobs_from_before_the_clock_was_set_back()
+    {
+        const string Past = "1000000000000";
+        const string Future = "9000000000000";
+        foreach (var start in new[] { $"running/{Past}", $"running/{Future}", $"dead/{Past}", $"dead/{Future}" })
+        {
+            await Db.PutAsync($"{Folder}{start}-{new string('a', 24)}-001", "{}");
+        }
+
+        Assert.Equal(1, await ChangeAllAsync(cursor => Db.Client.PurgeJobsAsync(In(JobState.Running), cursor)));
+        Assert.Equal(2, await ChangeAllAsync(cursor => Db.Client.PurgeJobsAsync(In(JobState.Dead), cursor)));
+        Assert.Equal(Future, $"{Assert.Single(await JobsAsync(JobState.Running)).AtMs}");
+    }
+
     [Theory]
     [InlineData("GET /queues/jobs", "A queue's name has")]
     [InlineData("GET /queues/jobs?name=a&state=done", "must be waiting, delayed")]
@@ -60,7 +75,6 @@ public sealed class QueueAdministrationTests(SharedCluster shared) : QueueTest(s
     [InlineData("GET /queues?prefix=%7B", "brace")]
     [InlineData("GET /queues?prefix=%ff", "UTF-8")]
     [InlineData("POST /queues/retry?name=a&state=delayed", "not supported here")]
-    [InlineData("POST /queues/purge?name=a&state=running", "cannot be purged")]
     [InlineData("POST /queues/purge?name=a&id=", "must not be empty")]
     public async Task A_bad_request_is_explained(string request, string explanation)
     {

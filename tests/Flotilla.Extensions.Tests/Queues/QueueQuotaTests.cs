@@ -19,7 +19,7 @@ public sealed class QueueQuotaTests(SharedCluster shared) : QueueTest(shared)
         await using var second = await StartAsync(CountAsync, options);
         await Shared.UntilAsync(Own + "done/", static records => records.Count == 295, "all good jobs have run");
         await UntilAsync(JobState.Dead, 5);
-        Assert.DoesNotContain(first.Log.All.Concat(second.Log.All), static line => line.Id is not (52 or 53));
+        Assert.DoesNotContain(first.Warnings.Concat(second.Warnings), static id => id is not (52 or 53));
 
         Task CountAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel)
         {
@@ -45,6 +45,30 @@ public sealed class QueueQuotaTests(SharedCluster shared) : QueueTest(shared)
         await DrainedAsync();
         Assert.Single(app.Calls);
         Assert.Equal("sent", await Db.GetStringAsync(Own + "{full}/receipt"));
+    }
+
+    [Fact]
+    public async Task A_job_whose_follow_up_jobs_never_fit_fails_its_attempt_so_that_the_jobs_behind_it_run()
+    {
+        var clock = new ManualClock(Pauses.Slept);
+        await Db.CommitAsync(new AtomicBatch().Enqueue(Emails, "parent").Enqueue(Emails, "other"));
+        await FillQuotaAsync(Folder);
+        await using var app = await StartAsync(FanOutAsync, WorkerApp.Lasting with { Concurrency = 1 }, clock);
+        await app.LoggedAsync(60);
+
+        clock.Advance(Db.Client.Options.Timeout);
+        await app.CalledAsync(2);
+        Assert.Equal(["parent"], await PayloadsAsync(JobState.Delayed));
+
+        Task FanOutAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel)
+        {
+            for (var i = 0; i < 2 && job.Payload is "parent"; i++)
+            {
+                tx.Enqueue(Emails, "child");
+            }
+
+            return Task.CompletedTask;
+        }
     }
 
     [Fact]

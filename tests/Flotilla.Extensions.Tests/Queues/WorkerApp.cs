@@ -46,6 +46,9 @@ internal sealed class WorkerApp : IAsyncDisposable
 
     public LogLines Log { get; } = new();
 
+    /// <summary>The IDs of the worker's warnings and errors. The watch's own warnings depend on how busy the machine is.</summary>
+    public IEnumerable<int> Warnings => Log.All.Select(static line => line.Id).Where(static id => id >= 50);
+
     /// <summary>The jobs with which the handler was called, in order.</summary>
     public IReadOnlyList<Job<string>> Calls => [.. _calls];
 

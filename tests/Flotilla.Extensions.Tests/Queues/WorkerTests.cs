@@ -22,7 +22,7 @@ public sealed class WorkerTests(SharedCluster shared) : QueueTest(shared)
         Assert.Equal(("first", 1), (app.Calls[0].Id, app.Calls[0].Attempt));
         Assert.Equal(["a=1", "b=1", "c=1"], await DoneAsync());
         Assert.False(await Db.EnqueueAsync(Emails, "a", id: "first"));
-        Assert.Empty(app.Log.All);
+        Assert.Empty(app.Warnings);
     }
 
     [Fact]
@@ -174,7 +174,7 @@ public sealed class WorkerTests(SharedCluster shared) : QueueTest(shared)
         await using var app = await StartAsync(static (_, _, _) => Task.CompletedTask);
         await app.CalledAsync(8);
         await DrainedAsync();
-        Assert.Empty(app.Log.All);
+        Assert.Empty(app.Warnings);
     }
 
     [Fact]

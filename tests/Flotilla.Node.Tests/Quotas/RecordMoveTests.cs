@@ -39,6 +39,7 @@ public sealed class RecordMoveTests
             [check, Delete("b"), Put("c", Value + "x")],
             [check, check, Delete("b"), Delete("b"), Put("c", Value), Put("d", Value)],
             [check, Put("c", Value)],
+            [check, Delete("b"), Put("c", Value), Command.Increment(Bytes("{q}/b"), 1)],
             [check, Delete("b"), Put("c", Value), Command.Increment(Bytes("{q}/new"), 1)],
             [Delete("b"), Put("c", Value)],
             [Check("c", future), Delete("c"), Put("d", Value)],
@@ -64,6 +65,27 @@ public sealed class RecordMoveTests
 
         var move = Command.Atomic([Check("somewhere else", outside), Delete("somewhere else"), Put("full/b", Value)]);
         Assert.Equal(ResultCode.Overloaded, (await cluster[0].Gateway.ExecuteAsync(move, CallOptions.Default)).Result.Code);
+    }
+
+    [SimulatedFact]
+    public async Task Moves_that_grow_may_exceed_a_full_quota_by_a_tenth()
+    {
+        var cluster = await SimulatedCluster.StartAsync(1);
+        var gateway = cluster[0].Gateway;
+        var value = new string('x', 995);
+        var result = (await gateway.PutAsync("{q}/a", value)).Result;
+        await cluster.SetQuotaAsync("{q}/", 1000);
+        Assert.Equal(ResultCode.Overloaded, (await gateway.PutAsync("{q}/b", "")).Result.Code);
+
+        while (result.Code == ResultCode.Ok)
+        {
+            value += Value;
+            var move = Command.Atomic([Check("a", result.Version), Delete("a"), Put("a", value)]);
+            result = (await gateway.ExecuteAsync(move, CallOptions.Default)).Result;
+            Assert.InRange(value.Length, 0, 2000);
+        }
+
+        Assert.Equal((ResultCode.Overloaded, 1100), (result.Code, (await cluster.QuotaAsync("{q}/")).Bytes));
     }
 
     private static Command Check(string name, Version version) => Command.Check(Bytes("{q}/" + name), version);

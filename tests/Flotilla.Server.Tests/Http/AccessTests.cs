@@ -47,6 +47,29 @@ public sealed class AccessTests : IDisposable
     }
 
     [Fact]
+    [Trait("Hazard", "65")]
+    public async Task The_routes_of_queues_need_the_permissions_for_the_keys_of_the_queue()
+    {
+        var users = new[] { "read other/", "read shop/", "write shop/" };
+        var tokens = new List<(string, string)[]>();
+        foreach (var permission in users)
+        {
+            tokens.Add(Bearer(await _access.AddAsync($"user{tokens.Count}", permission)));
+        }
+
+        await using var door = await StartAsync();
+        var key = Encoding.UTF8.GetBytes($"shop/queue/{{emails}}/dead/1000000000000-{new string('a', 24)}-001");
+        var job = new Data.Record(key, "{}"u8.ToArray(), new Data.Version(1, 0, 1, 0), 0);
+        door.Gateway.OnScan = _ => new ScanAnswer(ResultCode.Ok, [job], null, default, default, null, null) { TimeMs = 2000000000000 };
+        foreach (var (path, method, _) in OpenApi.Operations.Where(static one => one.Path.StartsWith("/queues", StringComparison.Ordinal)))
+        {
+            var target = $"{path}?prefix=shop&name=emails";
+            var replies = await Task.WhenAll(tokens.Select(token => door.SendAsync(method, target, headers: token)));
+            Assert.Equal([403, method is "GET" ? 200 : 403, 200], replies.Select(static reply => reply.Status));
+        }
+    }
+
+    [Fact]
     public async Task The_backup_permission_opens_one_route_and_the_hashes_in_a_backup_open_none()
     {
         var (nightly, none) = (Bearer(await _access.AddAsync("nightly", "backup")), Bearer(await _access.AddAsync("none")));

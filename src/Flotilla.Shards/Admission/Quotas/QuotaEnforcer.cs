@@ -135,9 +135,10 @@ internal sealed class QuotaEnforcer(ReplicaContext context, WritePath path, Quot
         var quotas = rules.GrownBy(write, SizeOf).Distinct().ToList();
         foreach (var quota in quotas.OrderBy(rules.FreesSpace))
         {
-            var space = rules.FreeSpaceOf(quota);
-            if (space > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command)
-                || _moves.IsMove(write.Atomic, key => rules.Table.IndexOf(key.Span) == quota))
+            // A batch that completes a job may enqueue further jobs. Like a script that begins by removing, it may exceed the quota.
+            bool IsInQuota(ReadOnlyMemory<byte> key) => rules.Table.IndexOf(key.Span) == quota;
+            var space = RecordMoves.Removes(write.Atomic, IsInQuota) ? rules.SpaceUntilOverfull(quota) : rules.FreeSpaceOf(quota);
+            if (space > _underWay.Of(rules.Counts.All[quota]) || IsRetry(write.Command) || _moves.IsMove(write.Atomic, IsInQuota))
             {
                 continue;
             }

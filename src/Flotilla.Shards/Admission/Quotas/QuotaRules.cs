@@ -9,7 +9,7 @@ namespace Flotilla.Shards.Admission.Quotas;
 /// <summary>How full each quota is at this shard, and which quotas a write may add to. Quotas are named by their indexes.</summary>
 internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 {
-    /// <summary>Writes in flight, and scripts that begin by removing, may fill a quota up to this percentage.</summary>
+    /// <summary>Writes in flight, and scripts and batches that remove data, may fill a quota up to this percentage.</summary>
     private const int OverfullPercent = 110;
 
     private (QuotaTable Table, Ceiling[] All) _ceilings = (QuotaTable.Empty, []);
@@ -39,6 +39,11 @@ internal sealed class QuotaRules(ReplicaContext context) : ReplicaPart(context)
 
     /// <summary>Whether a quota is far beyond its limit.</summary>
     public bool IsOverfull(int quota) => Counts.UseOf(quota)?.Bytes * 100 >= CeilingOf(quota) * OverfullPercent;
+
+    /// <summary>The bytes that are left until a quota is overfull. A cache gets no more than its free space, because it evicts.</summary>
+    public long SpaceUntilOverfull(int quota) => Table.All[quota].Evicts || Counts.UseOf(quota) is not { } use
+        ? FreeSpaceOf(quota)
+        : (CeilingOf(quota) * OverfullPercent / 100) - use.Bytes;
 
     /// <summary>Whether a full quota will regain free space by eviction.</summary>
     public bool FreesSpace(int quota) => FreesSpace(Table.All[quota]);

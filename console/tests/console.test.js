@@ -320,7 +320,7 @@ test("The view of queues shows dead jobs with their errors as text, and retries 
     const own = await open("n1", { bypassCSP: true });
     await show("queues", own);
     await own.getByText("No queue has jobs under this prefix").waitFor();
-    await own.getByLabel("Key prefix of the application").fill("shop");
+    await own.getByRole("button", { name: "shop/" }).click();
     await own.getByRole("button", { name: "emails" }).click();
     const first = own.getByRole("row").filter({ has: own.getByRole("rowheader", { name: "job-0", exact: true }) });
     await first.getByText(hostile).first().click();

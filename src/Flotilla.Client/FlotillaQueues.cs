@@ -41,6 +41,17 @@ public static class FlotillaQueues
         return SendAsync(client, request, QueueDocumentsJson.Default.QueuesDocument, cancel);
     }
 
+    /// <summary>
+    /// Searches the keys that begin with <c>under</c> for the prefixes of applications that have queues (<c>GET /queues/prefixes</c>). The
+    /// search is quick, but can miss a prefix with several segments, such as <c>team/shop/</c>.
+    /// </summary>
+    public static ValueTask<DocumentResult<QueuePrefixesDocument>> QueuePrefixesAsync(
+        this FlotillaClient client, string under = "", CancellationToken cancel = default)
+    {
+        var request = RequestFor("GET", "/queues/prefixes", under, name: null, fields: "");
+        return SendAsync(client, request, QueueDocumentsJson.Default.QueuePrefixesDocument, cancel);
+    }
+
     /// <summary>Gets a page of the selected jobs with their payloads and errors, oldest first (<c>GET /queues/jobs</c>).</summary>
     /// <param name="client">The client.</param>
     /// <param name="jobs">Selects the jobs.</param>

@@ -53,6 +53,11 @@ export function QueuesView() {
     const [prefix, setPrefix] = useState(() => recall("queuePrefix") ?? "");
     const [chosen, setChosen] = useState<string | null>(null);
     const answer = useRefreshed<Queue>(`/queues?${new URLSearchParams({ prefix })}`, "queues", true);
+    const [found, setFound] = useState<string[]>([]);
+    useEffect(() => {
+        const search = send<{ prefixes?: string[] }>({ method: "GET", path: "/queues/prefixes" });
+        void search.then(result => setFound(result.body.prefixes ?? []));
+    }, []);
     const changePrefix = (next: string) => {
         keep("queuePrefix", next);
         setPrefix(next);
@@ -73,6 +78,14 @@ export function QueuesView() {
                     spellcheck={false}
                     onInput={event => changePrefix(event.currentTarget.value)}
                 />
+                {found.length > 0 && (
+                    <Choice
+                        label="Key prefixes that have queues"
+                        value={prefix}
+                        options={found.map(one => [one, one || "No prefix"] as const)}
+                        onChange={changePrefix}
+                    />
+                )}
             </div>
             {answer?.problem && (
                 <p class="notice bad" role="alert">
@@ -85,7 +98,7 @@ export function QueuesView() {
                 !answer?.problem && (
                     <p class="empty">
                         {answer
-                            ? "No queue has jobs under this prefix. Enter the prefix that the application passes to WithPrefix."
+                            ? "No queue has jobs under this prefix. Choose or enter the key prefix of an application."
                             : "Loading the queues."}
                     </p>
                 )
@@ -213,7 +226,7 @@ function deedOf(step: "retry" | "purge", { prefix, name, state, id }: Selection)
     const isPurge = step === "purge";
     const fields = { prefix, name, ...(isPurge && { state }), ...(id !== undefined && { id }) };
     const call: Call = { method: "POST", path: `/queues/${step}?${new URLSearchParams(fields)}` };
-    const flags = [prefix && `--prefix=${prefix}`, isPurge && `--state=${state}`, id && `--job=${id}`];
+    const flags = [prefix && `--prefix=${prefix}`, isPurge && `--state=${state}`, id && `--id=${id}`];
     const words = flags.flatMap(flag => (flag ? [quote(flag)] : []));
     const which = id === undefined ? `all ${state} jobs` : "this job";
     return {

@@ -1,7 +1,9 @@
 using System.Text;
+using Flotilla.Cli.Queues;
 using Flotilla.Cli.Status;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
 using Flotilla.Primitives;
 using Flotilla.Server;
 using Flotilla.Shards.State.Quotas;
@@ -19,7 +21,27 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
     /// <summary>
     /// The warning to show before a quota is set, or is removed if the new quota is null. Returns null if no record is at risk.
     /// </summary>
-    public async Task<string?> OfAsync(string prefix, Quota? next)
+    public async Task<string?> OfAsync(string prefix, Quota? next) =>
+        await OfRecordsAsync(prefix, next) is { } notice ? notice + await OfQueuesAsync(prefix, next) : null;
+
+    /// <summary>Whether the total includes all records. Nodes before release 1.10.0 tell that only through their warnings.</summary>
+    internal static bool IsTotalExact(SizesDocument sizes) => sizes.TotalIsExact ?? sizes.Warnings.All(
+        static text => EarlierProblems.Recognize(new(StatusProblem.Warning, text)).Kind == EarlierProblems.IncompleteRows);
+
+    // Names a job queue that would be evictable after the change; empty if the search finds none.
+    private async Task<string> OfQueuesAsync(string prefix, Quota? next)
+    {
+        var quotas = present.Quotas.Where(quota => quota.Prefix != prefix).Select(static quota => (quota.Prefix, quota.Evict)).ToList();
+        quotas.AddRange(next is null ? [] : [(prefix, next.Evicts)]);
+        using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
+        var found = await new QueueDirectory(invocation.Shell, client).SearchAsync(prefix);
+        var queues = found.Document?.Queues.Select(static queue => new QueueKeys(queue.Prefix, queue.Name)) ?? [];
+        return queues.FirstOrDefault(queue => queue.IsEvictable(quotas)) is { } first
+            ? $"\nWorkers would refuse to start, because {Printable.Field(first.EvictionWarning)}"
+            : "";
+    }
+
+    private async Task<string?> OfRecordsAsync(string prefix, Quota? next)
     {
         var own = present.Quotas.FirstOrDefault(quota => quota.Prefix == prefix);
         var outer = present.Quotas.LastOrDefault(quota => IsWithin(prefix, quota.Prefix));
@@ -42,10 +64,6 @@ internal sealed class EvictionNotice(Invocation invocation, QuotasDocument prese
         var changesNothing = own is { Evict: true } && (own.MaxBytes <= next.MaxBytes || (records.Counted && excess <= 0));
         return changesNothing || records is { Counted: true, Keys: 0 } ? null : Notice(prefix, records, prefix, excess);
     }
-
-    /// <summary>Whether the total includes all records. Nodes before release 1.10.0 tell that only through their warnings.</summary>
-    internal static bool IsTotalExact(SizesDocument sizes) => sizes.TotalIsExact ?? sizes.Warnings.All(
-        static text => EarlierProblems.Recognize(new(StatusProblem.Warning, text)).Kind == EarlierProblems.IncompleteRows);
 
     private static bool IsWithin(string inner, string outer) =>
         inner.Length > outer.Length && inner.StartsWith(outer, StringComparison.Ordinal);

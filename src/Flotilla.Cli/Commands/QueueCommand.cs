@@ -10,7 +10,7 @@ namespace Flotilla.Cli.Commands;
 internal sealed class QueueCommand : CliCommand
 {
     private static readonly Flag<string> Prefix = new(
-        "--prefix", "TEXT", "The key prefix that the application passes to WithPrefix", Readers.Text, "");
+        "--prefix", "TEXT", "The application's key prefix (WithPrefix). Without it, list searches all keys", Readers.Text, "");
 
     // These flags decide which jobs are deleted, so no variable or config file can set them.
     private static readonly Flag<string> State = new(
@@ -20,7 +20,7 @@ internal sealed class QueueCommand : CliCommand
         IsOnlyTyped = true,
     };
 
-    private static readonly Flag<string> Job = new("--job", "ID", "Select only the job with this ID", Readers.SomeText)
+    private static readonly Flag<string> Job = new("--id", "ID", "Select only the job with this ID", Readers.SomeText)
     {
         IsOnlyTyped = true,
     };
@@ -36,9 +36,9 @@ internal sealed class QueueCommand : CliCommand
         : base(
             "queue",
             "Shows the job queues of .NET applications, and retries or deletes their jobs. A job is dead if all its attempts failed.",
-            "flotilla queue list --prefix shop/", "shows the depth and age of each queue of the application with the prefix shop/",
-            "flotilla queue jobs emails", "shows the dead jobs of the queue emails, with their errors",
-            "flotilla queue jobs emails --job order-17", "shows one dead job with its payload and stack trace",
+            "flotilla queue list", "shows each queue with its prefix, depth and age",
+            "flotilla queue jobs emails --prefix shop/", "shows the dead jobs of the queue emails, with their errors",
+            "flotilla queue jobs emails --id order-17", "shows one dead job with its payload and stack trace",
             "flotilla queue retry emails", "enqueues all dead jobs again",
             "flotilla queue purge emails --state waiting", "deletes all waiting jobs; asks first")
     {
@@ -63,7 +63,7 @@ internal sealed class QueueCommand : CliCommand
         using var client = new FlotillaClient(CommonFlags.ClientOptions(invocation));
         if (step is "list")
         {
-            return await new QueueListing(invocation, client).PrintQueuesAsync(prefix, name);
+            return await new QueueListing(invocation, client).PrintQueuesAsync(invocation.Has(Prefix) ? prefix : null, name);
         }
 
         var queue = name ?? throw new UsageException($"a queue is needed: flotilla queue {step} QUEUE");

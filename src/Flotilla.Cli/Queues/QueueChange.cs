@@ -10,21 +10,36 @@ namespace Flotilla.Cli.Queues;
 /// <summary>Runs <c>flotilla queue retry</c> and <c>flotilla queue purge</c>, page by page. Methods return the exit code.</summary>
 internal sealed class QueueChange(Invocation invocation, FlotillaClient client, JobSelection jobs)
 {
+    private readonly QueueDirectory _directory = new(invocation.Shell, client);
+
     private Shell Shell => invocation.Shell;
 
     /// <summary>Enqueues the selected dead jobs again.</summary>
     public Task<int> RetryAsync() => RunAsync("retried", cursor => client.RetryJobsAsync(jobs, cursor, Shell.Stop));
 
     /// <summary>Deletes the selected jobs, after asking unless <paramref name="isConfirmed"/>.</summary>
-    public async Task<int> PurgeAsync(bool isConfirmed)
+    public async Task<int> PurgeAsync(bool isConfirmed) =>
+        isConfirmed || await Consent.AskAsync(Shell, await PurgeWarningAsync(), "Nothing was deleted.")
+            ? await RunAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop))
+            : ExitCode.Failed;
+
+    private async Task<string> PurgeWarningAsync()
     {
         var state = JobKey.NameOf(jobs.State);
         var which = jobs.Id is null ? $"all {state} jobs" : $"the {state} job {Printable.Field(jobs.Id)}";
-        var spared = jobs.State == JobState.Running ? " A job whose lease has not expired is kept." : "";
-        var question = $"This permanently deletes {which} of the queue {jobs.Queue}.{spared}\n";
-        return isConfirmed || await Consent.AskAsync(Shell, question, "Nothing was deleted.")
-            ? await RunAsync("purged", cursor => client.PurgeJobsAsync(jobs, cursor, Shell.Stop))
-            : ExitCode.Failed;
+        var warning = $"This permanently deletes {which} of the queue {QueueDirectory.WordsOf(jobs.Prefix, jobs.Queue)}.";
+        if (jobs.Id is null && (await _directory.ListAsync(jobs.Prefix, jobs.Queue)).Document?.Queues is [var queue])
+        {
+            warning += jobs.State switch
+            {
+                JobState.Waiting => $" It has {queue.Waiting} of them.",
+                JobState.Delayed => $" It has {queue.Delayed} of them.",
+                JobState.Running => $" It has {queue.Running} of them. A job whose lease has not expired is kept.",
+                _ => $" It has {queue.Dead} of them.",
+            };
+        }
+
+        return warning + "\n";
     }
 
     private async Task<int> RunAsync(string done, Func<string?, ValueTask<DocumentResult<JobChangeDocument>>> changePage)
@@ -64,7 +79,7 @@ internal sealed class QueueChange(Invocation invocation, FlotillaClient client, 
             return jobs.Id is null ? ExitCode.Done : ExitCode.NotFound;
         }
 
-        return changed > 0 ? ExitCode.Done : QueueListing.ExplainNoJobs(Shell, jobs);
+        return changed > 0 ? ExitCode.Done : await _directory.ExplainNoJobsAsync(jobs);
     }
 
     private static string Count(int count) => count == 1 ? "1 job" : $"{count} jobs";

@@ -13,44 +13,29 @@ namespace Flotilla.Cli.Queues;
 /// <summary>Prints queues and jobs for <c>flotilla queue list</c> and <c>flotilla queue jobs</c>. Methods return the exit code.</summary>
 internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
 {
-    // Each request waits a second for the node's count.
-    private const int MaxRequestsForCount = 30;
+    private readonly QueueDirectory _directory = new(invocation.Shell, client);
 
     private Shell Shell => invocation.Shell;
 
-    /// <summary>Says that no job matches a selection.</summary>
-    public static int ExplainNoJobs(Shell shell, JobSelection jobs)
+    /// <summary>Prints one queue or all queues of an application. Without a prefix, searches for the applications.</summary>
+    public async Task<int> PrintQueuesAsync(string? prefix, string? name)
     {
-        var which = $"{JobKey.NameOf(jobs.State)} job{(jobs.Id is null ? "s" : $" with the ID {Printable.Field(jobs.Id)}")}";
-        shell.Tell($"the queue {jobs.Queue} has no {which}{PrefixHint(jobs.Prefix)}");
-        return jobs.Id is null ? ExitCode.Done : ExitCode.NotFound;
-    }
-
-    /// <summary>Prints one queue, or all queues of an application.</summary>
-    public async Task<int> PrintQueuesAsync(string prefix, string? name)
-    {
-        var queues = new List<QueueDocument>();
-        string? cursor = null;
-        do
+        var (outcome, found, error) = prefix is null ? await _directory.SearchAsync(under: "") : await _directory.ListAsync(prefix, name);
+        if (found is null)
         {
-            var (outcome, page, error) = await CountAsync(prefix, name, cursor);
-            if (page is null)
-            {
-                return CommonFlags.Explain(invocation, outcome, error);
-            }
-
-            queues.AddRange(page.Queues);
-            cursor = page.Cursor;
+            return CommonFlags.Explain(invocation, outcome, error);
         }
-        while (cursor is not null);
 
+        var queues = found.Queues.Where(queue => name is null || queue.Name == name).ToList();
         if (CommonFlags.Json(invocation))
         {
             Json.WriteLine(Shell.Out, new QueuesDocument(queues, Cursor: null));
         }
         else if (queues.Count == 0)
         {
-            Shell.Tell($"no queue has jobs{PrefixHint(prefix)}");
+            Shell.Tell(prefix is null
+                ? "no queue with jobs was found. If an application's key prefix has several segments, give it with --prefix"
+                : $"no queue has jobs under the prefix '{Printable.Field(prefix)}'");
         }
         else
         {
@@ -59,7 +44,7 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
 
         foreach (var queue in queues.Where(static queue => queue.Evictable))
         {
-            invocation.Warn(new QueueKeys(prefix, queue.Name).EvictionWarning);
+            invocation.Warn(Printable.Field(new QueueKeys(queue.Prefix, queue.Name).EvictionWarning));
         }
 
         return ExitCode.Done;
@@ -86,7 +71,7 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
 
         if (jobs.Count == 0)
         {
-            return ExplainNoJobs(Shell, selection);
+            return await _directory.ExplainNoJobsAsync(selection);
         }
 
         Print(selection, jobs);
@@ -98,13 +83,9 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
         return ExitCode.Done;
     }
 
-    private static string PrefixHint(string prefix) => prefix is ""
-        ? ". If the application calls WithPrefix, give its prefix with --prefix"
-        : $" under the prefix {Printable.Field(prefix)}";
-
     private static Grid GridOf(List<QueueDocument> queues)
     {
-        var grid = new Grid("Queues", "queue", "waiting", "delayed", "running", "dead", "age")
+        var grid = new Grid("Queues", "queue", "prefix", "waiting", "delayed", "running", "dead", "age")
         {
             Caption = "age: how long the oldest due job has waited for a worker",
         };
@@ -112,7 +93,7 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
         {
             var counts = new[] { queue.Waiting, queue.Delayed, queue.Running, queue.Dead }
                 .Select(count => string.Create(CultureInfo.InvariantCulture, $"{(queue.Counted ? "" : "~")}{count}"));
-            grid.Add([queue.Name, .. counts, AgeOf(TimeSpan.FromMilliseconds(queue.AgeMs))]);
+            grid.Add([queue.Name, queue.Prefix, .. counts, AgeOf(TimeSpan.FromMilliseconds(queue.AgeMs))]);
         }
 
         return grid;
@@ -137,18 +118,6 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
         _ => "failed",
     };
 
-    private async Task<DocumentResult<QueuesDocument>> CountAsync(string prefix, string? name, string? cursor)
-    {
-        for (var requests = 1; ; requests++)
-        {
-            var result = await client.QueuesAsync(prefix, name, cursor, Shell.Stop);
-            if (result.Document?.Queues.All(static queue => queue.Counted) != false || requests == MaxRequestsForCount)
-            {
-                return result;
-            }
-        }
-    }
-
     private void Print(JobSelection selection, List<JobDocument> jobs)
     {
         var time = MeaningOfTime(selection.State);
@@ -164,7 +133,7 @@ internal sealed class QueueListing(Invocation invocation, FlotillaClient client)
         {
             var grid = new Grid($"The {JobKey.NameOf(selection.State)} jobs of {selection.Queue}", "job", "attempts", time, "error")
             {
-                Caption = "--job ID shows a job's payload and stack trace",
+                Caption = "--id ID shows a job's payload and stack trace",
             };
             jobs.ForEach(job => grid.Add(job.Id, $"{job.Attempts}", TimeOf(job.AtMs), job.Error?.Split('\n')[0].TrimEnd() ?? "-"));
             grid.Write(Shell);

@@ -24,6 +24,9 @@ public sealed record QueuesDocument(IReadOnlyList<QueueDocument> Queues, string?
 /// <summary>A job queue, with the number of its jobs in each <see cref="JobState"/>.</summary>
 public sealed record QueueDocument(string Name, long Waiting, long Delayed, long Running, long Dead)
 {
+    /// <summary>Gets the key prefix of the application that owns the queue.</summary>
+    public string Prefix { get; init; } = "";
+
     /// <summary>Gets how long the oldest job that is due has been waiting for a worker, in milliseconds; 0 if no job is due.</summary>
     public long AgeMs { get; init; }
 
@@ -61,6 +64,9 @@ public sealed record JobDocument(string Id, int Attempts, long AtMs, string Payl
 /// <param name="Cursor">Repeat the request with this cursor to process the remaining jobs; null if there are none.</param>
 public sealed record JobChangeDocument(int Jobs, string? Cursor);
 
+/// <summary>The response to <c>GET /queues/prefixes</c>: key prefixes of applications that have queues.</summary>
+public sealed record QueuePrefixesDocument(IReadOnlyList<string> Prefixes);
+
 /// <summary>The response to <c>GET /queues/time</c>: the time of the queue's shard, in Unix milliseconds.</summary>
 internal sealed record QueueTimeDocument(long TimeMs);
 
@@ -71,5 +77,6 @@ internal sealed record QueueTimeDocument(long TimeMs);
 [JsonSerializable(typeof(QueuesDocument))]
 [JsonSerializable(typeof(JobsDocument))]
 [JsonSerializable(typeof(JobChangeDocument))]
+[JsonSerializable(typeof(QueuePrefixesDocument))]
 [JsonSerializable(typeof(QueueTimeDocument))]
 internal sealed partial class QueueDocumentsJson : JsonSerializerContext;

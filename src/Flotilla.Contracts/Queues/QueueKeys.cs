@@ -9,6 +9,7 @@ namespace Flotilla.Contracts.Queues;
 /// </summary>
 internal sealed record QueueKeys
 {
+    private const string Root = "queue/{";
     private const int MaxNameLength = 100;
     private const int MaxPrefixLength = 256;
 
@@ -42,10 +43,10 @@ internal sealed record QueueKeys
 
     /// <summary>Tells an operator what to do if the queue <see cref="IsEvictable"/>.</summary>
     public string EvictionWarning => $"a quota with eviction covers the queue {Name}, and could delete its jobs. "
-        + $"Give the queue its own quota without --evict: flotilla quota set {ShellLine.Word(Folder)} 10GiB";
+        + $"Protect the application's queues with a quota without --evict: flotilla quota set {ShellLine.Word(Prefix + "queue/")} 10GiB";
 
     /// <summary>The common prefix of the keys of all queues of an application. A queue's name follows it.</summary>
-    public static string RootOf(string prefix) => WithSlash(prefix) + "queue/{";
+    public static string RootOf(string prefix) => WithSlash(prefix) + Root;
 
     /// <summary>Why a queue cannot have this name; null if it can.</summary>
     public static string? NameRefusal(string name) =>
@@ -66,6 +67,15 @@ internal sealed record QueueKeys
         var end = afterRoot.IndexOf("}/", StringComparison.Ordinal);
         var name = afterRoot[..Math.Max(0, end)].ToString();
         return NameRefusal(name) is null ? name : null;
+    }
+
+    /// <summary>The application's prefix in a key of any queue; null for all other keys.</summary>
+    public static string? PrefixIn(string key)
+    {
+        var end = key.IndexOf(Root, StringComparison.Ordinal);
+        var prefix = key[..Math.Max(0, end)];
+        var isOfQueue = end >= 0 && NameIn(key.AsSpan(end + Root.Length)) is not null;
+        return isOfQueue && PrefixRefusal(prefix) is null && WithSlash(prefix) == prefix ? prefix : null;
     }
 
     /// <summary>The common prefix of the keys of the jobs in one state.</summary>

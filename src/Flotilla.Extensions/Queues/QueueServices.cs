@@ -47,7 +47,7 @@ internal static class QueueServices
         }
 
         services.TryAddScoped<THandler>();
-        services.AddSingleton(new WorkerSetup(name, options, provider => CallOf<T, THandler>(provider, name)));
+        services.AddSingleton(new WorkerSetup(name, options, typeof(THandler), provider => CallOf<T, THandler>(provider, name)));
         services.AddHostedService<WorkerHost>();
     }
 

@@ -9,13 +9,15 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Extensions.Queues;
 
 /// <summary>What <c>WithWorker</c> has registered for one queue.</summary>
-internal sealed record WorkerSetup(string Queue, JobWorkerOptions Options, Func<IServiceProvider, JobCall> CallOf);
+internal sealed record WorkerSetup(string Queue, JobWorkerOptions Options, Type Handler, Func<IServiceProvider, JobCall> CallOf);
 
 /// <summary>The hosted service that starts and stops all workers of a process. They share one watch.</summary>
 internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
 {
     private static readonly TimeSpan QuotaCheckPause = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan QuotaCheckInterval = TimeSpan.FromSeconds(30);
 
+    private readonly IServiceProvider _services;
     private readonly FlotillaDatabase _database;
     private readonly ILogger _logger;
     private readonly string _root;
@@ -29,12 +31,14 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
 
     public WorkerHost(IServiceProvider services, Registration registration, IEnumerable<WorkerSetup> setups)
     {
+        _services = services;
+
         // A worker needs more than the interface offers, so it bypasses a wrapper or a fake.
         _database = services.GetRequiredService<IFlotillaDatabase>() as FlotillaDatabase ?? services.GetRequiredService<FlotillaDatabase>();
         _logger = services.GetRequiredService<ILoggerFactory>().CreateLogger("Flotilla.Extensions.Queues");
         _root = QueueKeys.RootOf(registration.Prefix);
         var suspects = new SuspectTurn();
-        foreach (var (queue, options, callOf) in setups)
+        foreach (var (queue, options, _, callOf) in setups)
         {
             var store = new JobStore(_database, new QueueKeys(registration.Prefix, queue));
             var worker = new Worker(store, options, callOf(services), suspects, new WorkerLog(_logger, store.Keys, store.Time));
@@ -51,9 +55,18 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
     public Task StartingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
     /// <summary>Starts the workers. If the cluster is down, the application still starts, and the workers follow when it is back.</summary>
-    /// <exception cref="InvalidOperationException">A quota could evict jobs.</exception>
+    /// <exception cref="InvalidOperationException">A quota could evict jobs, or a handler needs a service that is missing.</exception>
     public async Task StartAsync(CancellationToken cancellationToken)
     {
+        // Otherwise a missing registration would show only when the jobs have failed.
+        await using (var scope = _services.CreateAsyncScope())
+        {
+            foreach (var setup in _services.GetServices<WorkerSetup>())
+            {
+                scope.ServiceProvider.GetRequiredService(setup.Handler);
+            }
+        }
+
         var (_, quotas, _) = await _database.Client.QuotasAsync(cancellationToken);
         if (quotas is not null && EvictionRefusal(quotas) is { } refusal)
         {
@@ -108,7 +121,7 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
         {
             _watch.Start();
             using var gauges = _gauges = new QueueGauges(_database.Client, [.. _workers.Values.Select(static worker => worker.Keys)]);
-            await Task.WhenAll(_workers.Values.Select(RunWorkerAsync));
+            await Task.WhenAll(_workers.Values.Select(RunWorkerAsync).Append(MonitorQuotasAsync()));
             _watch.Dispose();
         }
     }
@@ -119,6 +132,31 @@ internal sealed class WorkerHost : IHostedLifecycleService, IDisposable
         await using var shutdown = _stop.Token.Register(() => abort.Restart(worker.Options.ShutdownTimeout));
         WorkerLog.LogStarted(_logger, worker.Keys.Name, worker.Keys.Folder, worker.Options.Concurrency);
         await worker.RunAsync(_stop.Token, abort.Token);
+    }
+
+    // Workers that are running continue under an evicting quota, because a job that has run cannot be evicted.
+    private async Task MonitorQuotasAsync()
+    {
+        try
+        {
+            while (true)
+            {
+                await Task.Delay(QuotaCheckInterval, _database.Clock(), _stop.Token);
+                if ((await _database.Client.QuotasAsync(_stop.Token)).Document is { } quotas)
+                {
+                    var earlier = _quotaProblem;
+                    _quotaProblem = EvictionRefusal(quotas);
+                    if (_quotaProblem is { } problem && problem != earlier)
+                    {
+                        WorkerLog.LogEvictable(_logger, problem);
+                    }
+                }
+            }
+        }
+        catch (Exception end) when (end is OperationCanceledException or ObjectDisposedException)
+        {
+            _quotaProblem = null;
+        }
     }
 
     // Returns false if the application stops first.

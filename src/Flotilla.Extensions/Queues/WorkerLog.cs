@@ -1,3 +1,4 @@
+using Flotilla.Contracts;
 using Flotilla.Contracts.Queues;
 using Microsoft.Extensions.Logging;
 
@@ -12,8 +13,12 @@ internal sealed partial class WorkerLog(ILogger logger, QueueKeys queue, TimePro
     public void HasFailed(StoredJob job, TimeSpan delay, Exception failure) =>
         LogFailed(logger, failure, job.Key.Attempts, job.Id, queue.Name, Math.Round(delay.TotalSeconds, 1));
 
-    public void IsDead(StoredJob job, string reason, Exception? failure) =>
-        LogDead(logger, failure, job.Id, queue.Name, job.Key.Attempts, reason);
+    public void IsDead(StoredJob job, string reason, Exception? failure)
+    {
+        var prefix = queue.Prefix is "" ? "" : $" --prefix {ShellLine.Word(queue.Prefix)}";
+        var command = $"flotilla queue retry {queue.Name}{prefix} --id {ShellLine.Word(job.Id)}";
+        LogDead(logger, failure, job.Id, queue.Name, job.Key.Attempts, reason, command);
+    }
 
     public void WasRecovered(StoredJob job) => LogRecovered(logger, job.Key.Attempts, job.Id, queue.Name);
 
@@ -63,12 +68,16 @@ internal sealed partial class WorkerLog(ILogger logger, QueueKeys queue, TimePro
     [LoggerMessage(51, LogLevel.Warning, "The workers wait with their start: {Reason}")]
     public static partial void LogNotStarted(ILogger logger, string reason);
 
+    [LoggerMessage(62, LogLevel.Error, "Jobs can be lost, and this application would refuse to start again: {Reason}")]
+    public static partial void LogEvictable(ILogger logger, string reason);
+
     [LoggerMessage(52, LogLevel.Warning, "Attempt {Attempt} of the job {Job} in the queue {Queue} failed. It is retried in {Seconds} s.")]
     private static partial void LogFailed(ILogger logger, Exception failure, int attempt, string job, string queue, double seconds);
 
     [LoggerMessage(53, LogLevel.Error,
-        "The job {Job} in the queue {Queue} is dead after attempt {Attempt}. To run it again, use flotilla queue retry. {Reason}")]
-    private static partial void LogDead(ILogger logger, Exception? failure, string job, string queue, int attempt, string reason);
+        "The job {Job} in the queue {Queue} is dead after attempt {Attempt} ({Reason}). To run it again: {Command}")]
+    private static partial void LogDead(
+        ILogger logger, Exception? failure, string job, string queue, int attempt, string reason, string command);
 
     [LoggerMessage(54, LogLevel.Warning,
         "The lease of attempt {Attempt} of the job {Job} in the queue {Queue} has expired, so the job runs again. "

@@ -187,6 +187,9 @@ internal enum Route
 
     /// <summary>The time of a queue's shard.</summary>
     QueueTime,
+
+    /// <summary>A search for the key prefixes that have queues.</summary>
+    QueuePrefixes,
 }
 
 /// <summary>Who may use a route when access control is on (docs/operate/security.md).</summary>
@@ -291,6 +294,7 @@ internal static class Routes
         new(Route.QueueRetry, "/queues/retry", Verbs.Post, RouteAccess.Records),
         new(Route.QueuePurge, "/queues/purge", Verbs.Post, RouteAccess.Records),
         new(Route.QueueTime, "/queues/time", Verbs.Get, RouteAccess.Records),
+        new(Route.QueuePrefixes, "/queues/prefixes", Verbs.Get, RouteAccess.Records),
     ];
 
     /// <summary>The route for a raw path.</summary>
@@ -344,6 +348,7 @@ internal static class Routes
             "/queues/retry" => Route.QueueRetry,
             "/queues/purge" => Route.QueuePurge,
             "/queues/time" => Route.QueueTime,
+            "/queues/prefixes" => Route.QueuePrefixes,
             "/config/ring" => Route.ConfigRing,
             _ when path.StartsWith("/Get/", StringComparison.Ordinal) => Route.PathGet,
             _ when path.StartsWith("/Put/", StringComparison.Ordinal) => Route.PathPut,

@@ -88,7 +88,7 @@ internal sealed class ServedRoutes(
                 return _batch.Answer(exchange, target);
             case Route.Elements:
                 return _elements.Answer(exchange, target);
-            case Route.Queues or Route.QueueJobs or Route.QueueRetry or Route.QueuePurge or Route.QueueTime:
+            case Route.Queues or Route.QueueJobs or Route.QueueRetry or Route.QueuePurge or Route.QueueTime or Route.QueuePrefixes:
                 return _queues.Answer(exchange, target);
             case Route.Traffic or Route.Sizes:
                 return _insight.Answer(exchange, target);

@@ -55,6 +55,17 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
         return new JobPage([.. jobs.Take(limit)], next, TimeOf(page));
     }
 
+    /// <summary>Reads a page of records.</summary>
+    public async Task<ScanAnswer> ScanAsync(ScanRequest request, CallOptions call)
+    {
+        using var turn = await limits.Memory.BeginPageAsync()
+            ?? throw new QueueException(ResultCode.Overloaded, RecordAnswers.TooManyAnswers);
+        var page = await gateway.ScanAsync(request, call);
+        return page.Code == ResultCode.Ok
+            ? page
+            : throw new QueueException(new Answer(CommandResult.Of(page.Code), page.Shard, page.Leader, page.LeaderHttp, page.Detail));
+    }
+
     /// <summary>The key at which a listing continues; null after its last page.</summary>
     public static ReadOnlyMemory<byte>? NextOf(ScanAnswer page, ReadOnlySpan<byte> prefix) =>
         page.Next is { IsEmpty: false } next && next.Span.StartsWith(prefix) ? next : default(ReadOnlyMemory<byte>?);
@@ -113,6 +124,8 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
         var dead = await reads[JobState.Dead];
         return new QueueDocument(queue.Name, waiting.Jobs, delayed.Jobs, running.Jobs, dead.Jobs)
         {
+            Prefix = queue.Prefix,
+
             // A running job is due again when its lease has expired.
             AgeMs = new[] { waiting, delayed, running }.Max(static depth => depth.AgeMs),
             Counted = new[] { waiting, delayed, running, dead }.All(static depth => depth.IsCounted),
@@ -136,16 +149,6 @@ internal sealed class QueueReader(IGateway gateway, RequestLimits limits)
         await count.Finished.Within(wait > TimeSpan.Zero ? wait : TimeSpan.Zero).Quietly();
         var isCounted = count.IsComplete;
         return new Depth(Math.Max(count.Keys, page.Records.Count), ageMs, isCounted);
-    }
-
-    private async Task<ScanAnswer> ScanAsync(ScanRequest request, CallOptions call)
-    {
-        using var turn = await limits.Memory.BeginPageAsync()
-            ?? throw new QueueException(ResultCode.Overloaded, RecordAnswers.TooManyAnswers);
-        var page = await gateway.ScanAsync(request, call);
-        return page.Code == ResultCode.Ok
-            ? page
-            : throw new QueueException(new Answer(CommandResult.Of(page.Code), page.Shard, page.Leader, page.LeaderHttp, page.Detail));
     }
 
     private readonly record struct Depth(long Jobs, long AgeMs, bool IsCounted);

@@ -44,11 +44,12 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
             return null;
         }
 
-        var namesQueue = exchange.Route != Route.Queues || query.Has(Parameters.Name);
+        var isSearch = exchange.Route == Route.QueuePrefixes;
+        var namesQueue = (!isSearch && exchange.Route != Route.Queues) || query.Has(Parameters.Name);
         var state = query.Has(Parameters.State) ? JobKey.StateOf(query.State) : JobState.Dead;
         var limit = query.Has(Parameters.Limit) ? LimitOf(query.Limit) : RecordRules.DefaultPage;
         var cursor = QueueCursor.Parse(query.Cursor);
-        problem = QueueKeys.PrefixRefusal(prefix)
+        problem = (isSearch ? null : QueueKeys.PrefixRefusal(prefix))
             ?? (namesQueue ? QueueKeys.NameRefusal(name) : null)
             ?? (state is null ? "\"state\" must be waiting, delayed, running or dead." : null)
             ?? (limit is null ? $"\"limit\" must be a number from 1 to {MaxLimit}." : null)
@@ -63,12 +64,13 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
         };
     }
 
-    private static Parameters ParametersOf(Route route) => Parameters.Prefix | Parameters.Name | Parameters.Forward | route switch
+    private static Parameters ParametersOf(Route route) => Parameters.Prefix | Parameters.Forward | route switch
     {
-        Route.Queues => Parameters.Cursor,
-        Route.QueueJobs => Parameters.Cursor | Parameters.State | Parameters.Id | Parameters.Limit,
-        Route.QueueRetry => Parameters.Cursor | Parameters.Id,
-        Route.QueuePurge => Parameters.Cursor | Parameters.State | Parameters.Id,
+        Route.Queues => Parameters.Name | Parameters.Cursor,
+        Route.QueueJobs => Parameters.Name | Parameters.Cursor | Parameters.State | Parameters.Id | Parameters.Limit,
+        Route.QueueRetry => Parameters.Name | Parameters.Cursor | Parameters.Id,
+        Route.QueuePurge => Parameters.Name | Parameters.Cursor | Parameters.State | Parameters.Id,
+        Route.QueueTime => Parameters.Name,
         _ => Parameters.None,
     };
 

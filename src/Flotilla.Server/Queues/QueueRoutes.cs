@@ -49,6 +49,8 @@ internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
             {
                 Route.QueueTime => Reply(exchange, await _reader.TimeAsync(request.Queue!, request.Call), json.QueueTimeDocument),
                 Route.Queues => Reply(exchange, await _reader.QueuesAsync(request), json.QueuesDocument),
+                Route.QueuePrefixes =>
+                    Reply(exchange, await new PrefixSearch(_reader, request.Prefix, request.Call).RunAsync(), json.QueuePrefixesDocument),
                 Route.QueueJobs => Reply(exchange, await ListAsync(request), json.JobsDocument),
                 _ => Reply(exchange, await ChangeAsync(exchange, request), json.JobChangeDocument),
             });

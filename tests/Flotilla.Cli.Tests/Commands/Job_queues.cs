@@ -21,21 +21,31 @@ public sealed class Job_queues
             cluster[0].Set($"{Dead}{id}-010", ((FlotillaBytes)Stored.Replace("ID", $"order-{id}", StringComparison.Ordinal)).ToArray());
         }
 
-        Assert.Contains("give its prefix with --prefix", (await RunAsync("queue list")).Err, StringComparison.Ordinal);
-        Assert.EndsWith("\nemails\t0\t0\t0\t3\t-\n", (await RunAsync("queue list --prefix shop")).Out, StringComparison.Ordinal);
+        // Long runs of other keys come before the queue's keys.
+        cluster[0].Set(Enumerable.Range(0, 200).SelectMany(static i => new[] { $"a{i}", $"b:{i}", $"shop/a/{i}" }), [1]);
+        Assert.EndsWith("\nemails\tshop/\t0\t0\t0\t3\t-\n", (await RunAsync("queue list")).Out, StringComparison.Ordinal);
+        foreach (var wrong in new[] { "queue jobs emails", "queue retry email --prefix shop" })
+        {
+            var result = await RunAsync(wrong);
+            Assert.Equal(3, result.Exit);
+            Assert.Contains("These queues have records: emails --prefix shop/", result.Err, StringComparison.Ordinal);
+        }
+
+        var evicting = await RunAsync("quota set shop/ 1MiB --evict", "no");
+        Assert.Contains("covers the queue emails, and could delete its jobs", evicting.Err, StringComparison.Ordinal);
 
         var listed = await RunAsync("queue jobs emails --prefix shop/ --limit 2");
         Assert.Contains("\norder-2\t10\t2023-11-14T22:13:20Z\tIOException: ", listed.Out, StringComparison.Ordinal);
         Assert.Contains("only the first 2 jobs", listed.Err, StringComparison.Ordinal);
-        var shown = (await RunAsync("queue jobs emails --prefix shop/ --job order-3")).Out;
+        var shown = (await RunAsync("queue jobs emails --prefix shop/ --id order-3")).Out;
         Assert.Matches("(?s)enqueued: 2020-09-13.*payload: {\"order\":17}\n.*\n   at Send", shown);
         Assert.DoesNotContain('\u001b', listed.Out + shown);
 
-        Assert.Equal("retried 1 job\n", (await RunAsync("queue retry emails --prefix shop/ --job order-2")).Out);
-        Assert.Equal(3, (await RunAsync("queue retry emails --prefix shop/ --job order-2")).Exit);
-        Assert.Equal(1, (await RunAsync("queue purge emails --prefix shop/", "no")).Exit);
+        Assert.Equal("retried 1 job\n", (await RunAsync("queue retry emails --prefix shop/ --id order-2")).Out);
+        Assert.Matches("That job is waiting", (await RunAsync("queue retry emails --prefix shop/ --id order-2")).Err);
+        Assert.Matches("(?s)It has 2 of them.*Nothing was deleted", (await RunAsync("queue purge emails --prefix shop/", "no")).Err);
         Assert.Equal("purged 2 jobs\n", (await RunAsync("queue purge emails --prefix shop/", "yes")).Out);
-        Assert.Contains("\nemails\t1\t0\t0\t0\t", (await RunAsync("queue list --prefix shop/")).Out, StringComparison.Ordinal);
+        Assert.Contains("\nemails\tshop/\t1\t0\t0\t0\t", (await RunAsync("queue list --prefix shop/")).Out, StringComparison.Ordinal);
     }
 
     [Theory]

@@ -1,5 +1,7 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
 
 namespace Flotilla.Extensions.Tests.Queues;
 
@@ -77,13 +79,27 @@ public sealed class QueueQuotaTests(SharedCluster shared) : QueueTest(shared)
         await SetQuotaAsync(Own, maxBytes: 1 << 20, evict: true);
         await using var refused = new WorkerApp(Shared.Cluster.ConnectionString, Own);
         var failure = await Assert.ThrowsAsync<InvalidOperationException>(refused.StartAsync);
-        Assert.Contains($"flotilla quota set '{Folder}'", failure.Message);
+        Assert.Contains($"flotilla quota set {Own}queue/ ", failure.Message);
         Assert.True((await Db.Client.QueuesAsync(Own, Emails.Name)).Document!.Queues[0].Evictable);
 
         await SetQuotaAsync(Folder, maxBytes: 1 << 20);
         await using var app = await StartAsync();
         await Db.EnqueueAsync(Emails, "a");
         await DrainedAsync();
+    }
+
+    [Fact]
+    public async Task A_running_worker_reports_a_quota_that_begins_to_evict()
+    {
+        var clock = new ManualClock();
+        await using var app = await StartAsync(time: clock);
+        await SetQuotaAsync(Own, maxBytes: 1 << 20, evict: true);
+        await clock.PassAsync(TimeSpan.FromSeconds(30));
+        await app.LoggedAsync(62);
+
+        var health = await app.Host.Services.GetRequiredService<HealthCheckService>().CheckHealthAsync();
+        Assert.Equal(HealthStatus.Degraded, health.Status);
+        Assert.Contains("could delete its jobs", health.Entries["flotilla"].Description);
     }
 
     // A new quota is enforced once the shard has counted its records.

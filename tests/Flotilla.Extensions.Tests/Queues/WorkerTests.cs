@@ -1,6 +1,8 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Extensions.Queues;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
 
 namespace Flotilla.Extensions.Tests.Queues;
 
@@ -225,6 +227,20 @@ public sealed class WorkerTests(SharedCluster shared) : QueueTest(shared)
         Assert.Throws<ArgumentException>("name", () => flotilla.WithWorker<string, Idle>("a b"));
         var refusal = Assert.Throws<ArgumentException>("options", () => flotilla.WithWorker<string, Idle>("b", concurrency: 0));
         Assert.StartsWith("Concurrency must be from 1 to 10000, but is 0.", refusal.Message);
+    }
+
+    [Fact]
+    public async Task A_handler_that_lacks_a_service_ends_the_start()
+    {
+        await using var app = Shared.App(flotilla => flotilla.WithPrefix(Own).WithWorker<string, Mailing>("a"));
+        var workers = app.GetServices<IHostedService>().OfType<WorkerHost>().Single();
+        var failure = await Assert.ThrowsAsync<InvalidOperationException>(() => workers.StartAsync(CancellationToken.None));
+        Assert.Contains(nameof(HttpClient), failure.Message);
+    }
+
+    private sealed class Mailing(HttpClient http) : IJobHandler<string>
+    {
+        public Task HandleAsync(Job<string> job, FlotillaTransaction tx, CancellationToken cancel) => http.GetAsync(job.Payload, cancel);
     }
 
     private sealed class Idle : IJobHandler<string>

@@ -63,7 +63,7 @@ public sealed class AccessTests : IDisposable
         door.Gateway.OnScan = _ => new ScanAnswer(ResultCode.Ok, [job], null, default, default, null, null) { TimeMs = 2000000000000 };
         foreach (var (path, method, _) in OpenApi.Operations.Where(static one => one.Path.StartsWith("/queues", StringComparison.Ordinal)))
         {
-            var target = $"{path}?prefix=shop&name=emails";
+            var target = path is "/queues/prefixes" ? $"{path}?prefix=shop/" : $"{path}?prefix=shop&name=emails";
             var replies = await Task.WhenAll(tokens.Select(token => door.SendAsync(method, target, headers: token)));
             Assert.Equal([403, method is "GET" ? 200 : 403, 200], replies.Select(static reply => reply.Status));
         }

@@ -14,7 +14,7 @@ public sealed class OpenApiTests
     private static readonly string[] Elsewhere =
     [
         "/backup", "/watch", "/console/{part}", "/console/report", "/console/scale", "/users", "/users/{name}", "/users/{name}/token",
-        "/raft/ok-to-stop", "/queues", "/queues/jobs", "/queues/retry", "/queues/purge", "/queues/time",
+        "/raft/ok-to-stop", "/queues", "/queues/jobs", "/queues/retry", "/queues/purge", "/queues/time", "/queues/prefixes",
     ];
 
     private static readonly string[] Reads = ["/kv/{key}", "/kv", "/get", "/Get/{key}", "/elements"];

@@ -1,0 +1,117 @@
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
+using Flotilla.Server;
+
+namespace Flotilla.Cli.Queues;
+
+/// <summary>Finds queues and jobs, and explains to an operator why a command has found none.</summary>
+internal sealed class QueueDirectory(Shell shell, FlotillaClient client)
+{
+    // Each request waits a second for the node's count.
+    private const int MaxRequestsForCount = 30;
+    private const int MaxSuggestions = 10;
+
+    /// <summary>A queue as a command line names it.</summary>
+    public static string WordsOf(string prefix, string name) => prefix is "" ? name : $"{name} --prefix {ShellLine.Word(prefix)}";
+
+    /// <summary>Lists one queue, or all queues of an application, with their full counts.</summary>
+    public async Task<DocumentResult<QueuesDocument>> ListAsync(string prefix, string? name = null)
+    {
+        var queues = new List<QueueDocument>();
+        string? cursor = null;
+        do
+        {
+            var result = await CountAsync(prefix, name, cursor);
+            if (result.Document is not { } page)
+            {
+                return result;
+            }
+
+            queues.AddRange(page.Queues);
+            cursor = page.Cursor;
+        }
+        while (cursor is not null);
+
+        return new(CallOutcome.Ok, new QueuesDocument(queues, Cursor: null), Error: null);
+    }
+
+    /// <summary>Lists the queues of all applications that a search below a key prefix finds.</summary>
+    public async Task<DocumentResult<QueuesDocument>> SearchAsync(string under)
+    {
+        var (outcome, found, error) = await client.QueuePrefixesAsync(under, shell.Stop);
+        var queues = new List<QueueDocument>();
+        foreach (var prefix in found?.Prefixes ?? [])
+        {
+            var result = await ListAsync(prefix);
+            if (result.Document is null)
+            {
+                return result;
+            }
+
+            queues.AddRange(result.Document.Queues);
+        }
+
+        return new(outcome, found is null ? null : new QueuesDocument(queues, Cursor: null), error);
+    }
+
+    /// <summary>Says why no job matches a selection, and returns the exit code.</summary>
+    public async Task<int> ExplainNoJobsAsync(JobSelection jobs)
+    {
+        var queue = WordsOf(jobs.Prefix, jobs.Queue);
+        if ((await client.QueuesAsync(jobs.Prefix, cancel: shell.Stop)).Document is { Cursor: null, Queues: var siblings }
+            && !siblings.Any(sibling => sibling.Name == jobs.Queue))
+        {
+            var others = siblings.Count > 0 ? siblings : (await SearchAsync(under: "")).Document?.Queues ?? [];
+            var names = others.Take(MaxSuggestions).Select(static other => WordsOf(other.Prefix, other.Name));
+            var suggestions = others.Count == 0 ? "" : $". These queues have records: {string.Join(", ", names)}";
+            shell.Tell($"the queue {queue} is empty or does not exist{suggestions}");
+            return ExitCode.NotFound;
+        }
+
+        var state = JobKey.NameOf(jobs.State);
+        if (jobs.Id is null)
+        {
+            shell.Tell($"the queue {queue} has no {state} jobs");
+            return ExitCode.Done;
+        }
+
+        var hint = await StateOfAsync(jobs) is { } actual ? $". That job is {actual}; see it with: queue jobs --state {actual}" : "";
+        shell.Tell($"the queue {queue} has no {state} job with the ID {Printable.Field(jobs.Id)}{hint}");
+        return ExitCode.NotFound;
+    }
+
+    // Looks for a job in the other states.
+    private async Task<string?> StateOfAsync(JobSelection job)
+    {
+        foreach (var state in Enum.GetValues<JobState>().Where(state => state != job.State))
+        {
+            JobsDocument? page = null;
+            do
+            {
+                page = (await client.JobsAsync(job with { State = state }, limit: 1, page?.Cursor, shell.Stop)).Document;
+            }
+            while (page is { Jobs: [], Cursor: not null });
+
+            if (page is { Jobs: [_] })
+            {
+                return JobKey.NameOf(state);
+            }
+        }
+
+        return null;
+    }
+
+    private async Task<DocumentResult<QueuesDocument>> CountAsync(string prefix, string? name, string? cursor)
+    {
+        for (var requests = 1; ; requests++)
+        {
+            var result = await client.QueuesAsync(prefix, name, cursor, shell.Stop);
+            if (result.Document?.Queues.All(static queue => queue.Counted) != false || requests == MaxRequestsForCount)
+            {
+                return result;
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+using System.Text;
+using Flotilla.Contracts.Http;
+using Flotilla.Contracts.Queues;
+using Flotilla.Data;
+using Flotilla.Node;
+using Flotilla.Shards.Requests;
+
+namespace Flotilla.Server.Queues;
+
+/// <summary>Finds the key prefixes of applications that have queues, for an operator who does not know them.</summary>
+/// <remarks>
+/// Reading all keys would take too long. The search visits each first segment of the keys, such as <c>shop/</c> or <c>shop:</c>, and looks
+/// for queues directly below it. It finds a longer prefix only if it happens to read one of that prefix's queue keys.
+/// </remarks>
+internal sealed class PrefixSearch(QueueReader reader, string under, CallOptions call)
+{
+    private const int MaxPages = 200;
+    private const int KeysPerPage = 100;
+
+    private readonly byte[] _under = Encoding.UTF8.GetBytes(under);
+    private readonly SortedSet<string> _found = new(StringComparer.Ordinal);
+
+    /// <summary>Searches the keys that begin with the prefix.</summary>
+    public async Task<QueuePrefixesDocument> RunAsync()
+    {
+        await ProbeAsync(under);
+        ReadOnlyMemory<byte>? from = _under;
+        for (var pages = 0; pages < MaxPages && from is { } start; pages++)
+        {
+            var page = await ReadAsync(start, _under, KeysPerPage);
+            from = QueueReader.NextOf(page, _under);
+
+            // The page has all keys of its segments, except for the last segment.
+            if (from is not null && SegmentOf(page.Records[^1].Key.Span) is { } segment)
+            {
+                await ProbeAsync(Encoding.UTF8.GetString(segment));
+                from = Prefixes.Behind(segment);
+            }
+        }
+
+        return new QueuePrefixesDocument([.. _found]);
+    }
+
+    private byte[]? SegmentOf(ReadOnlySpan<byte> key) =>
+        key[_under.Length..].IndexOfAny((byte)'/', (byte)':') is >= 0 and var end ? key[..(_under.Length + end + 1)].ToArray() : null;
+
+    private Task ProbeAsync(string prefix) => QueueKeys.PrefixRefusal(prefix) is null
+        ? ReadAsync(from: default, Encoding.UTF8.GetBytes(QueueKeys.RootOf(prefix)), limit: 1)
+        : Task.CompletedTask;
+
+    // Notes the queues among the keys that it reads.
+    private async Task<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, byte[] prefix, int limit)
+    {
+        var page = await reader.ScanAsync(new ScanRequest(from, prefix, limit, MaxBytes: 64 << 10) { OmitsValues = true }, call);
+        var keys = page.Records.Select(static record => Encoding.UTF8.GetString(record.Key.Span));
+        _found.UnionWith(keys.Select(QueueKeys.PrefixIn).OfType<string>());
+        return page;
+    }
+}

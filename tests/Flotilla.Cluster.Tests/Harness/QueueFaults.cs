@@ -66,7 +66,9 @@ internal sealed class QueueFaults : IDisposable
     // Waits a moment, so that the fault meets jobs in flight.
     private async Task<int> ChooseWorkerAsync()
     {
-        await App.UntilAsync(() => Array.TrueForAll(_workers, static worker => worker.Lines.Contains(Started)), "the workers have started");
+        await App.UntilAsync(
+            () => Array.TrueForAll(_workers, static worker => worker.Lines.Contains(Started, StringComparer.Ordinal)),
+            "the workers have started");
         await Task.Delay(LongestLeadTime * _random.NextDouble());
         return _random.Next(Workers);
     }

@@ -11,4 +11,7 @@ internal static class NodeClock
 
     /// <summary>Reads the monotonic clock and the wall clock.</summary>
     public static ClockReading Read() => new(Now, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
+
+    /// <summary>The deadline of a timeout that begins now.</summary>
+    public static Instant After(TimeSpan timeout) => Now.PlusMs(timeout.TotalMilliseconds);
 }

@@ -29,20 +29,9 @@ public sealed partial class NodeShell : IPeerEvents
 
     void IPeerEvents.OnRequest(PeerSession session, in CallRequest request)
     {
-        if (request.Change is { Kind: >= ChangeKind.BackupCheck and <= ChangeKind.BackupDrop } step)
+        if (request.Kind is CallKind.Change or CallKind.Inquiry)
         {
-            var requested = request;
-            _ = Machine.Current.Pool.Run(() => BackupSnapshotPeers.ServeAsync(_keptSnapshots, session, requested, step));
-        }
-        else if (request.Change is { } change)
-        {
-            var requested = request;
-            // Runs on the pool, because a change may wait for a lock or a file.
-            _ = Machine.Current.Pool.Run(() => _operations.Changes.ServeAsync(session, requested, change));
-        }
-        else if (request.Kind == CallKind.Inquiry)
-        {
-            _ = _inquiries.AnswerAsync(session, request);
+            _calls.Answer(session, request);
         }
         else
         {
@@ -107,4 +96,16 @@ public sealed partial class NodeShell : IPeerEvents
     void IPeerEvents.OnPresence(NodeId node, Presence presence) => _replicas.NotePresence(node, presence);
 
     void IPeerEvents.OnSecond(string reason) => Fail(new NodeFailedException($"This process stops, and no longer votes: {reason}."));
+
+    private async Task<CallReply> HandleCallAsync(CallRequest call)
+    {
+        if (call.Kind == CallKind.Inquiry)
+        {
+            return await _inquiries.AnswerAsync(call);
+        }
+
+        return BackupStepRequest.Decode(call) is { } step
+            ? (await _keptSnapshots.HandleAsync(call.Shard, step)).Encode()
+            : await _operations.Admin.AnswerAsync(call);
+    }
 }

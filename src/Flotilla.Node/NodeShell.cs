@@ -49,6 +49,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     private readonly NodeState _state;
     private readonly ILogger _log;
     private readonly PeerTransport _transport;
+    private readonly PeerCalls _calls;
     private readonly Broadcast _broadcast;
     private readonly ClusterState _cluster;
     private readonly TopologySaver _saver;
@@ -87,6 +88,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         state.Problems.Register(Obstacles.SourceOf("connecting to other nodes", () => _transport.Refusal));
         _transport.Guard.AssignedBootstrapId = state.AssignedBootstrapId;
         state.Problems.Register(_transport.Guard.Problems);
+        _calls = new PeerCalls(options.NodeId, _transport, HandleCallAsync);
         _broadcast = new Broadcast(() => _transport.Links.Select(static link => link.Session));
 
         _cluster = new ClusterState(options.NodeId, _transport.IsAlive)
@@ -131,15 +133,14 @@ public sealed partial class NodeShell : IAsyncDisposable
         var watches = new WatchServer();
         _gateway = new Gateway(_cluster, _transport, statusSource, options.RequestTimeout, _log) { Clock = _replicas.Clock };
         _requests = new RequestServer(_cluster, _transport, watches);
-        _inquiries = new Inquiries(_cluster, _transport, _log);
+        _inquiries = new Inquiries(_calls, _transport, _log);
         _bulkReads = new BulkReads(_cluster, _replicas.Records.Writer, Fail);
-        var snapshotPeers = new BackupSnapshotPeers(_cluster, _transport);
-        _keptSnapshots = new KeptSnapshots(_cluster, _replicas.Records.Writer, snapshotPeers);
-        BackupSnapshots = new BackupSnapshotCoordinator(_cluster, snapshotPeers, _keptSnapshots, options.RequestTimeout);
+        _keptSnapshots = new KeptSnapshots(_cluster, _replicas.Records.Writer, _calls);
+        BackupSnapshots = new BackupSnapshotCoordinator(_cluster, _calls, options.RequestTimeout);
         Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptSnapshots, _replicas.Throttle, options.RequestTimeout);
         Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
-        _operations = new NodeOperations(options, state, _transport, _cluster, _gossip, _replicas, statusSource, _gateway, _log);
+        _operations = new NodeOperations(options, state, _transport, _calls, _cluster, _gossip, _replicas, statusSource, _gateway, _log);
         _operations.Add(new TransactionSweeper(_replicas, _gossip, _gateway.Coordinator.Settler));
         _operations.Add(_keptSnapshots);
         if ((options.Resp ?? options.RespCluster) is not null)
@@ -154,7 +155,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         if (options.Single is { } single)
         {
             _operations.Add(new OwnShard(
-                single, options.Rpc, options.Join is not null, _cluster, _gossip, _replicas.Host, _operations.Changes, Changes, _log));
+                single, options.Rpc, options.Join is not null, _cluster, _gossip, _replicas.Host, _operations.Admin, Changes, _log));
         }
     }
 

@@ -8,7 +8,7 @@ using Flotilla.Node.Gateways;
 using Flotilla.Node.Gateways.Backups;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Node.Operations.Placement;
 using Flotilla.Raft;
@@ -37,6 +37,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     private readonly NodeId _self;
     private readonly ClusterState _cluster;
     private readonly PeerTransport _transport;
+    private readonly PeerCalls _calls;
     private readonly Gossip _gossip;
     private readonly ClusterStatusSource _statusSource;
     private readonly Gateway _gateway;
@@ -91,13 +92,13 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         _transport.IsForgotten = survey.IsForgotten;
         _agreedClock = new ClusterClock(_self, _transport);
         _gateway = new Gateway(_cluster, _transport, _statusSource, options.RequestTimeout, _log) { Clock = _agreedClock };
-        _inquiries = new Inquiries(_cluster, _transport, _log);
+        _calls = new PeerCalls(_self, _transport, call => _inquiries!.AnswerAsync(call));
+        _inquiries = new Inquiries(_calls, _transport, _log);
         Watches = new Watches(
             _cluster, new WatchSources(_cluster, _transport, here: null), options.MaxWatches, options.RequestTimeout, _log);
-        _access = new ClusterAccess(_cluster, new ChangeSender(_cluster, _transport, here: null));
-        Changes = new ClusterChanges(_cluster, _transport, _gossip.Comparisons, _statusSource, _access, here: null);
-        BackupSnapshots =
-            new BackupSnapshotCoordinator(_cluster, new BackupSnapshotPeers(_cluster, _transport), here: null, options.RequestTimeout);
+        _access = new ClusterAccess(_cluster, new AdminClient(_cluster, _calls));
+        Changes = new ClusterChanges(_cluster, _transport, _calls, _gossip.Comparisons, _statusSource, _access, adoption: null);
+        BackupSnapshots = new BackupSnapshotCoordinator(_cluster, _calls, options.RequestTimeout);
         Problems.Register(process => SecurityWarnings.Of(process, options.Credentials, options.Auth, _access));
         _meters = new NodeMeters(
             new MeterSources(
@@ -186,7 +187,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     {
         if (request.Kind == CallKind.Inquiry)
         {
-            _ = _inquiries.AnswerAsync(session, request);
+            _calls.Answer(session, request);
             return;
         }
 

@@ -13,6 +13,9 @@ public static class FormatLevel
     /// <summary>The lowest level that this release reads.</summary>
     public const int Oldest = First;
 
+    /// <summary>Processes name their release, and know the requests that raise the level or recover a shard.</summary>
+    public const int NamedReleases = 2;
+
     /// <summary>
     /// From this level on, a log may name the version of the ring. Clusters that start with a newer ring than the first start at
     /// this level or above.

@@ -8,7 +8,8 @@ namespace Flotilla.Node.Tests;
 /// <summary>The answer to a change of the cluster or its users says only what is certain.</summary>
 public sealed class ChangeOutcomeTests
 {
-    [SimulatedTheory, Slow, InlineData("POST", "/removeshard?shardID=1"), InlineData("PUT", "/config/mode?waitSeconds=5")]
+    [SimulatedTheory, Slow, Trait("Hazard", "113")]
+    [InlineData("POST", "/removeshard?shardID=1"), InlineData("PUT", "/config/mode?waitSeconds=5")]
     public async Task A_change_in_the_log_of_a_leader_that_loses_its_majority_is_indeterminate(string method, string target)
     {
         var cluster = await SimulatedCluster.StartAsync(3, shards: 2);
@@ -28,6 +29,24 @@ public sealed class ChangeOutcomeTests
             using var answer = await http.SendAsync(request);
             return answer.StatusCode;
         }
+    }
+
+    [SimulatedFact, Trait("Hazard", "113")]
+    public async Task A_change_whose_request_gets_no_reply_is_in_doubt_and_one_that_was_never_sent_is_not()
+    {
+        var timeout = TimeSpan.FromSeconds(8);
+        var cluster = await SimulatedCluster.StartAsync(3, shards: 1);
+        var shard = ShardChoice.One(new ShardId(1));
+        var follower = (cluster.LeaderOf(new ShardId(1)) + 1) % 3;
+        Assert.Equal(ChangeCode.Done, (await cluster[follower].Changes.SnapshotAsync(shard, timeout)).Code);
+        cluster.Isolate(follower);
+
+        // The first attempt still finds the stream open. The last one finds no leader, and must not hide the first.
+        var sent = await cluster[follower].Changes.SnapshotAsync(shard, timeout);
+        Assert.Equal((ChangeCode.NotLeader, true), (sent.Code, sent.IsInDoubt));
+
+        var notSent = await cluster[follower].Changes.SnapshotAsync(shard, timeout);
+        Assert.Equal((ChangeCode.NotLeader, false), (notSent.Code, notSent.IsInDoubt));
     }
 
     [SimulatedFact]

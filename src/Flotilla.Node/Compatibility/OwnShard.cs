@@ -1,6 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Operations.Shards;
 using Flotilla.Node.Replicas;
 using Flotilla.Raft;
@@ -47,7 +47,7 @@ internal sealed class OwnShard(
     ClusterState cluster,
     Gossip gossip,
     ReplicaHost host,
-    ChangeServer here,
+    AdminServer here,
     IClusterChanges changes,
     ILogger log)
     : PeriodicTask("the search for this process's shard")
@@ -99,10 +99,10 @@ internal sealed class OwnShard(
         }
         else if (single.IsFirst && (requested || single.Peers.Count > 0))
         {
-            var (reply, detail) = here.Create(single.Shard);
-            if (reply.Code != ChangeCode.Done)
+            var (code, detail) = await here.HandleAsync(single.Shard, new CreateShard(cluster.Self), JoinTimeout);
+            if (code != ChangeCode.Done)
             {
-                Say(detail ?? reply.Code.ToString());
+                Say(detail ?? code.ToString());
             }
         }
         else

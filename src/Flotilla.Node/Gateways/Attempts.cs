@@ -71,7 +71,8 @@ internal static class Attempts
         var request = replicaRequest.Page is { } page ? CallRequest.ScanPage(0, route.Shard, hops, timeoutMs, page, replicaRequest.Stale)
             : replicaRequest.Command.Kind != CommandKind.Get ? CallRequest.Write(0, route.Shard, hops, timeoutMs, replicaRequest.Command)
             : CallRequest.Get(0, route.Shard, hops, timeoutMs, replicaRequest.Command.Key, replicaRequest.Stale);
-        var (outcome, reply) = await session.ForwardAsync(new AwaitedReply(route, anyReplica, replicaRequest.Deadline), request, more);
+        var awaited = new AwaitedReply(anyReplica ? null : route, replicaRequest.Deadline);
+        var (outcome, reply) = await session.ForwardAsync(awaited, request, more);
         var leader = route.Leader.Leader;
         return outcome switch
         {

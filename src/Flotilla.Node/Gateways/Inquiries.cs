@@ -1,15 +1,15 @@
-using Flotilla.Node.Cluster;
 using Flotilla.Node.Network;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
+using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Gateways;
 
-/// <summary>Sends inquiries to other processes as calls. Every call must name a shard, so inquiries name the first one.</summary>
-internal sealed class Inquiries(ClusterState cluster, PeerTransport transport, ILogger log) : IInquiries
+/// <summary>Lets the server call other processes with requests that it encodes itself, such as those for the slow log.</summary>
+internal sealed class Inquiries(PeerCalls calls, PeerTransport transport, ILogger log) : IInquiries
 {
     private volatile Func<ReadOnlyMemory<byte>, Task<byte[]>>? _answer;
 
@@ -22,22 +22,14 @@ internal sealed class Inquiries(ClusterState cluster, PeerTransport transport, I
     /// <inheritdoc/>
     public async Task<ReadOnlyMemory<byte>> QueryAsync(NodeId process, ReadOnlyMemory<byte> question, int timeoutMs)
     {
-        if (transport.LinkOf(process)?.Session is not { } session || !session.Remote.Release.Reads(FormatLevel.Transactions)
-            || cluster.Table.Shards is not [var route, ..])
-        {
-            return default;
-        }
-
-        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(timeoutMs));
-        var (outcome, reply) = await session.ForwardAsync(call, CallRequest.Inquiry(0, route.Shard, timeoutMs, question));
+        var result = await calls.CallAsync(process, PeerCalls.AnyShard, new Request(question), TimeSpan.FromMilliseconds(timeoutMs));
         await Machine.Current.Pool; // The reply arrives on a loop, and may take long to parse.
-        return outcome == ForwardOutcome.Answered ? reply.Result.Value : default;
+        return result.Reply?.Answer ?? default;
     }
 
     /// <summary>Answers the question of another process. It never throws.</summary>
-    public async Task AnswerAsync(PeerSession session, CallRequest request)
+    public async Task<CallReply> AnswerAsync(CallRequest request)
     {
-        await Machine.Current.Pool;
         var result = CommandResult.Of(ResultCode.Ok);
         try
         {
@@ -48,6 +40,17 @@ internal sealed class Inquiries(ClusterState cluster, PeerTransport transport, I
             _ = Defects.After(CommandKind.Get, e, log);
         }
 
-        session.Reply(new CallReply(request.Id, result, null, default, null, null));
+        return new CallReply(request.Id, result, null, default, null, null);
     }
+
+    private sealed record Request(ReadOnlyMemory<byte> Question) : IPeerRequest<Reply>
+    {
+        public int Level => FormatLevel.Transactions;
+
+        public CallRequest Encode(ShardId shard, int timeoutMs) => CallRequest.Inquiry(0, shard, timeoutMs, Question);
+
+        public Reply DecodeReply(in CallReply reply) => new(reply.Result.Value);
+    }
+
+    private sealed record Reply(ReadOnlyMemory<byte> Answer);
 }

@@ -15,7 +15,7 @@ internal enum ForwardOutcome : byte
     NotSent,
 
     /// <summary>The request was sent, but no answer came. A write may have taken effect.</summary>
-    Unclear,
+    Unknown,
 }
 
 /// <summary>The outcome of a forwarded request. <paramref name="Reply"/> is valid only if it was answered.</summary>
@@ -25,13 +25,10 @@ internal readonly record struct Forwarded(ForwardOutcome Outcome, CallReply Repl
 /// The sender's side of a request to another node. Only the thread that removes it from its session completes it, so it is completed
 /// once. The request itself is in the session's queue.
 /// </summary>
-internal sealed class AwaitedReply(IRoute route, bool anyReplica, Instant deadline) : Completion<Forwarded>
+internal sealed class AwaitedReply(IRoute? leaderOf, Instant deadline) : Completion<Forwarded>
 {
-    /// <summary>The shard that the request is for.</summary>
-    public IRoute Route => route;
-
-    /// <summary>Any replica may serve the request, and not only the leader.</summary>
-    public bool AnyReplica => anyReplica;
+    /// <summary>The shard whose leader must serve the request; null if the receiver need not lead.</summary>
+    public IRoute? LeaderOf => leaderOf;
 
     /// <summary>The deadline of the answer.</summary>
     public Instant Deadline => deadline;

@@ -308,7 +308,7 @@ internal sealed partial class PeerSession : IPublicationStream
         }
 
         // A request that is still in the queue will be sent anyway, so it counts as sent.
-        gone?.ForEach(static call => call.Fail(ForwardOutcome.Unclear));
+        gone?.ForEach(static call => call.Fail(ForwardOutcome.Unknown));
     }
 
     /// <summary>Runs until the stream ends. Never throws; returns the cause, or null for a clean end.</summary>
@@ -353,7 +353,7 @@ internal sealed partial class PeerSession : IPublicationStream
         _ended.TrySetResult();
         foreach (var call in forwards)
         {
-            call.Fail(call.Sent ? ForwardOutcome.Unclear : ForwardOutcome.NotSent);
+            call.Fail(call.Sent ? ForwardOutcome.Unknown : ForwardOutcome.NotSent);
         }
 
         return true;

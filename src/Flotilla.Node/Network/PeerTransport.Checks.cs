@@ -74,8 +74,8 @@ internal sealed partial class PeerTransport
             return true;
         }
 
-        var leader = call.Route.Leader.Node;
-        if (call.AnyReplica || leader.IsNone || leader == session.Remote.Node)
+        var leader = call.LeaderOf?.Leader.Node ?? default;
+        if (leader.IsNone || leader == session.Remote.Node)
         {
             call.DeposedAt = default;
             return false;

@@ -111,9 +111,12 @@ internal sealed partial class PeerTransport : IAsyncDisposable
     /// <summary>The peer's stream is open, and something arrived lately.</summary>
     public bool IsAlive(NodeId peer) => LinkOf(peer)?.Session is { } session && !session.IsSilent(_options.AliveMs);
 
+    /// <summary>The process of a peer that <see cref="IsAlive"/>; null for any other peer.</summary>
+    public Hello? LivingProcess(NodeId peer) => IsAlive(peer) ? LinkOf(peer)?.Session?.Remote : null;
+
     /// <summary>The processes with an open stream from which something arrived lately.</summary>
     public IReadOnlyList<Hello> LivingProcesses() =>
-        [.. Links.Where(link => IsAlive(link.Peer)).Select(static link => link.Session?.Remote).OfType<Hello>()];
+        [.. Links.Select(link => LivingProcess(link.Peer)).OfType<Hello>()];
 
     /// <summary>Sends messages, usually in one frame for each peer. Any thread; never blocks.</summary>
     public void Send(List<OutboundMessage> messages)

@@ -3,7 +3,7 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
 using Flotilla.Node.Network;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Leading;
 using Flotilla.Node.Operations.Meters;
@@ -24,15 +24,17 @@ internal sealed class NodeOperations : IAsyncDisposable
 
     /// <summary>Creates the tasks. None runs before <see cref="Start"/>.</summary>
     public NodeOperations(
-        NodeOptions options, NodeState state, PeerTransport transport, ClusterState cluster, Gossip gossip, LocalReplicas replicas,
-        ClusterStatusSource statusSource, Gateway gateway, ILogger log)
+        NodeOptions options, NodeState state, PeerTransport transport, PeerCalls calls, ClusterState cluster, Gossip gossip,
+        LocalReplicas replicas, ClusterStatusSource statusSource, Gateway gateway, ILogger log)
     {
         JoinResponder = new JoinResponder(options, state, cluster, transport);
         var inviter = new Inviter(options.NodeId, () => JoinResponder.Introduction, options.Credentials);
-        Changes = new ChangeServer(cluster, transport, gossip, replicas, inviter, statusSource.Survey, options.Single?.Shard);
-        var sender = new ChangeSender(cluster, transport, Changes);
-        var access = new ClusterAccess(cluster, sender);
-        var changes = new ClusterChanges(cluster, transport, gossip.Comparisons, statusSource, access, Changes);
+        var adoption = new NodeAdoption(transport, inviter);
+        Admin = new AdminServer(new AdminServices(
+            cluster, transport, gossip, replicas, statusSource.Survey, adoption, new CopyGrants(cluster), options.Single?.Shard));
+        var client = new AdminClient(cluster, calls);
+        var access = new ClusterAccess(cluster, client);
+        var changes = new ClusterChanges(cluster, transport, calls, gossip.Comparisons, statusSource, access, adoption);
         (ClusterChanges, Access) = (changes, access);
         _rollback = new RollbackMonitor(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
         var directory = new DirectorySize(state.UsedBytes);
@@ -48,7 +50,7 @@ internal sealed class NodeOperations : IAsyncDisposable
         });
         Reports = new Reports(options.NodeId, isRouter: false, meters, () => transport.Links);
         var diverged = new DivergedShards(replicas.Host, log);
-        var removed = new RemovedReplicas(cluster, statusSource.Survey, replicas, sender, state.Deleted, state.Flags.Replicas, log);
+        var removed = new RemovedReplicas(cluster, statusSource.Survey, replicas, client, state.Deleted, state.Flags.Replicas, log);
         var disk = new DiskReport(cluster, replicas, removed, directory, log);
         var isSingle = options.Single is not null;
         _tasks =
@@ -58,20 +60,20 @@ internal sealed class NodeOperations : IAsyncDisposable
             directory,
             meters,
             access,
-            new AccessHandover(cluster, Changes),
-            new QuotaKeeper(cluster, access, sender, replicas.Disk),
-            new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, changes),
+            new AccessHandover(cluster, Admin),
+            new QuotaKeeper(cluster, access, client, replicas.Disk),
+            new OverlayBound(options.NodeId, MemoryBudget.OfProcess.OverlayBytes(options.OverlayBytes), replicas, cluster, client),
             new ClockMonitor(options.NodeId, transport, replicas.Clock, log),
             new LeaderMover(options, cluster, replicas.Host.Loops, log),
             new ShardController(cluster, gossip, replicas, state.Flags.Replicas, isSingle, log),
-            new LevelKeeper(cluster, replicas.Host, Changes),
+            new LevelKeeper(cluster, replicas.Host, Admin),
             new RetiredShards(cluster, replicas, options.RetiredTimeout),
             statusSource.Survey.Silences,
             disk,
         ];
         if (!isSingle)
         {
-            _tasks.Add(new Placer(cluster, gossip, statusSource.Survey, sender, options.ReplaceAfter, log));
+            _tasks.Add(new Placer(cluster, gossip, statusSource.Survey, calls, client, options.ReplaceAfter, log));
             _tasks.Add(removed);
         }
 
@@ -82,7 +84,7 @@ internal sealed class NodeOperations : IAsyncDisposable
 
         if (options.ShardsPerNode is { } perNode)
         {
-            _tasks.Add(new NodeShards(perNode, cluster, gossip, statusSource, replicas.Host, Changes, log));
+            _tasks.Add(new NodeShards(perNode, cluster, gossip, statusSource, replicas.Host, Admin, log));
         }
 
         cluster.SetAvoidsLeadership(AvoidanceReason.IsUnfit, state.Rollback.Reason is not null);
@@ -104,8 +106,8 @@ internal sealed class NodeOperations : IAsyncDisposable
     /// <summary>Answers nodes that want to join.</summary>
     public JoinResponder JoinResponder { get; }
 
-    /// <summary>Executes commands at the replicas here.</summary>
-    public ChangeServer Changes { get; }
+    /// <summary>Executes administrative requests at this node.</summary>
+    public AdminServer Admin { get; }
 
     /// <summary>Carries out commands in the whole cluster.</summary>
     public IClusterChanges ClusterChanges { get; }

@@ -1,4 +1,5 @@
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas;
 using Flotilla.Raft;
 
@@ -13,12 +14,14 @@ namespace Flotilla.Node.Operations;
 /// <param name="node">This node.</param>
 /// <param name="maxBytes">The limit in bytes.</param>
 /// <param name="replicas">The replicas here. They refuse writes to registers while there is no memory.</param>
-/// <param name="changes">Sends requests to their leaders.</param>
+/// <param name="cluster">Knows their leaders.</param>
+/// <param name="client">Sends requests to those leaders.</param>
 internal sealed class OverlayBound(
     NodeId node,
     long maxBytes,
     LocalReplicas replicas,
-    ClusterChanges changes)
+    ClusterState cluster,
+    AdminClient client)
     : PeriodicTask("the check of writes in modes quorum and async")
 {
     /// <summary>Bytes that a key takes besides its own and its value's: version, expiry, and its place in the tree.</summary>
@@ -53,7 +56,9 @@ internal sealed class OverlayBound(
         var needsSpace = replicas is { NoWritesBecause: not null, IsFull: false } && NodeClock.Now >= _freesAt && bytes > 0;
         _freesAt = needsSpace ? NodeClock.Now.PlusMs(FreeEveryMs) : _freesAt;
         var due = needsSpace || bytes > maxBytes / 4 * 3 ? overlays : bytes > maxBytes / 2 ? overlays[..1] : [];
-        await Task.WhenAll(due.Select(overlay => changes.RenewEpochAsync(overlay.Shard, overlay.Epoch)));
+        await Task.WhenAll(due.Select(overlay => cluster.Table.Of(overlay.Shard) is { } route
+            ? client.CallLeaderAsync(route, new RenewEpoch(overlay.Epoch))
+            : Task.CompletedTask));
         return bytes > maxBytes / 8 ? PauseWhileTheyGrow : Pause;
     }
 }

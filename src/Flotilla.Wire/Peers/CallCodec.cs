@@ -1,6 +1,5 @@
 using Flotilla.Data;
 using Flotilla.Primitives;
-using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 using Flotilla.Topology.Access;
@@ -89,28 +88,7 @@ internal static class CallCodec
                 proto.Watch = WatchCodec.ToProto(request.Watch!);
                 break;
             case CallKind.Change:
-                var change = request.Change!;
-                proto.Change = new Proto.ShardChange
-                {
-                    Kind = (uint)change.Kind,
-                    NodeId = change.Node.Value ?? "",
-                    Address = change.Address ?? "",
-                    Incarnation = change.Incarnation.Value,
-                    Index = change.Index.Value,
-                    Mode = change.Kind == ChangeKind.SetMode ? (uint)change.Mode : 0,
-                    Force = change.Force,
-                    Level = (uint)change.Level,
-                    Ring = (uint)change.Ring,
-                    AccessVersion = change.AccessVersion,
-                    Access = Check.Wrap(change.Access),
-                    Above = change.Above,
-                    Reads = Check.Wrap(change.Reads),
-                };
-                if (change.IsPaused is { } isPaused)
-                {
-                    proto.Change.Paused = isPaused;
-                }
-
+                proto.Change = request.Change;
                 break;
             default:
                 throw new ArgumentException($"a call of kind {request.Kind}", nameof(request));
@@ -153,40 +131,27 @@ internal static class CallCodec
                     Watch = WatchCodec.FromProto(proto.Watch),
                 };
             case Proto.CallRequest.CallOneofCase.Change:
-                var change = proto.Change;
-                Check.That(
-                    change.Kind is >= (uint)ChangeKind.AddMember and <= (uint)ChangeKind.NoteReads,
-                    "a change is of no kind that is known here");
-                Check.That(
-                    change.Kind == (uint)ChangeKind.SetMode
-                        ? change.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async
-                        : change.Mode == 0,
-                    "a switch names no mode, or something else does");
-                Check.That(
-                    !change.Force || change.Kind is (uint)ChangeKind.SetMode or (uint)ChangeKind.RemoveMember,
-                    "something else than a switch or a removal is forced");
-                Check.That(change.Access.Length <= AccessPages.MaxChangeBytes, "a change of users and permissions is too long");
-                return new(proto.Id, shard, hops, timeoutMs, false, CallKind.Change, default, default, default)
-                {
-                    Change = new ShardChange(
-                        (ChangeKind)change.Kind, Check.NodeOrNone(change.NodeId), Check.Optional(change.Address),
-                        new Incarnation(change.Incarnation), new LogIndex(change.Index),
-                        change.Mode == 0 ? ShardMode.Raft : (ShardMode)change.Mode,
-                        change.Force)
-                    {
-                        Level = Check.Between(change.Level, 0, FormatLevel.Max, "a format level is out of range"),
-                        Ring = Check.Between(
-                            change.Ring, 0, Ring.Newest, "the ring is of a version that is not known here"),
-                        IsPaused = change.HasPaused ? change.Paused : null,
-                        AccessVersion = change.AccessVersion,
-                        Access = change.Access.Memory,
-                        Above = change.Above,
-                        Reads = change.Reads.Memory,
-                    },
-                };
+                Validate(proto.Change);
+                return new(proto.Id, shard, hops, timeoutMs, false, CallKind.Change, default, default, default) { Change = proto.Change };
             default:
                 throw new PeerFormatException("a call asks for nothing that is known here");
         }
+    }
+
+    private static void Validate(Proto.ShardChange change)
+    {
+        Check.That(change.Kind <= byte.MaxValue && Enum.IsDefined((ChangeKind)change.Kind), "a change is of no kind that is known here");
+        var kind = (ChangeKind)change.Kind;
+        Check.That(
+            kind == ChangeKind.SetMode ? change.Mode is >= (uint)ShardMode.Raft and <= (uint)ShardMode.Async : change.Mode == 0,
+            "a switch names no mode, or something else does");
+        Check.That(
+            !change.Force || kind is ChangeKind.SetMode or ChangeKind.RemoveMember, "something else than a switch or a removal is forced");
+        Check.That(change.Access.Length <= AccessPages.MaxChangeBytes, "a change of users and permissions is too long");
+        Check.That(change.Level <= FormatLevel.Max, "a format level is out of range");
+        Check.That(change.Ring <= Ring.Newest, "the ring is of a version that is not known here");
+        _ = Check.NodeOrNone(change.NodeId);
+        _ = Check.Optional(change.Address);
     }
 
     private static ReadOnlyMemory<byte>[]? KeysOf(Proto.Scan scan)
@@ -222,14 +187,7 @@ internal static class CallCodec
         };
         if (reply.Change is { } change)
         {
-            proto.Change = new Proto.ChangeResult
-            {
-                Code = (uint)change.Code,
-                Incarnation = change.Incarnation.Value,
-                Index = change.Index.Value,
-                Term = change.Term.Value,
-                AccessVersion = change.AccessVersion,
-            };
+            proto.Change = change;
         }
         else if (reply.Watch is { } watch)
         {
@@ -263,14 +221,7 @@ internal static class CallCodec
             Check.That(
                 change.Code <= (uint)ChangeCode.NeedsUpgrade && proto.AnswerCase == Proto.CallReply.AnswerOneofCase.None,
                 "an answer to a change makes no sense");
-            return new CallReply(proto.Id, default, null, leader, http, detail)
-            {
-                Change = new ChangeReply(
-                    (ChangeCode)change.Code, new Incarnation(change.Incarnation), new LogIndex(change.Index), new Term(change.Term))
-                {
-                    AccessVersion = change.AccessVersion,
-                },
-            };
+            return new CallReply(proto.Id, default, null, leader, http, detail) { Change = change };
         }
 
         if (proto.Watch is { } watch)

@@ -280,7 +280,7 @@ public enum CallKind : byte
     /// <summary>A page of a scan: <see cref="CallRequest.Scan"/>.</summary>
     Scan = 3,
 
-    /// <summary>An operator's change: <see cref="CallRequest.Change"/>. Sent to leaders only, and never forwarded.</summary>
+    /// <summary>An administrative request: <see cref="CallRequest.Change"/>. It is never forwarded.</summary>
     Change = 4,
 
     /// <summary>A request for events: <see cref="CallRequest.Watch"/>. Any replica answers; it is never forwarded.</summary>
@@ -317,8 +317,8 @@ public readonly record struct CallRequest(
     /// <summary>The request may change a record: without a reply its outcome is unknown.</summary>
     public bool IsWrite => Kind == CallKind.Command && !Command.IsRead;
 
-    /// <summary>The operator's change; null unless <see cref="CallKind.Change"/>.</summary>
-    public ShardChange? Change { get; init; }
+    /// <summary>The encoded administrative request; null unless <see cref="CallKind.Change"/>.</summary>
+    public Protos.ShardChange? Change { get; init; }
 
     /// <summary>The request for events; null unless <see cref="CallKind.Watch"/>.</summary>
     public WatchPull? Watch { get; init; }
@@ -330,8 +330,8 @@ public readonly record struct CallRequest(
         CallCodec.Asserted(
             new(id, shard, 0, CallCodec.TimeInRange(timeoutMs), false, CallKind.Watch, default, default, default) { Watch = watch });
 
-    /// <summary>Requests a change from a leader. The time is brought into range.</summary>
-    public static CallRequest ChangeOf(ulong id, ShardId shard, int timeoutMs, ShardChange change) =>
+    /// <summary>Sends an encoded administrative request. The time is brought into range.</summary>
+    public static CallRequest ChangeOf(ulong id, ShardId shard, int timeoutMs, Protos.ShardChange change) =>
         CallCodec.Asserted(
             new(id, shard, 0, CallCodec.TimeInRange(timeoutMs), false, CallKind.Change, default, default, default) { Change = change });
 
@@ -368,8 +368,8 @@ public readonly record struct CallReply(ulong Id, CommandResult Result, ScanPage
     /// <summary>How the request ended.</summary>
     public ResultCode Code => Page?.Code ?? Result.Code;
 
-    /// <summary>The result of an operator's change; else null. Also null if the receiver does not lead.</summary>
-    public ChangeReply? Change { get; init; }
+    /// <summary>The encoded reply to an administrative request; else null. Also null if the receiver does not know the shard.</summary>
+    public Protos.ChangeResult? Change { get; init; }
 
     /// <summary>The result of a watch; else null. Also null if the receiver has no replica.</summary>
     public WatchReply? Watch { get; init; }

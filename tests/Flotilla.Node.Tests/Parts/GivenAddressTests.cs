@@ -1,5 +1,5 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Raft;
 
 namespace Flotilla.Node.Tests.Parts;

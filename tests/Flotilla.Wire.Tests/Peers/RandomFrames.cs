@@ -178,26 +178,7 @@ internal sealed class RandomFrames(int seed)
         {
             0 => CallRequest.Write(id, shard, hops, timeoutMs, AnyCommand()),
             1 => CallRequest.Get(id, shard, hops, timeoutMs, Bytes(1, 40), Chance(50)),
-            3 when Chance(20) => CallRequest.ChangeOf(
-                id, shard, timeoutMs, new ShardChange(ChangeKind.SetMode, default, Mode: (ShardMode)_random.Next(1, 6))),
-            3 when Chance(20) => CallRequest.ChangeOf(
-                id, shard, timeoutMs, new ShardChange(
-                    ChangeKind.SetRing, default)
-                {
-                    Ring = _random.Next(1, 3),
-                    IsPaused = Chance(50) ? null : Chance(50)
-                }),
-            3 when Chance(20) => CallRequest.ChangeOf(
-                id, shard, timeoutMs, new ShardChange(ChangeKind.SetAccess, default) { AccessVersion = Number(), Access = Bytes(0, 40) }),
-            3 when Chance(20) => CallRequest.ChangeOf(
-                id, shard, timeoutMs, new ShardChange(ChangeKind.RenewVersions, default, Index: new(Number())) { Above = (uint)Number() }),
-            3 when Chance(20) => CallRequest.ChangeOf(
-                id, shard, timeoutMs, new ShardChange(ChangeKind.RaiseLevel, default) { Level = _random.Next(1, 256) }),
-            3 => CallRequest.ChangeOf(
-                id,
-                shard,
-                timeoutMs,
-                new ShardChange((ChangeKind)_random.Next(1, 6), Chance(80) ? Node() : default, Address(), new(Number()), new(Number()))),
+            3 => CallRequest.ChangeOf(id, shard, timeoutMs, Change()),
             4 => CallRequest.WatchOf(
                 id,
                 shard,
@@ -219,6 +200,23 @@ internal sealed class RandomFrames(int seed)
         };
     }
 
+    private Protos.ShardChange Change()
+    {
+        var kinds = Enum.GetValues<ChangeKind>();
+        var kind = kinds[_random.Next(kinds.Length)];
+        return new()
+        {
+            Kind = (uint)kind,
+            NodeId = Chance(80) ? Node().Value : "",
+            Address = Address() ?? "",
+            Incarnation = Number(),
+            Index = Number(),
+            Mode = kind == ChangeKind.SetMode ? (uint)_random.Next(1, 6) : 0,
+            Level = (uint)_random.Next(256),
+            Ring = (uint)_random.Next(3),
+        };
+    }
+
     public CallReply Reply()
     {
         var leader = Chance(50) ? Node() : default;
@@ -227,7 +225,7 @@ internal sealed class RandomFrames(int seed)
         {
             return new CallReply(Number(), default, null, leader, Address(), Chance(30) ? "so steht es" : null)
             {
-                Change = new ChangeReply((ChangeCode)_random.Next(12), new(Number()), new(Number())) { AccessVersion = Number() },
+                Change = new() { Code = (uint)_random.Next(12), Incarnation = Number(), Index = Number(), AccessVersion = Number() },
             };
         }
 

@@ -1,4 +1,5 @@
 using Flotilla.Node.Cluster;
+using Flotilla.Node.Network;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Saving;
@@ -21,16 +22,16 @@ namespace Flotilla.Node.Gateways.Backups;
 /// <item><b>Hold only makes success likely.</b> If it ends early, or misses a leader, a mark changes and the rounds start over.</item>
 /// </list>
 /// </remarks>
-internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnapshotPeers peers, KeptSnapshots? here, TimeSpan timeout)
-    : IBackupSnapshots
+internal sealed class BackupSnapshotCoordinator(ClusterState cluster, PeerCalls calls, TimeSpan timeout) : IBackupSnapshots
 {
     private const int ShortestPauseMs = 50;
 
     /// <summary>How long a round waits for the other replicas of a shard once one has succeeded.</summary>
     private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200);
 
-    private static readonly ChangeKind[] Rounds =
-        [ChangeKind.BackupCheck, ChangeKind.BackupHold, ChangeKind.BackupMark, ChangeKind.BackupKeep];
+    private static readonly BackupStepReply NoAnswer = new(ChangeCode.Unreachable, "none of its voters answers");
+
+    private static readonly BackupStep[] Rounds = [BackupStep.Check, BackupStep.Hold, BackupStep.Mark, BackupStep.Keep];
 
     /// <inheritdoc/>
     public async Task<BackupSnapshot> CreateAsync()
@@ -46,7 +47,7 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnap
         {
             var (id, begun) = (Machine.Current.UniqueNumber(), NodeClock.Now);
             var snapshot = await TryCreateAsync(id);
-            TellAll(snapshot.Code == ResultCode.Ok ? ChangeKind.BackupRelease : ChangeKind.BackupDrop, id);
+            TellAll(snapshot.Code == ResultCode.Ok ? BackupStep.Release : BackupStep.Drop, id);
 
             // Pause for at least as long as the attempt has held up transactions.
             var pauseMs = ShortestPauseMs + (int)NodeClock.Now.MsSince(begun);
@@ -60,15 +61,15 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnap
     }
 
     /// <inheritdoc/>
-    public void Renew(ulong snapshotId) => TellAll(ChangeKind.BackupRenew, snapshotId);
+    public void Renew(ulong snapshotId) => TellAll(BackupStep.Renew, snapshotId);
 
     /// <inheritdoc/>
-    public void Drop(ulong snapshotId) => TellAll(ChangeKind.BackupDrop, snapshotId);
+    public void Drop(ulong snapshotId) => TellAll(BackupStep.Drop, snapshotId);
 
     private async Task<BackupSnapshot> TryCreateAsync(ulong id)
     {
         Keepers[] shards = [.. cluster.Table.Shards.Select(
-            static route => new Keepers(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], default))];
+            static route => new Keepers(route, [.. route.Voters.OrderBy(voter => voter != route.Leader.Leader)], NoAnswer))];
         foreach (var step in Rounds)
         {
             shards = await Task.WhenAll(shards.Select(shard => RequestAsync(shard, step, id)));
@@ -86,12 +87,12 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnap
     }
 
     /// <summary>Returns the replicas at which a step has succeeded in time.</summary>
-    private async Task<Keepers> RequestAsync(Keepers shard, ChangeKind step, ulong id)
+    private async Task<Keepers> RequestAsync(Keepers shard, BackupStep step, ulong id)
     {
-        Task<BackupSnapshotReply>[] requested = [.. shard.Nodes.Select(node => node == cluster.Self && here is not null
-            ? here.StepAsync(shard.Route.Shard, step, id)
-            : peers.RequestAsync(node, shard.Route, step, id))];
-        var failure = new BackupSnapshotReply(ChangeCode.Unreachable, "none of its voters answers");
+        var request = new BackupStepRequest(step, id);
+        Task<BackupStepReply>[] requested = [.. shard.Nodes.Select(async node =>
+            (await calls.CallAsync(node, shard.Route.Shard, request, KeptSnapshots.RoundTimeout)).Reply ?? NoAnswer)];
+        var failure = NoAnswer;
         await foreach (var reply in Waits.Each(requested))
         {
             if (reply.Code == ChangeCode.Done)
@@ -106,7 +107,7 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnap
         return new(shard.Route, [], failure);
     }
 
-    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<BackupSnapshotReply>[] requested)
+    private static async Task<List<NodeId>> SuccessfulAsync(IReadOnlyList<NodeId> nodes, Task<BackupStepReply>[] requested)
     {
         var successful = new List<NodeId>();
         foreach (var (node, reply) in nodes.Zip(requested))
@@ -120,11 +121,9 @@ internal sealed class BackupSnapshotCoordinator(ClusterState cluster, BackupSnap
         return successful;
     }
 
-    private void TellAll(ChangeKind news, ulong id)
-    {
-        here?.Hear(news, id);
-        peers.TellAll(news, id);
-    }
+    /// <summary>Sends a step to all nodes without waiting. At a node that misses it, the holds and the snapshot expire.</summary>
+    private void TellAll(BackupStep step, ulong id) =>
+        _ = calls.CallAllAsync(cluster.Nodes.Keys, PeerCalls.AnyShard, new BackupStepRequest(step, id), KeptSnapshots.RoundTimeout);
 
-    private sealed record Keepers(ShardRoute Route, IReadOnlyList<NodeId> Nodes, BackupSnapshotReply Reply);
+    private sealed record Keepers(ShardRoute Route, IReadOnlyList<NodeId> Nodes, BackupStepReply Reply);
 }

@@ -1,4 +1,5 @@
 using Flotilla.Node.Cluster;
+using Flotilla.Node.Network;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
@@ -13,11 +14,11 @@ namespace Flotilla.Node.Gateways.Backups;
 /// Executes the steps of <see cref="BackupSnapshotCoordinator"/> at the local replicas, and keeps their states while a backup reads the
 /// snapshot at any node. None of this is written to a log, so it also works with full disks. Thread-safe.
 /// </summary>
-internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, BackupSnapshotPeers peers)
+internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, PeerCalls calls)
     : PeriodicTask("the expiry of backup snapshots")
 {
     /// <summary>The time limit for a step and its messages. A hold expires this long after the last step.</summary>
-    public const int RoundMs = 1_500;
+    public static readonly TimeSpan RoundTimeout = TimeSpan.FromMilliseconds(1_500);
 
     private const int StepMs = 1_000;
     private const int LifeMs = 30_000;
@@ -30,45 +31,57 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
     private readonly Lock _gate = new();
     private readonly List<Kept> _kept = [];
 
+    /// <summary>Executes a step of a backup snapshot at this node.</summary>
+    public async Task<BackupStepReply> HandleAsync(ShardId shard, BackupStepRequest request)
+    {
+        if (request.Step is BackupStep.Release or BackupStep.Renew or BackupStep.Drop)
+        {
+            EndHolds(request.SnapshotId, drops: request.Step == BackupStep.Drop);
+            return new(ChangeCode.Done);
+        }
+
+        return await StepAsync(shard, request.Step, request.SnapshotId);
+    }
+
     /// <summary>Executes Check, Hold, Mark or Keep.</summary>
-    public async Task<BackupSnapshotReply> StepAsync(ShardId shard, ChangeKind step, ulong id)
+    private async Task<BackupStepReply> StepAsync(ShardId shard, BackupStep step, ulong id)
     {
         if (cluster.Table.Of(shard) is not { Serving: { } local } route)
         {
             return new(ChangeCode.NotLeader, $"node {cluster.Self} has no voting replica of it");
         }
 
-        if ((step == ChangeKind.BackupCheck ? Add(id, local) : Find(id, shard)) is not { } kept)
+        if ((step == BackupStep.Check ? Add(id, local) : Find(id, shard)) is not { } kept)
         {
-            return step == ChangeKind.BackupCheck
+            return step == BackupStep.Check
                 ? new(ChangeCode.Busy, $"{MaxSnapshots} backups are under way; one that was interrupted counts for {LifeMs / 1000} s")
                 : new(ChangeCode.NotReady, $"node {cluster.Self} has restarted");
         }
 
         var reader = new ReplicaReader(route, local, NodeClock.Now.PlusMs(StepMs));
-        if (step != ChangeKind.BackupCheck)
+        if (step != BackupStep.Check)
         {
-            _ = local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, NodeClock.Now.PlusMs(RoundMs)));
+            _ = local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, NodeClock.After(RoundTimeout)));
         }
 
         var refusal = await (step switch
         {
-            ChangeKind.BackupCheck => CheckAsync(reader),
-            ChangeKind.BackupKeep => KeepAsync(reader, kept),
+            BackupStep.Check => CheckAsync(reader),
+            BackupStep.Keep => KeepAsync(reader, kept),
             _ => MarkAsync(reader, kept),
         });
         return new(refusal is null ? ChangeCode.Done : ChangeCode.NotReady, refusal, kept.Mark?.Slots.Count ?? 0);
     }
 
-    /// <summary>Executes Release, Renew or Drop, for all shards.</summary>
-    public void Hear(ChangeKind news, ulong id)
+    /// <summary>Ends the holds of a backup snapshot in all shards, and either drops the snapshot or renews it.</summary>
+    private void EndHolds(ulong id, bool drops)
     {
         lock (_gate)
         {
             foreach (var kept in _kept.Where(kept => kept.Id == id))
             {
                 _ = kept.Local.PostBetweenEntries(replica => replica.Backups.HoldForBackup(id, until: default));
-                kept.Until = news == ChangeKind.BackupDrop ? default : NodeClock.Now.PlusMs(LifeMs);
+                kept.Until = drops ? default : NodeClock.Now.PlusMs(LifeMs);
             }
 
             RemoveExpired();
@@ -114,11 +127,16 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
         {
             read = [.. _kept.Where(static kept => kept.WasRead && kept.Until != default).Select(static kept => kept.Id).Distinct()];
             _kept.ForEach(static kept => kept.WasRead = kept.IsLent);
-            read.ForEach(id => Hear(ChangeKind.BackupRenew, id));
+            read.ForEach(id => EndHolds(id, drops: false));
             RemoveExpired();
         }
 
-        read.ForEach(id => peers.TellAll(ChangeKind.BackupRenew, id));
+        foreach (var id in read)
+        {
+            var others = cluster.Nodes.Keys.Where(node => node != cluster.Self);
+            _ = calls.CallAllAsync(others, PeerCalls.AnyShard, new BackupStepRequest(BackupStep.Renew, id), RoundTimeout);
+        }
+
         return new(Period);
     }
 
@@ -173,7 +191,7 @@ internal sealed class KeptSnapshots(ClusterState cluster, RecordWriter records, 
                 return null;
             }
 
-            _kept.Add(new Kept(id, local) { Until = NodeClock.Now.PlusMs(Period.TotalMilliseconds + RoundMs) });
+            _kept.Add(new Kept(id, local) { Until = NodeClock.After(Period + RoundTimeout) });
             return _kept[^1];
         }
     }

@@ -150,7 +150,7 @@ internal sealed class WatchSources(ClusterState cluster, PeerTransport transport
     private static async Task<WatchReply> RequestAsync(PeerSession session, ShardRoute route, WatchPull pull, int waitMs)
     {
         // Any replica may answer, so a change of leader does not make the answer unclear.
-        var call = new AwaitedReply(route, anyReplica: true, NodeClock.Now.PlusMs(waitMs));
+        var call = new AwaitedReply(leaderOf: null, NodeClock.Now.PlusMs(waitMs));
         var request = CallRequest.WatchOf(0, route.Shard, waitMs, pull with { Group = route.Group });
         var (outcome, reply) = await session.ForwardAsync(call, request);
         return outcome == ForwardOutcome.Answered

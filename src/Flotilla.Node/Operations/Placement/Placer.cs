@@ -1,5 +1,6 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Network;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Primitives;
@@ -21,11 +22,12 @@ namespace Flotilla.Node.Operations.Placement;
 /// <param name="cluster">The nodes and shards.</param>
 /// <param name="gossip">Tells whether they are up to date.</param>
 /// <param name="survey">What the rule needs of them.</param>
-/// <param name="changes">Asks other nodes, and the leaders here.</param>
+/// <param name="calls">Asks other nodes for grants.</param>
+/// <param name="client">Sends removals to the leaders here.</param>
 /// <param name="replaceAfter">The silence after which a node is gone; null for never.</param>
 /// <param name="log">The log.</param>
 internal sealed class Placer(
-    ClusterState cluster, Gossip gossip, FleetSurvey survey, ChangeSender changes, TimeSpan? replaceAfter, ILogger log)
+    ClusterState cluster, Gossip gossip, FleetSurvey survey, PeerCalls calls, AdminClient client, TimeSpan? replaceAfter, ILogger log)
     : PeriodicTask("the placement of replicas")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
@@ -171,8 +173,7 @@ internal sealed class Placer(
             return !shard.HasSwaps && shard.Members.Learners.Except(shard.Members.Silent).Any();
         }
 
-        var state = await ChangeServer.ActAsync(
-            shard.Local,
+        var state = await shard.Local.RunOnLoopAsync(
             (replica, _) => (replica.Raft.ConfigurationIndex, learner.Id, replica.Raft.ProgressOf(learner.Id)),
             otherwise: default,
             Period);
@@ -215,18 +216,18 @@ internal sealed class Placer(
         }
 
         var directory = shard.Configuration.Find(drained)!.Value.Incarnation;
-        var removal = new ShardChange(ChangeKind.RemoveMember, drained, Incarnation: directory);
+        var removal = new RemoveMember(drained, directory);
         if (!MemberRemoval.NeedsSuccessor(shard.Members, drained, earlier.Replicas)
             || MemberRemoval.IsLost(survey.Silences, route, drained, directory))
         {
-            await changes.RequestAsync(route, removal);
+            await client.CallLeaderAsync(route, removal);
         }
         else if (shard.WaitsForSuccessor
             && FindsNoSuccessor(shard, drained, earlier)
             && FindsNoSuccessor(shard, drained, survey.Take())
             && !shard.Members.NeedsForWrites(drained))
         {
-            await changes.RequestAsync(route, removal with { Force = true });
+            await client.CallLeaderAsync(route, removal with { AtOnce = true });
         }
     }
 
@@ -245,15 +246,14 @@ internal sealed class Placer(
 
     private async Task<ChangeCode> RequestGrantAsync(LedShard shard, Member learner, int believed)
     {
-        var request = new ShardChange(
-            ChangeKind.GrantCopy, learner.Id, Incarnation: learner.Incarnation, Index: new LogIndex((ulong)believed));
-        return (await changes.QueryNodeAsync(shard.Route, learner.Id, request))?.Code ?? ChangeCode.Unreachable;
+        var request = new GrantCopy(learner.Id, learner.Incarnation, believed);
+        var result = await calls.CallAsync(learner.Id, shard.Route.Shard, request, AdminClient.CallTimeout);
+        return result.Reply?.Code ?? ChangeCode.Unreachable;
     }
 
     // The decision was made for this configuration only.
     private static Task<ChangeOutcome> ChangeAsync(
-        LedShard shard, Func<Raft.Raft, Instant, ChangeOutcome> change) => ChangeServer.ActAsync(
-        shard.Local,
+        LedShard shard, Func<Raft.Raft, Instant, ChangeOutcome> change) => shard.Local.RunOnLoopAsync(
         (replica, clock) => replica.Raft.Configuration.Equals(shard.Configuration)
             ? replica.ChangeMembers(raft => change(raft, clock.Now))
             : ChangeOutcome.ChangeUnderWay,

@@ -1,14 +1,13 @@
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Storage.Identity;
 using Flotilla.Topology;
-using Flotilla.Wire.Peers;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Node.Operations.Placement;
@@ -20,12 +19,12 @@ namespace Flotilla.Node.Operations.Placement;
 /// <param name="cluster">The members of the shards.</param>
 /// <param name="survey">Tells which voters work.</param>
 /// <param name="replicas">The replicas here.</param>
-/// <param name="changes">Asks the leaders.</param>
+/// <param name="client">Asks the leaders.</param>
 /// <param name="deletedBefore">The deletions of earlier starts.</param>
 /// <param name="wantedVoters">How many voters a shard should have.</param>
 /// <param name="log">The log.</param>
 internal sealed class RemovedReplicas(
-    ClusterState cluster, FleetSurvey survey, LocalReplicas replicas, ChangeSender changes, IReadOnlyList<DeletedReplica> deletedBefore,
+    ClusterState cluster, FleetSurvey survey, LocalReplicas replicas, AdminClient client, IReadOnlyList<DeletedReplica> deletedBefore,
     int wantedVoters, ILogger log)
     : PeriodicTask("the deletion of removed replicas")
 {
@@ -74,11 +73,11 @@ internal sealed class RemovedReplicas(
 
         var due = removed.FindAll(one => _removed.Of(one.Route.Shard, one.Route.Group) >= Timeout);
         var requestedAt = NodeClock.Now;
-        var request = new ShardChange(ChangeKind.ConfirmRemoval, cluster.Self, Incarnation: cluster.DirectoryOf(cluster.Self));
-        var answers = await Task.WhenAll(due.Select(one => changes.QueryNodeAsync(one.Route, one.Route.Leader.Leader, request)));
+        var request = new ConfirmRemoval(cluster.Self, cluster.DirectoryOf(cluster.Self));
+        var answers = await Task.WhenAll(due.Select(one => client.CallLeaderAsync(one.Route, request)));
         foreach (var ((_, hosted), answer) in due.Zip(answers))
         {
-            await FollowAsync(hosted, answer, requestedAt, stop);
+            await FollowAsync(hosted, answer as RemovalVerdictReply, requestedAt, stop);
         }
 
         return Period;
@@ -106,10 +105,10 @@ internal sealed class RemovedReplicas(
         return known.Count > 0 && !known.Exists(member => member.Incarnation == cluster.DirectoryOf(member.Id));
     }
 
-    private async Task FollowAsync(HostedReplica hosted, ChangeReply? answer, Instant requestedAt, CancellationToken stop)
+    private async Task FollowAsync(HostedReplica hosted, RemovalVerdictReply? answer, Instant requestedAt, CancellationToken stop)
     {
-        var stays = answer?.Code == ChangeCode.Refused || (answer?.Code == ChangeCode.Done && MayBeOfAnotherCluster(hosted));
-        if (!stays && answer is { Code: ChangeCode.Done, Term: var term, Index: var committed })
+        var stays = answer?.Verdict == RemovalVerdict.Keep || (answer?.Verdict == RemovalVerdict.Delete && MayBeOfAnotherCluster(hosted));
+        if (!stays && answer is { Verdict: RemovalVerdict.Delete, Term: var term, CommitIndex: var committed })
         {
             await replicas.Eraser.DeleteAsync(
                 hosted,

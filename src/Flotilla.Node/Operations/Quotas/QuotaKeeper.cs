@@ -1,6 +1,6 @@
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
@@ -8,7 +8,6 @@ using Flotilla.Shards;
 using Flotilla.Shards.Drivers.Quotas;
 using Flotilla.Shards.State.Quotas;
 using Flotilla.Topology.Descriptors;
-using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Quotas;
 
@@ -16,7 +15,7 @@ namespace Flotilla.Node.Operations.Quotas;
 /// Gives the local replicas what their quotas need from the cluster: the newest table, its confirmation, the free space on the voters'
 /// disks, and the reads at the followers. The task is idle while there is no quota.
 /// </summary>
-internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, ChangeSender sender, DiskMonitor disk)
+internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, AdminClient client, DiskMonitor disk)
     : PeriodicTask("the upkeep of quotas")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(100);
@@ -47,8 +46,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
 
         foreach (var visit in visits.Where(visit => visit.Reads.Length > 0 && !_readReports.ContainsKey(visit.Route)))
         {
-            _readReports[visit.Route] =
-                sender.RequestAsync(visit.Route, new ShardChange(ChangeKind.NoteReads, default) { Reads = visit.Reads });
+            _readReports[visit.Route] = client.CallLeaderAsync(visit.Route, new NoteReads(visit.Reads));
         }
 
         if (_confirming.IsCompleted)
@@ -68,7 +66,7 @@ internal sealed class QuotaKeeper(ClusterState cluster, ClusterAccess access, Ch
         var voters = route.Voters.Where(cluster.IsAlive).Select(voter => cluster.TraitsOf(voter) ?? default).ToList();
         var diskLimit = CacheCapacity.LimitOf(voters, majority: (route.Voters.Count / 2) + 1);
         return route.Hosted is { } local
-            ? ChangeServer.ActAsync<Visit?>(local, (replica, _) => Check(replica), otherwise: null, Timeout)
+            ? local.RunOnLoopAsync<Visit?>((replica, _) => Check(replica), otherwise: null, Timeout)
             : Task.FromResult<Visit?>(null);
 
         Visit Check(Replica replica)

@@ -1,9 +1,8 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Operations.Shards;
 
@@ -12,7 +11,7 @@ namespace Flotilla.Node.Operations.Shards;
 /// later, or because an operator's request ended early. It also stores the level in the data directory, so that an older release
 /// refuses to start instead of failing at the log.
 /// </summary>
-internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, ChangeServer changes)
+internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, AdminServer admin)
     : PeriodicTask("the check of the format level")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
@@ -25,9 +24,9 @@ internal sealed class LevelKeeper(ClusterState cluster, ReplicaHost host, Change
         var level = cluster.Level;
         foreach (var route in cluster.Table.Shards)
         {
-            if (route.Members.Level < level && route.Hosted is { Status.Role: Role.Leader } local)
+            if (route.Members.Level < level && route.Hosted is { Status.Role: Role.Leader })
             {
-                await changes.RequestAsync(local, new ShardChange(ChangeKind.RaiseLevel, default) { Level = level }, Period);
+                await admin.HandleAsync(route.Shard, new RaiseLevel(level), Period);
             }
         }
 

@@ -1,7 +1,7 @@
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Gateways;
-using Flotilla.Node.Operations.Changes;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Replicas;
 using Flotilla.Raft;
 using Flotilla.Topology;
@@ -22,7 +22,7 @@ namespace Flotilla.Node.Operations.Shards;
 /// this task never ends.
 /// </remarks>
 internal sealed class NodeShards(
-    int target, ClusterState cluster, Gossip gossip, ClusterStatusSource statusSource, ReplicaHost host, ChangeServer changes, ILogger log)
+    int target, ClusterState cluster, Gossip gossip, ClusterStatusSource statusSource, ReplicaHost host, AdminServer admin, ILogger log)
     : PeriodicTask("the creation of this node's shards")
 {
     private static readonly TimeSpan Period = TimeSpan.FromMilliseconds(500);
@@ -30,13 +30,13 @@ internal sealed class NodeShards(
     private string? _said;
 
     /// <inheritdoc/>
-    protected override ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
+    protected override async ValueTask<TimeSpan?> TickAsync(CancellationToken stop)
     {
-        Reconcile();
-        return new(Period);
+        await ReconcileAsync();
+        return Period;
     }
 
-    private void Reconcile()
+    private async Task ReconcileAsync()
     {
         if (!gossip.IsCompared
             || !cluster.MayHoldReplicas(cluster.Self)
@@ -51,11 +51,11 @@ internal sealed class NodeShards(
             return;
         }
 
-        var (reply, detail) = changes.Create(new ShardId(cluster.HighestShard.Value + 1));
-        if (reply.Code != ChangeCode.Done && !string.Equals(_said, detail, StringComparison.Ordinal))
+        var (code, detail) = await admin.HandleAsync(new ShardId(cluster.HighestShard.Value + 1), new CreateShard(cluster.Self), Period);
+        if (code != ChangeCode.Done && !string.Equals(_said, detail, StringComparison.Ordinal))
         {
             _said = detail;
-            log.NodeGetsNoShard(detail ?? reply.Code.ToString());
+            log.NodeGetsNoShard(detail ?? code.ToString());
         }
     }
 

@@ -199,6 +199,21 @@ internal sealed partial class HostedReplica : ILocalReplica
     /// <summary>Gives the replica an input on its loop, unless it is gone by then. Any thread.</summary>
     public void Tell(Action<Replica, ClockReading> input) => Loop.Inbox.Post(LoopInput.ForAct(this, input));
 
+    /// <summary>
+    /// Runs a function on the replica's loop. Returns <paramref name="otherwise"/> if the loop ends or takes too long; the function may
+    /// then still run later. Any thread.
+    /// </summary>
+    public async Task<T> RunOnLoopAsync<T>(Func<Replica, ClockReading, T> function, T otherwise, TimeSpan timeout)
+    {
+        var result = new TaskCompletionSource<T>(TaskCreationOptions.RunContinuationsAsynchronously);
+        if (Loop.Inbox.Post(LoopInput.ForAct(this, (replica, clock) => result.TrySetResult(function(replica, clock)))))
+        {
+            await ((Task)result.Task).Within(timeout).Quietly();
+        }
+
+        return result.Task.IsCompletedSuccessfully ? await result.Task : otherwise;
+    }
+
     /// <inheritdoc/>
     public void TellBeyond(DescriptorVersion version, bool isUrgent) =>
         Loop.Inbox.Post(LoopInput.ForAct(this, (_, clock) => News.TellBeyond(version, isUrgent, clock)));

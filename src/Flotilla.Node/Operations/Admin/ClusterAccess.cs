@@ -4,15 +4,15 @@ using Flotilla.Raft;
 using Flotilla.Topology.Access;
 using Flotilla.Wire.Peers;
 
-namespace Flotilla.Node.Operations.Changes;
+namespace Flotilla.Node.Operations.Admin;
 
 /// <summary>
 /// The document of users and permissions, for any process. Reads come from gossip, and changes go to the leader of the shard that keeps the
 /// document. Once its age is being measured, this task also asks that leader each second whether the version is still the newest.
 /// </summary>
 /// <param name="cluster">The cluster as this process knows it.</param>
-/// <param name="changes">Finds the leader and sends requests to it.</param>
-internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
+/// <param name="client">Sends requests to the leader.</param>
+internal sealed class ClusterAccess(ClusterState cluster, AdminClient client)
     : PeriodicTask("the check for changes of users"), IAccess
 {
     private const double PeriodMs = 1000;
@@ -51,48 +51,48 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
                     + "split it up.");
         }
 
-        var requesting = new ShardChange(ChangeKind.SetAccess, default) { AccessVersion = version, Access = change };
-        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds);
+        var deadline = NodeClock.After(timeout);
         if (!await IsKnownAsync(version, Instant.Min(deadline, NodeClock.Now.PlusMs(PeriodMs))))
         {
             return Outdated(State.Version, version);
         }
 
+        var request = new SetAccess(version, change);
         var mayBeWritten = false;
-        for (var pollMs = FirstPollMs; ; pollMs = Math.Min(pollMs * 1.5, MaxPollMs))
+        var reply = await Polling.UntilAsync(() => CallKeeperAsync(request), IsFinal, deadline, new PollInterval(FirstPollMs, MaxPollMs));
+        switch (reply.Code)
         {
-            var (response, detail) = await QueryKeeperAsync(requesting);
-            switch (response.Code)
+            case ChangeCode.Done:
+                return await IsKnownAsync(AccessPages.VersionAfter(version, change), deadline)
+                    ? new ChangeAnswer(ChangeCode.Done, [], null)
+                    : new ChangeAnswer(ChangeCode.UnderWay, [], "The change is committed, and this process has not heard of it yet.");
+            case ChangeCode.UnderWay when IsOvertaken(reply) && mayBeWritten:
+                return new ChangeAnswer(
+                    ChangeCode.UnderWay, [],
+                    $"The users and permissions were changed again, up to version {VersionIn(reply)}: "
+                        + "read them to see whether this change was among those.");
+            case ChangeCode.UnderWay when IsOvertaken(reply):
+            case ChangeCode.Refused:
+                // Whoever reads the document again now finds the change that came first.
+                await IsKnownAsync(VersionIn(reply), deadline);
+                return Outdated(VersionIn(reply), version);
+            case ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady when mayBeWritten:
+                return new ChangeAnswer(ChangeCode.UnderWay, [], "The shard that keeps the users has not confirmed the change in time.");
+            default:
+                return new ChangeAnswer(reply.Code, [], reply.Detail);
+        }
+
+        bool IsOvertaken(AdminReply reply) => reply.Code == ChangeCode.UnderWay && VersionIn(reply) > version;
+
+        bool IsFinal(AdminReply reply)
+        {
+            if (IsOvertaken(reply) || reply.Code is not (ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady))
             {
-                case ChangeCode.Done:
-                    return await IsKnownAsync(AccessPages.VersionAfter(version, change), deadline)
-                        ? new ChangeAnswer(ChangeCode.Done, [], null)
-                        : new ChangeAnswer(ChangeCode.UnderWay, [], "The change is committed, and this process has not heard of it yet.");
-                case ChangeCode.UnderWay when response.AccessVersion > version && mayBeWritten:
-                    return new ChangeAnswer(
-                        ChangeCode.UnderWay, [],
-                        $"The users and permissions were changed again, up to version {response.AccessVersion}: "
-                            + "read them to see whether this change was among those.");
-                case ChangeCode.UnderWay when response.AccessVersion > version:
-                case ChangeCode.Refused:
-                    // Whoever reads the document again now finds the change that came first.
-                    await IsKnownAsync(response.AccessVersion, deadline);
-                    return Outdated(response.AccessVersion, version);
-                case ChangeCode.UnderWay or ChangeCode.NotLeader or ChangeCode.NotReady:
-                    break;
-                default:
-                    return new ChangeAnswer(response.Code, [], detail);
+                return true;
             }
 
-            mayBeWritten |= response.Code == ChangeCode.UnderWay || response.IsUnclear;
-            if (NodeClock.Now >= deadline)
-            {
-                return mayBeWritten
-                    ? new ChangeAnswer(ChangeCode.UnderWay, [], "The shard that keeps the users has not confirmed the change in time.")
-                    : new ChangeAnswer(response.Code, [], detail);
-            }
-
-            await Machine.Current.Delay(TimeSpan.FromMilliseconds(pollMs));
+            mayBeWritten |= request.MayHaveBegun(reply);
+            return false;
         }
     }
 
@@ -118,26 +118,28 @@ internal sealed class ClusterAccess(ClusterState cluster, ChangeSender changes)
     /// <summary>Whether the version here was the newest one when this was called.</summary>
     public async Task<bool> ConfirmAsync(Instant deadline)
     {
-        var (response, _) = await QueryKeeperAsync(new ShardChange(ChangeKind.ConfirmAccess, default));
-        if (response.Code is not (ChangeCode.Done or ChangeCode.NeedsUpgrade))
+        var reply = await CallKeeperAsync(new ConfirmAccess());
+        if (reply.Code is not (ChangeCode.Done or ChangeCode.NeedsUpgrade))
         {
             return false;
         }
 
-        if (response.AccessVersion == 0)
+        if (VersionIn(reply) == 0)
         {
             // A leader of an earlier release has no version either: the log takes none before all its members can read it.
             cluster.Access.LearnOfNone();
         }
 
-        return await IsKnownAsync(response.AccessVersion, deadline);
+        return await IsKnownAsync(VersionIn(reply), deadline);
     }
 
-    private async Task<(ChangeResponse Response, string? Detail)> QueryKeeperAsync(ShardChange change) =>
+    private static ulong VersionIn(AdminReply reply) => (reply as AccessReply)?.Version ?? 0;
+
+    private async Task<AdminReply> CallKeeperAsync(AccessRequest request) =>
         cluster.Access.Keeper is { } keeper
             && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group) is { } route
-            ? await changes.RequestAsync(route, change)
-            : (new ChangeResponse(ChangeCode.NotReady), "This process has not learned yet which shard keeps the users and permissions.");
+            ? await client.CallLeaderAsync(route, request)
+            : new AdminReply(ChangeCode.NotReady, "This process has not learned yet which shard keeps the users and permissions.");
 
     private async Task<bool> IsKnownAsync(ulong version, Instant deadline)
     {

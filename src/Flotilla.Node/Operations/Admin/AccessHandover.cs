@@ -1,15 +1,14 @@
 using Flotilla.Node.Cluster;
 using Flotilla.Node.Replicas.Loops;
 using Flotilla.Raft;
-using Flotilla.Wire.Peers;
 
-namespace Flotilla.Node.Operations.Changes;
+namespace Flotilla.Node.Operations.Admin;
 
 /// <summary>
 /// Checks once a second whether a shard led here has to take over the document of users and permissions from a retired shard. Any request
 /// about the document triggers the same takeover at the leader, so a change need not wait for this task.
 /// </summary>
-internal sealed class AccessHandover(ClusterState cluster, ChangeServer changes)
+internal sealed class AccessHandover(ClusterState cluster, AdminServer admin)
     : PeriodicTask("the handover of the users of a retired shard")
 {
     private static readonly TimeSpan Period = TimeSpan.FromSeconds(1);
@@ -20,11 +19,11 @@ internal sealed class AccessHandover(ClusterState cluster, ChangeServer changes)
     {
         if (!cluster.Access.IsKept
             && cluster.Access.Keeper is { } keeper
-            && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group)?.Hosted is
-            { Status.Role: Role.Leader } local)
+            && cluster.Table.Shards.FirstOrDefault(route => route.Group.Value == keeper.Key.Group) is { } route
+            && route.Hosted is { Status.Role: Role.Leader })
         {
             // Each request takes over some of the pages.
-            await changes.RequestAsync(local, new ShardChange(ChangeKind.ConfirmAccess, default), Period);
+            await admin.HandleAsync(route.Shard, new ConfirmAccess(), Period);
             return Pause;
         }
 

@@ -3,7 +3,7 @@ using Flotilla.Contracts;
 using Flotilla.Node.Cluster;
 using Flotilla.Raft;
 
-namespace Flotilla.Node.Operations.Changes;
+namespace Flotilla.Node.Operations.Admin;
 
 /// <summary>
 /// Compares the address that an operator gave for a node with the one that the node reports. It compares ports, and hosts if both

@@ -1,11 +1,31 @@
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Operations.Changes;
 using Flotilla.Node.Replicas.Loops;
+using Flotilla.Primitives;
 using Flotilla.Raft;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;
 
-namespace Flotilla.Node.Operations.Placement;
+namespace Flotilla.Node.Operations.Admin;
+
+/// <summary>
+/// Asks a node whether it accepts a copy of a shard now. The reply is done, busy for now, or refused for this shard.
+/// <see cref="Placement.Placer"/> sends the request, at the shard's leader.
+/// </summary>
+/// <param name="Node">The node that should get the copy.</param>
+/// <param name="Directory">The data directory of that node.</param>
+/// <param name="BelievedReplicas">How many replicas the sender believes the node to have. The node declines if it has more.</param>
+internal sealed record GrantCopy(NodeId Node, Incarnation Directory, int BelievedReplicas) : AdminRequest
+{
+    /// <inheritdoc/>
+    public override Receiver Receiver => Receiver.Node;
+
+    /// <inheritdoc/>
+    public override int Level => FormatLevel.Placement;
+
+    /// <inheritdoc/>
+    public override async Task<AdminReply> HandleAsync(AdminContext context) =>
+        new(await context.Services.Grants.DecideAsync(context.Shard, this, context.Timeout));
+}
 
 /// <summary>
 /// Makes the final decision on which replica copies this node accepts. Leaders decide independently and on stale counts, so without this
@@ -19,19 +39,19 @@ internal sealed class CopyGrants(ClusterState cluster)
     private readonly Lock _gate = new();
     private readonly List<(ShardRoute Route, Instant At)> _recent = [];
 
-    /// <summary>Answers <see cref="ChangeKind.GrantCopy"/>: done, busy for now, or refused for this shard.</summary>
-    public async Task<ChangeCode> AnswerAsync(ShardId shard, ShardChange request, TimeSpan timeout)
+    /// <summary>Gives a shard the grant or renews it, if possible.</summary>
+    public async Task<ChangeCode> DecideAsync(ShardId shard, GrantCopy request, TimeSpan timeout)
     {
         var self = cluster.Self;
         var table = cluster.Table;
-        if (request.Incarnation != cluster.DirectoryOf(self) || table.Of(shard) is not { } route || cluster.AvoidsLeadershipHere)
+        if (request.Directory != cluster.DirectoryOf(self) || table.Of(shard) is not { } route || cluster.AvoidsLeadershipHere)
         {
             return ChangeCode.Busy;
         }
 
         // The leader would overwrite an old replica that stays for the operator, or find that it differs.
         if (route.Hosted is { } old && !route.Members.Contains(self)
-            && await ChangeServer.ActAsync(old, (replica, _) => replica.MustStay(route.Leader.Term), otherwise: false, timeout))
+            && await old.RunOnLoopAsync((replica, _) => replica.MustStay(route.Leader.Term), otherwise: false, timeout))
         {
             return ChangeCode.Refused;
         }
@@ -47,7 +67,7 @@ internal sealed class CopyGrants(ClusterState cluster)
             // The leader does not know yet how much free space the latest copies have taken. The next may be as large.
             var mayLackSpace = !route.Members.Contains(self) && cluster.TraitsOf(self) is { Zone: not null } traits
                 && 2 * others.Sum(static other => other.Hosted?.Status.Bytes ?? 0) > traits.SpareBytes;
-            if (isTaken || mayLackSpace || (ulong)count > request.Index.Value)
+            if (isTaken || mayLackSpace || count > request.BelievedReplicas)
             {
                 return ChangeCode.Busy;
             }

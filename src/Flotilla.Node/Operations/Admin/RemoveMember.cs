@@ -12,19 +12,25 @@ using Flotilla.Shards.Hosting;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
-using Act = System.Func<
-    Flotilla.Shards.Replica, Flotilla.Shards.Hosting.ClockReading, (Flotilla.Wire.Peers.ChangeReply Reply, string? Detail)>;
-
-namespace Flotilla.Node.Operations.Changes;
+namespace Flotilla.Node.Operations.Admin;
 
 /// <summary>
-/// Removes a member at its shard's leader. Unless a voter is dead, it is only marked as drained if another node can take its copy, and
-/// placement then swaps it. Each method returns what to do on the replica's loop. Thread-safe.
+/// Asks a shard's leader to remove a member. <see cref="RemoveNode"/> sends the request. Unless a voter is dead, the leader only marks it
+/// as drained if another node can take its copy, and placement then swaps the two.
 /// </summary>
+/// <param name="Node">The member.</param>
+/// <param name="Directory">Remove the node only if it is a member with this data directory; none for any directory.</param>
+/// <param name="AtOnce">Do not wait for a successor. Requires format level 9.</param>
+internal sealed record RemoveMember(NodeId Node, Incarnation Directory, bool AtOnce = false) : AdminRequest
+{
+    /// <inheritdoc/>
+    public override Task<AdminReply> HandleAsync(AdminContext context) =>
+        new MemberRemoval(context.Cluster, context.Services.Transport, context.Services.Survey).RunAsync(context, this);
+}
+
+/// <summary>The leader's side of <see cref="RemoveMember"/>.</summary>
 internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transport, FleetSurvey survey)
 {
-    private const int PollMs = 10;
-
     /// <summary>The time for a heartbeat and its answer, also through busy loops.</summary>
     private static readonly TimeSpan HeartbeatTimeout = TimeSpan.FromMilliseconds(120);
 
@@ -47,47 +53,18 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             || (blocksWrites && silences.UnbrokenOf(voter) >= RestartTime);
     }
 
-    /// <summary>Answers <see cref="ChangeKind.ConfirmRemoval"/>: done if the replica may be deleted, and refused if it must stay.</summary>
-    public static async Task<Act> ConfirmAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
-    {
-        var deadline = NodeClock.Now.PlusMs(timeout.TotalMilliseconds / 2);
-        var round = await ChangeServer.ActAsync(local, BeginRoundIfDue, otherwise: null, timeout);
-        while (round is not null && NodeClock.Now < deadline && !await ChangeServer.ActAsync(local, IsConfirmed, otherwise: true, timeout))
-        {
-            await Machine.Current.Delay(PollMs);
-        }
-
-        return (replica, clock) =>
-        {
-            var code = (IsConfirmed(replica, clock) ? VerdictOf(replica) : RemovalVerdict.Wait) switch
-            {
-                RemovalVerdict.Delete => ChangeCode.Done,
-                RemovalVerdict.Keep => ChangeCode.Refused,
-                _ => ChangeCode.NotReady,
-            };
-            return (new ChangeReply(code, Index: replica.Raft.CommitIndex, Term: replica.Raft.Term), null);
-        };
-
-        RemovalVerdict VerdictOf(Replica replica) => replica.Raft.Judge(change.Node, change.Incarnation);
-
-        (Term Term, ulong Number)? BeginRoundIfDue(Replica replica, ClockReading clock) =>
-            VerdictOf(replica) == RemovalVerdict.Wait ? null : (replica.Raft.Term, replica.Raft.BeginRound(clock.Now));
-
-        bool IsConfirmed(Replica replica, ClockReading _) =>
-            round is var (term, number) && replica.Raft.Term == term && replica.Raft.IsConfirmed(number);
-    }
-
     /// <summary>
-    /// Answers <see cref="ChangeKind.RemoveMember"/>. A voter that has just died or hangs still looks alive for a moment. So the remaining
-    /// voters must answer a heartbeat that was sent after the command arrived.
+    /// Handles the request. A voter that has just died or hangs still looks alive for a moment. So the remaining voters must answer a
+    /// heartbeat that was sent after the request arrived.
     /// </summary>
-    public async Task<Act> RemoveAsync(HostedReplica local, ShardChange change, TimeSpan timeout)
+    public async Task<AdminReply> RunAsync(AdminContext context, RemoveMember request)
     {
-        var round = await ChangeServer.ActAsync(
-            local, static (replica, clock) => replica.Raft.BeginRound(clock.Now), ulong.MaxValue, timeout);
+        var local = context.Local;
+        var round = await local.RunOnLoopAsync(
+            static (replica, clock) => replica.Raft.BeginRound(clock.Now), otherwise: ulong.MaxValue, context.Timeout);
         await Machine.Current.Delay(HeartbeatTimeout);
-        var waits = !change.Force && await WaitsForSuccessorAsync(local, change.Node);
-        return (_, clock) => Remove(local, change, round, waits, clock);
+        var waits = !request.AtOnce && await WaitsForSuccessorAsync(local, request.Node);
+        return await context.ReplyOnLoopAsync((_, clock) => Remove(local, request, round, waits, clock));
     }
 
     // Once a voter is drained, placement decides when there is no successor for it.
@@ -139,24 +116,24 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         return !probe.IsCompletedSuccessfully || await probe;
     }
 
-    private (ChangeReply Reply, string? Detail) Remove(HostedReplica local, ShardChange change, ulong round, bool waits, ClockReading clock)
+    private AdminReply Remove(HostedReplica local, RemoveMember request, ulong round, bool waits, ClockReading clock)
     {
         var raft = local.Replica.Raft;
-        var id = change.Node;
+        var id = request.Node;
         if (raft.CommittedConfiguration.Configuration.Find(id) is null && raft.Configuration.Find(id) is null)
         {
-            return Exclude(local.Replica, change, clock);
+            return Exclude(local.Replica, request, clock);
         }
 
         var known = raft.IncarnationOf(id);
-        if (!change.Incarnation.IsNone && !known.IsNone && known != change.Incarnation)
+        if (!request.Directory.IsNone && !known.IsNone && known != request.Directory)
         {
-            return (new ChangeReply(ChangeCode.Done, known), $"{id} is a member again, with another data directory");
+            return new MemberReply(ChangeCode.Done, $"{id} is a member again, with another data directory", known);
         }
 
         if (raft.Configuration.Find(id) is null or { Suffrage: Suffrage.Outgoing })
         {
-            return (new ChangeReply(ChangeCode.UnderWay, known), $"{id} is being removed");
+            return new MemberReply(ChangeCode.UnderWay, $"{id} is being removed", known);
         }
 
         if (waits && raft.Level >= FormatLevel.Placement && raft.Configuration.IsVoter(id) && !raft.ReplicasDiffer)
@@ -165,23 +142,24 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         }
 
         // A node that is revoked, or whose data can't be trusted, must leave even if that stops writes.
-        if (!change.Force && !raft.ReplicasDiffer && cluster.Table.Of(local.Genesis.Shard) is { } route
+        if (!request.AtOnce && !raft.ReplicasDiffer && cluster.Table.Of(local.Genesis.Shard) is { } route
             && survey.Of(route, ShardMembers.Of(default, raft.Configuration), raft.IncarnationOf) is var shard && shard.NeedsForWrites(id))
         {
-            return (
-                new ChangeReply(ChangeCode.WouldStop, known),
+            return new MemberReply(
+                ChangeCode.WouldStop,
                 $"without {id} it would refuse writes, since {string.Join(", ", shard.Full)} can't store any. "
-                    + "Free disk space there, or add another node first");
+                    + "Free disk space there, or add another node first",
+                known);
         }
 
         return RemoveAtOnce(local.Replica, id, round, clock);
     }
 
     // A swap does not record the member as removed. Without that record, balancing would give replicas to a removed node that has a zone.
-    private (ChangeReply Reply, string? Detail) Exclude(Replica replica, ShardChange change, ClockReading clock)
+    private AdminReply Exclude(Replica replica, RemoveMember request, ClockReading clock)
     {
-        var id = change.Node;
-        var directory = change.Incarnation;
+        var id = request.Node;
+        var directory = request.Directory;
         var needsNote = replica.Raft.Level >= FormatLevel.Placement && cluster.ZoneOf(id) is not null
             && directory == cluster.DirectoryOf(id) && !directory.IsNone
             && !replica.Raft.CommittedConfiguration.Configuration.Removed.Contains(new RemovedMember(id, directory));
@@ -190,10 +168,10 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
             _ = replica.ChangeMembers(raft => raft.Exclude(new RemovedMember(id, directory), clock.Now));
         }
 
-        return (new ChangeReply(needsNote ? ChangeCode.UnderWay : ChangeCode.Done), $"{id} is not a member");
+        return new AdminReply(needsNote ? ChangeCode.UnderWay : ChangeCode.Done, $"{id} is not a member");
     }
 
-    private static (ChangeReply Reply, string? Detail) Drain(HostedReplica local, NodeId id, ClockReading clock)
+    private static AdminReply Drain(HostedReplica local, NodeId id, ClockReading clock)
     {
         var replica = local.Replica;
         var known = replica.Raft.IncarnationOf(id);
@@ -201,17 +179,17 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         if (configuration.Find(id) is { IsDrained: true } member)
         {
             var successor = member.IsMoving ? $"{configuration.Copy} has its copy" : "another node has its copy";
-            return (new ChangeReply(ChangeCode.UnderWay, known), $"{id} stays until {successor}{local.News.Meter.Describe()}");
+            return new MemberReply(ChangeCode.UnderWay, $"{id} stays until {successor}{local.News.Meter.Describe()}", known);
         }
 
         return replica.ChangeMembers(raft => raft.Drain(id, clock.Now)) switch
         {
-            ChangeOutcome.Accepted => (new ChangeReply(ChangeCode.UnderWay, known), $"{id} stays until another node has its copy"),
-            var other => ChangeServer.Refused(other, replica),
+            ChangeOutcome.Accepted => new MemberReply(ChangeCode.UnderWay, $"{id} stays until another node has its copy", known),
+            var other => MemberReply.NotAccepted(other, replica),
         };
     }
 
-    private (ChangeReply Reply, string? Detail) RemoveAtOnce(Replica replica, NodeId id, ulong round, ClockReading clock)
+    private AdminReply RemoveAtOnce(Replica replica, NodeId id, ulong round, ClockReading clock)
     {
         var raft = replica.Raft;
         var known = raft.IncarnationOf(id);
@@ -219,30 +197,34 @@ internal sealed class MemberRemoval(ClusterState cluster, PeerTransport transpor
         var down = left.Where(voter => !cluster.IsAlive(voter) || !raft.HasAnswered(voter, round)).ToArray();
         if (left.Length > 0 && raft.Configuration.IsVoter(id) && left.Length - down.Length < Majority.Of(left.Length))
         {
-            return (
-                new ChangeReply(ChangeCode.WouldStop, known),
+            return new MemberReply(
+                ChangeCode.WouldStop,
                 $"without {id} its voters are {string.Join(", ", left)}, and {string.Join(", ", down)} can't be reached: it would "
-                    + "stop. Start the nodes that are down, or remove them first");
+                    + "stop. Start the nodes that are down, or remove them first",
+                known);
         }
 
         var inSync = replica.Modes.InSync;
         if (inSync.Count > 0 && raft.Configuration.IsVoter(id) && left.Count(inSync.Contains) < Majority.Of(left.Length))
         {
-            return (
-                new ChangeReply(ChangeCode.WouldStop, known),
+            return new MemberReply(
+                ChangeCode.WouldStop,
                 $"without {id} its voters are {string.Join(", ", left)}, of which too few are in sync ({string.Join(", ", inSync)}): "
-                    + "wait until the others have caught up, or switch to raft first");
+                    + "wait until the others have caught up, or switch to raft first",
+                known);
         }
 
         return replica.RemoveMember(id, clock) switch
         {
-            ChangeOutcome.Accepted or ChangeOutcome.AlreadyDone => (new ChangeReply(ChangeCode.UnderWay, known), $"{id} is being removed"),
-            ChangeOutcome.LastVoter when replica.Ownership.State == ShardState.Joining && survey.Replicas is not null => (
-                new ChangeReply(ChangeCode.UnderWay, known), $"it is new, and {id} stays until it has another voter"),
-            ChangeOutcome.LastVoter => (
-                new ChangeReply(ChangeCode.LastVoter, known),
-                $"{id} is its last voter, with the only copy of its records: add another node first"),
-            var other => ChangeServer.Refused(other, replica),
+            ChangeOutcome.Accepted or ChangeOutcome.AlreadyDone =>
+                new MemberReply(ChangeCode.UnderWay, $"{id} is being removed", known),
+            ChangeOutcome.LastVoter when replica.Ownership.State == ShardState.Joining && survey.Replicas is not null => new MemberReply(
+                ChangeCode.UnderWay, $"it is new, and {id} stays until it has another voter", known),
+            ChangeOutcome.LastVoter => new MemberReply(
+                ChangeCode.LastVoter,
+                $"{id} is its last voter, with the only copy of its records: add another node first",
+                known),
+            var other => MemberReply.NotAccepted(other, replica),
         };
     }
 }

@@ -5,7 +5,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Placement;
 using Flotilla.Wire.Peers;
 
-namespace Flotilla.Node.Operations.Changes;
+namespace Flotilla.Node.Operations.Admin;
 
 /// <summary>Tells an operator what the removal of a node does to the shards, as far as this process knows them. Any thread.</summary>
 internal sealed class RemovalPreview(ClusterState cluster, FleetSurvey survey, bool isRouter)

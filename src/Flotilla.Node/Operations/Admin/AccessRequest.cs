@@ -1,0 +1,78 @@
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Shards;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology.Access;
+using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Admin;
+
+/// <summary>
+/// A request to the leader of the shard that keeps the document of users and permissions. <see cref="Topology.Ownership.AccessHolders"/>
+/// argues why no committed version of the document is lost.
+/// </summary>
+internal abstract record AccessRequest : AdminRequest
+{
+    /// <inheritdoc/>
+    public override int Level => FormatLevel.Access;
+
+    /// <summary>The reply of a shard whose format level is still too low for the document, although another shard's level is not.</summary>
+    protected static AdminReply LevelIsBeingRaised { get; } = new(ChangeCode.NotReady, "its format level is being raised: try again");
+
+    /// <inheritdoc/>
+    public override AdminReply RefusalForOldLeader(NodeId leader, Release release) => new(
+        ChangeCode.NeedsUpgrade,
+        $"its leader {leader} runs release {release.Name}, which does not support users: finish the upgrade first (flotilla upgrade)");
+
+    /// <summary>
+    /// Why this replica can't answer for the document, or not yet; null if it can. If the node knows a newer version than the shard's log,
+    /// this method begins to copy that version into the log.
+    /// </summary>
+    protected static AdminReply? Refusal(AdminContext context, Replica replica)
+    {
+        var known = context.Cluster.Access;
+        if (replica.Raft.Role != Role.Leader)
+        {
+            return AdminReply.NotLeader;
+        }
+
+        if (replica.LastTerm != replica.Raft.Term)
+        {
+            return new(ChangeCode.NotReady, "its leader is new: try again");
+        }
+
+        if (replica.Ownership.State == ShardState.Retired || known.Keeper?.Key != context.Key)
+        {
+            return new(ChangeCode.NotReady, "another shard keeps the users: try again");
+        }
+
+        if (replica.Raft.Level < FormatLevel.Access)
+        {
+            return known.State.Version == 0 ? null : LevelIsBeingRaised;
+        }
+
+        var missing = AccessPages.Part(known.State.Pages.NewerThan(replica.Ownership.Access));
+        if (missing.Count == 0)
+        {
+            return null;
+        }
+
+        var hasOnePage = replica.Raft.Level < FormatLevel.ManyUsers;
+        if (hasOnePage && missing is not [{ Number: 0 }])
+        {
+            return LevelIsBeingRaised;
+        }
+
+        if (context.Services.Gossip.IsComparedOrAlone)
+        {
+            var content = hasOnePage ? missing[0].Content : AccessPages.Write(missing);
+            _ = replica.Moves.Propose(new ShardLogEntry.SetAccess(replica.Ownership.Access.With(missing).Version, content));
+        }
+
+        return new(ChangeCode.NotReady, $"it takes over version {known.State.Version} of the users: try again");
+    }
+}
+
+/// <summary>The reply to an <see cref="AccessRequest"/>. <paramref name="Version"/> is the document's version in the shard's log.</summary>
+internal sealed record AccessReply(ChangeCode Code, string? Detail, ulong Version) : AdminReply(Code, Detail);

@@ -1,0 +1,46 @@
+using Flotilla.Node.Replicas.Loops;
+using Flotilla.Raft;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Admin;
+
+/// <summary>Asks a node to create a shard, with itself as the first voter. <see cref="AddShard"/> chooses the node.</summary>
+/// <param name="Node">The node that the sender means to call.</param>
+internal sealed record CreateShard(NodeId Node) : AdminRequest
+{
+    /// <inheritdoc/>
+    public override Receiver Receiver => Receiver.Node;
+
+    /// <inheritdoc/>
+    public override Task<AdminReply> HandleAsync(AdminContext context) => Task.FromResult(Create(context));
+
+    private AdminReply Create(AdminContext context)
+    {
+        var cluster = context.Cluster;
+        var shard = context.Shard;
+        if (Node != cluster.Self)
+        {
+            return new(ChangeCode.WrongNode, $"node {cluster.Self} answers here, not {Node}");
+        }
+
+        if (context.Services.OnlyShard is { } only && only != shard)
+        {
+            return new(ChangeCode.OtherShard, $"Node {Node} was started for shard {only} only. Start another node for shard {shard}.");
+        }
+
+        // The sender has checked the number too, but may know less than this node.
+        if (cluster.Table.Of(shard) is { } known && known.Hosted?.Genesis.Voters.Contains(Node) != true)
+        {
+            return new(ChangeCode.Refused, AddShard.ExistsAlready(known));
+        }
+
+        if (cluster.IsRetired(shard))
+        {
+            return new(ChangeCode.Refused, AddShard.WasRemoved(shard));
+        }
+
+        return context.Services.Replicas.Host.Create(shard) is null
+            ? new(ChangeCode.Unreachable, "the node is stopping, or its disk is full: see its log")
+            : new(ChangeCode.Done);
+    }
+}

@@ -1,0 +1,205 @@
+using Flotilla.Node.Cluster;
+using Flotilla.Node.Network;
+using Flotilla.Primitives;
+using Flotilla.Raft;
+using Flotilla.Raft.Quorum;
+using Flotilla.Topology;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Admin;
+
+/// <summary>
+/// The command <c>recover</c>: continues a shard that lost its majority for good. It asks every replica for the end of its log, and makes
+/// the one with the newest log the only voter. It passes over a member only if no process of that member runs that could answer.
+/// <c>Raft.Recovery.cs</c> explains what may be lost, and why nothing else goes wrong.
+/// </summary>
+internal sealed class RecoverShard(ClusterState cluster, PeerTransport transport, PeerCalls calls)
+{
+    private static readonly PollInterval Interval = PollInterval.Every(20);
+
+    /// <inheritdoc cref="IClusterChanges.RecoverAsync"/>
+    public async Task<ChangeAnswer> RunAsync(ShardId shard, bool confirmed, string? plan, TimeSpan timeout) =>
+        cluster.Table.Of(shard) is { } route
+            ? ShardFanOut.Combine([await RecoverAsync(route, confirmed, plan, NodeClock.After(timeout))])
+            : new ChangeAnswer(ChangeCode.Unknown, [], $"There is no shard {shard}.");
+
+    private async Task<ShardProgress> RecoverAsync(ShardRoute route, bool confirmed, string? shownPlan, Instant deadline)
+    {
+        // A node that has just died still looks connected, and its followers still count on it.
+        var survey = await Polling.UntilAsync(() => SurveyAsync(route), static survey => survey.IsSettled, deadline, Interval);
+        if (Refusal(route, survey, confirmed) is { } refusal)
+        {
+            return refusal.ToProgress(route.Shard);
+        }
+
+        var best = survey.Survivors[0];
+        var consequences = Consequences(route, best);
+        var plan = string.Join(
+            ',', survey.Survivors.Select(static one => $"{one.Node}:{one.Log.LastTerm.Value}:{one.Log.LastIndex.Value}"));
+        if (shownPlan is not null && shownPlan != plan)
+        {
+            return new ShardProgress(
+                route.Shard,
+                ChangeCode.Refused,
+                $"the survivors or their logs are no longer those that were shown, so nothing was changed: ask again. Now {consequences}");
+        }
+
+        return confirmed
+            ? await MakeOnlyVoterAsync(route, best.Node, consequences, deadline)
+            : new ShardProgress(route.Shard, ChangeCode.UnderWay, consequences) { Plan = plan };
+    }
+
+    private async Task<Survey> SurveyAsync(ShardRoute route)
+    {
+        NodeId[] nodes = [.. cluster.Nodes.Keys];
+        var mayAnswer = await Task.WhenAll(nodes.Select(MayAnswerAsync));
+        var running = nodes.Where((_, i) => mayAnswer[i]);
+        return new Survey(route, await calls.CallAllAsync(running, route.Shard, new SurveyReplica(), AdminClient.CallTimeout));
+
+        async Task<bool> MayAnswerAsync(NodeId node) =>
+            node == cluster.Self
+            || (route.Members.Contains(node) ? await transport.MayRunAsync(node) : transport.LinkOf(node)?.Session is not null);
+    }
+
+    /// <summary>Why the shard needs no recovery, or can't be recovered now; null if it can.</summary>
+    private static AdminReply? Refusal(ShardRoute route, Survey survey, bool confirmed)
+    {
+        if (survey.WithLeader is { } witness)
+        {
+            return survey.MajorityAnswers
+                ? new(
+                    confirmed ? ChangeCode.Done : ChangeCode.Refused,
+                    $"{witness.Node} says that it has a leader: there is nothing to recover")
+                : new(
+                    ChangeCode.Refused,
+                    $"{witness.Node} says that it has a leader, but no majority answers. It may not have noticed the loss yet: ask again");
+        }
+
+        if (survey.SilentMembers is [var silent, ..])
+        {
+            return new(
+                ChangeCode.Refused,
+                $"{silent} runs and does not say how far its log reaches: ask again once it has started. "
+                    + "If its release is too old to say so, upgrade it; if it is permanently lost, stop it");
+        }
+
+        if (survey.Survivors is [])
+        {
+            return survey.UnusableVoter is { } unusable
+                ? new(
+                    ChangeCode.Refused,
+                    $"{unusable.Node} has a replica that can't be used: flotilla status says why. "
+                    + "If its data directory was put back to an older state, start it with --accept-rollback, and try again")
+                : new(
+                    ChangeCode.Unreachable,
+                    $"no replica of it can be reached (its voters are {string.Join(", ", route.Voters)}): start one of them, or "
+                        + "restore a backup");
+        }
+
+        NodeId[] voters = [.. survey.Survivors.Select(static one => one.Node).Where(route.Voters.Contains).Order()];
+        var canElect = voters.Length >= Majority.Of(route.Voters.Count)
+            && !survey.Survivors.Any(static one => one.Log.State == SurveyedState.LacksOldMajority);
+        return canElect
+            ? new(
+                ChangeCode.Refused,
+                $"a majority of its voters answers ({string.Join(", ", voters)}): it elects a leader by itself, and nothing is lost. "
+                    + "Ask again if it has none in a while")
+            : null;
+    }
+
+    private string Consequences(ShardRoute route, Surveyed best)
+    {
+        NodeId[] lost = [.. route.Voters.Concat(route.Members.Learners).Where(node => node != best.Node)];
+        var warning = best.Log.Detail is { } text ? $". {text}" : "";
+        return $"{best.Node} has the newest log, up to entry {best.Log.LastIndex} of term {best.Log.LastTerm}. "
+            + "Writes that were acknowledged later, or in quorum and async by other nodes, are lost. "
+            + (cluster.Level < FormatLevel.Transactions ? "" : "Transactions with other shards may be partly applied: check your data. ")
+            + $"{string.Join(", ", lost)} {(lost.Length == 1 ? "is" : "are")} excluded permanently: "
+            + $"to use {(lost.Length == 1 ? "that node" : "those nodes")} again, start with an empty data directory and --join{warning}";
+    }
+
+    private async Task<ShardProgress> MakeOnlyVoterAsync(ShardRoute route, NodeId node, string consequences, Instant deadline)
+    {
+        var result = await calls.CallAsync(node, route.Shard, new BecomeOnlyVoter(node), AdminClient.CallTimeout);
+        if (result.Reply is not { } reply)
+        {
+            return new ShardProgress(route.Shard, ChangeCode.Unreachable, $"node {node} did not answer") { IsInDoubt = true };
+        }
+
+        if (reply.Code != ChangeCode.UnderWay)
+        {
+            return new ShardProgress(route.Shard, reply.Code, reply.Detail) { IsInDoubt = reply.Code == ChangeCode.NotLeader };
+        }
+
+        return await Polling.UntilAsync(() => route.Leader.Leader == node, deadline, Interval)
+            ? new ShardProgress(route.Shard, ChangeCode.Done, $"recovered: {consequences}")
+            : new ShardProgress(route.Shard, ChangeCode.UnderWay, $"the recovery has begun, and {node} does not lead yet: {consequences}");
+    }
+
+    /// <summary>A replica that has described its log.</summary>
+    private sealed record Surveyed(NodeId Node, SurveyReply Log);
+
+    /// <summary>What the nodes that run have answered to <see cref="SurveyReplica"/>.</summary>
+    private sealed class Survey
+    {
+        public Survey(ShardRoute route, CallResult<AdminReply>[] results)
+        {
+            var replicas = results
+                .Where(static result => result.Reply is SurveyReply)
+                .Select(static result => new Surveyed(result.Peer, (SurveyReply)result.Reply!))
+                .ToList();
+            var voters = replicas.FindAll(one => route.Voters.Contains(one.Node));
+            WithLeader = replicas.Find(static one => one.Log.State == SurveyedState.HasLeader);
+            UnusableVoter = voters.Find(static one => one.Log.State == SurveyedState.Unusable);
+            MajorityAnswers = voters.Count(static one => one.Log.State is not (SurveyedState.Starting or SurveyedState.Unusable))
+                >= Majority.Of(route.Voters.Count);
+            SilentMembers = [.. results.Where(IsSilent).Select(static result => result.Peer).Where(route.Members.Contains)];
+            Survivors =
+            [
+                .. replicas
+                    .Where(static one => one.Log.State is SurveyedState.Leaderless or SurveyedState.LacksOldMajority)
+                    .OrderByDescending(static one => (one.Log.LastTerm, one.Log.LastIndex))
+                    .ThenBy(one => !route.Voters.Contains(one.Node))
+                    .ThenBy(static one => one.Node),
+            ];
+        }
+
+        /// <summary>A replica that knows a leader, or null.</summary>
+        public Surveyed? WithLeader { get; }
+
+        /// <summary>A voter whose replica can't be used, or null.</summary>
+        public Surveyed? UnusableVoter { get; }
+
+        /// <summary>Whether a majority of the voters has described a usable log.</summary>
+        public bool MajorityAnswers { get; }
+
+        /// <summary>The members that run and may have a log, but have not described it.</summary>
+        public NodeId[] SilentMembers { get; }
+
+        /// <summary>The replicas that could become the only voter, the best one first.</summary>
+        public Surveyed[] Survivors { get; }
+
+        /// <summary>Whether asking again would not help.</summary>
+        public bool IsSettled => WithLeader is null ? SilentMembers is [] : MajorityAnswers;
+
+        // A node without a replica is not silent: it replies NotLeader, and has no log that could be lost.
+        private static bool IsSilent(CallResult<AdminReply> result) =>
+            result.Reply is null or { MayHaveRun: true } or SurveyReply { State: SurveyedState.Starting };
+    }
+}
+
+/// <summary>The last step of <see cref="RecoverShard"/>: asks the replica at <paramref name="Node"/> to become the only voter.</summary>
+internal sealed record BecomeOnlyVoter(NodeId Node) : AdminRequest
+{
+    /// <inheritdoc/>
+    public override Receiver Receiver => Receiver.Replica;
+
+    /// <inheritdoc/>
+    public override int Level => FormatLevel.NamedReleases;
+
+    /// <inheritdoc/>
+    public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, clock) =>
+        replica.Raft.Recover(clock.WallMs, clock.Now, context.Cluster.DirectoryOf)
+            ? new(ChangeCode.UnderWay)
+            : new(ChangeCode.Refused, "it has a leader or may have one, or the replica has no part in it any more: nothing was changed"));
+}

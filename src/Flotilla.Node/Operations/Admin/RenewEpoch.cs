@@ -1,0 +1,19 @@
+using Flotilla.Registers;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Admin;
+
+/// <summary>
+/// Asks a shard's leader to end a register epoch and begin another one, which moves the epoch's writes into the log.
+/// <see cref="OverlayBound"/> sends it when these writes take too much memory.
+/// </summary>
+/// <param name="Epoch">The epoch to end. Nothing happens if it has already ended.</param>
+internal sealed record RenewEpoch(RegisterEpoch Epoch) : AdminRequest
+{
+    /// <inheritdoc/>
+    public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
+    {
+        replica.Registers.RenewEpoch(Epoch);
+        return new AdminReply(ChangeCode.UnderWay);
+    });
+}

@@ -1,0 +1,44 @@
+using Flotilla.Primitives;
+using Flotilla.Shards.State;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Admin;
+
+/// <summary>Asks a shard's leader to begin new versions of records, before a backup is restored (<see cref="Renewal"/>).</summary>
+/// <param name="RenewalId">Lets the leader recognize a repeated request.</param>
+/// <param name="Above">The mode epoch that the new versions must exceed, or 0.</param>
+internal sealed record RenewVersions(ulong RenewalId, uint Above) : AdminRequest
+{
+    /// <inheritdoc/>
+    public override int Level => FormatLevel.Renewal;
+
+    /// <summary>Begins new versions in all shards.</summary>
+    public static Task<ChangeAnswer> RunAsync(AdminClient client, ShardFanOut shards, uint above, TimeSpan timeout)
+    {
+        // Each shard gets its own id, since a shard that receives slots from another one adopts that shard's renewal.
+        var firstId = (ulong)Machine.Current.Random.NextInt64(1, long.MaxValue);
+        return shards.RunAsync(
+            ShardChoice.All,
+            timeout,
+            (route, deadline) => client.FollowAsync(route, new RenewVersions(firstId + (uint)route.Shard.Value, above), deadline));
+    }
+
+    /// <inheritdoc/>
+    public override Task<AdminReply> HandleAsync(AdminContext context) => context.ReplyOnLoopAsync((replica, _) =>
+    {
+        if (replica.Raft.Level < FormatLevel.Renewal)
+        {
+            return new(ChangeCode.NeedsUpgrade, "its log is still in the format of earlier releases, so its versions may repeat");
+        }
+
+        if (replica.Renewal.Id == RenewalId)
+        {
+            return new(ChangeCode.Done, "its versions are new");
+        }
+
+        return replica.Moves.Propose(new ShardLogEntry.Renew(Above, RenewalId))
+            ? new(ChangeCode.UnderWay, "it is about to begin new versions")
+            : AdminReply.LeaderNotReady;
+    });
+}

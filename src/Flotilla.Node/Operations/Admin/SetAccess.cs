@@ -1,0 +1,61 @@
+using Flotilla.Primitives;
+using Flotilla.Shards;
+using Flotilla.Shards.State.Moves;
+using Flotilla.Topology.Access;
+using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Operations.Admin;
+
+/// <summary>
+/// Asks the leader of the shard that keeps the document of users and permissions to write its next version. <see cref="ClusterAccess"/>
+/// repeats the request until it is done or refused. A reply that is under way with a version above the next one means that the leader can't
+/// tell whether an earlier request took effect.
+/// </summary>
+/// <param name="BasedOn">The version that the new document was made from.</param>
+/// <param name="Pages">The pages to replace (<see cref="AccessPages"/>). Before format level 6 the document has only one page.</param>
+internal sealed record SetAccess(ulong BasedOn, ReadOnlyMemory<byte> Pages) : AccessRequest
+{
+    /// <inheritdoc/>
+    public override Task<AdminReply> HandleAsync(AdminContext context) =>
+        context.ReplyOnLoopAsync((replica, _) => Refusal(context, replica) ?? Replace(context, replica));
+
+    private AdminReply Replace(AdminContext context, Replica replica)
+    {
+        var present = replica.Ownership.AccessVersion;
+        if (replica.Raft.Level < FormatLevel.Access)
+        {
+            return new AccessReply(
+                ChangeCode.NeedsUpgrade,
+                "its log is still in the format of earlier releases, which don't support users: finish the upgrade first, "
+                    + "with flotilla upgrade finish",
+                present);
+        }
+
+        if (replica.Raft.Level < FormatLevel.ManyUsers && (AccessPages.AreNamedIn(Pages) || Pages.Length > DescriptorCodec.MaxAccess))
+        {
+            return LevelIsBeingRaised;
+        }
+
+        if (present < BasedOn || (present == 0 && !context.Services.Gossip.IsComparedOrAlone))
+        {
+            return new(ChangeCode.NotReady, "its leader may not have heard of the newest users yet: try again");
+        }
+
+        var next = AccessPages.VersionAfter(BasedOn, Pages);
+        if (present == BasedOn)
+        {
+            return replica.Moves.Propose(new ShardLogEntry.SetAccess(next, Pages))
+                ? new AccessReply(ChangeCode.UnderWay, "it is being written", present)
+                : AdminReply.LeaderNotReady;
+        }
+
+        var code = replica.Ownership.HadAccess(next, Pages.Span) switch
+        {
+            true => ChangeCode.Done,
+            null when present >= next => ChangeCode.UnderWay,
+            _ => ChangeCode.Refused,
+        };
+        return new AccessReply(code, null, present);
+    }
+}

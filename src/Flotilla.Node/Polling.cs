@@ -1,0 +1,43 @@
+using Flotilla.Raft;
+
+namespace Flotilla.Node;
+
+/// <summary>The pauses between the attempts of a poll, in milliseconds. Each pause is half as long again, up to the longest.</summary>
+internal readonly record struct PollInterval(double FirstMs, double LongestMs)
+{
+    /// <summary>Pauses that all have the same length.</summary>
+    public static PollInterval Every(double ms) => new(ms, ms);
+}
+
+/// <summary>Waits for a state that announces no change, such as the progress of an operation at another node.</summary>
+internal static class Polling
+{
+    private const double Growth = 1.5;
+
+    /// <summary>Repeats an attempt until its result is final or the deadline has passed, and returns the last result.</summary>
+    /// <param name="attempt">Runs at least once, even if the deadline has already passed.</param>
+    /// <param name="isFinal">Is called once for each result.</param>
+    /// <param name="deadline">The time of the last attempt.</param>
+    /// <param name="interval">The pauses between the attempts.</param>
+    /// <param name="endsPause">Returns a task that ends the pause after a result early, or null.</param>
+    public static async Task<T> UntilAsync<T>(
+        Func<Task<T>> attempt, Func<T, bool> isFinal, Instant deadline, PollInterval interval, Func<T, Task?>? endsPause = null)
+    {
+        for (var pauseMs = interval.FirstMs; ; pauseMs = Math.Min(pauseMs * Growth, interval.LongestMs))
+        {
+            var result = await attempt();
+            var leftMs = deadline.MsSince(NodeClock.Now);
+            if (isFinal(result) || leftMs <= 0)
+            {
+                return result;
+            }
+
+            var pause = TimeSpan.FromMilliseconds(Math.Ceiling(Math.Min(pauseMs, leftMs)));
+            await (endsPause?.Invoke(result)?.Within(pause) ?? Machine.Current.Delay(pause)).Quietly();
+        }
+    }
+
+    /// <summary>Waits until a condition holds. Returns false if it still does not hold at the deadline.</summary>
+    public static Task<bool> UntilAsync(Func<bool> condition, Instant deadline, PollInterval interval) =>
+        UntilAsync(() => Task.FromResult(condition()), static holds => holds, deadline, interval);
+}

@@ -41,7 +41,7 @@ internal static class JoinRules
                 return KvStatus.Of(Problems.Forbidden, reason);
             }
 
-            var admitted = await served.Users!.AdmitAsync(request.NodeId, Timeout);
+            var admitted = await served.Cluster.Users.AdmitAsync(request.NodeId, Timeout);
             authorizer.Note(caller, what, Problems.StatusOf(admitted.Code));
             if (admitted.Code != Wire.Peers.ChangeCode.Done)
             {

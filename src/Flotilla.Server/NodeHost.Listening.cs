@@ -186,16 +186,13 @@ public sealed partial class NodeHost
 
         var authorizer = _audit is null ? null : new Authorizer(_options.Auth, shell.Access, _audit, shell.Gateway.Clock);
         authorizer?.Start();
-        var served = new Served(shell.Gateway, authorizer, shell.Watches, _loggers)
+        var users = new UserChanges(shell.Access, shell.Gateway.Clock);
+        var cluster = new ClusterServices(shell.Watches, shell.Changes, shell.BackupSnapshots, users, shell.Reports, shell.Inquiries);
+        var served = new Served(shell.Gateway, authorizer, cluster, _loggers)
         {
             Broadcast = shell.Broadcast,
             Probes = shell.Probes,
-            Changes = shell.Changes,
-            BackupSnapshots = shell.BackupSnapshots,
             Backups = shell.Backups,
-            Users = new UserChanges(shell.Access, shell.Gateway.Clock),
-            Reports = shell.Reports,
-            Inquiries = shell.Inquiries,
             BulkReads = shell.BulkReads,
             Traffic = { Slow = { ThresholdMicros = (long)_options.SlowRequest.TotalMicroseconds } },
         };

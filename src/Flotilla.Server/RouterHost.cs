@@ -70,13 +70,10 @@ public sealed class RouterHost : IAsyncDisposable
             Memory = new(MemoryBudget.OfProcess.RequestBytes),
             Lab = options.Lab,
         };
-        var served = new Served(shell.Gateway, authorizer, shell.Watches, loggers)
+        var users = new UserChanges(shell.Access, shell.Gateway.Clock);
+        var cluster = new ClusterServices(shell.Watches, shell.Changes, shell.BackupSnapshots, users, shell.Reports, shell.Inquiries);
+        var served = new Served(shell.Gateway, authorizer, cluster, loggers)
         {
-            Changes = shell.Changes,
-            BackupSnapshots = shell.BackupSnapshots,
-            Users = new UserChanges(shell.Access, shell.Gateway.Clock),
-            Reports = shell.Reports,
-            Inquiries = shell.Inquiries,
             Traffic = { Slow = { ThresholdMicros = (long)options.SlowRequest.TotalMicroseconds } },
         };
         var http = HttpServer.Build(httpOptions, served, loggers);

@@ -7,7 +7,6 @@ using Flotilla.Node.Access;
 using Flotilla.Node.Network;
 using Flotilla.Server.Http;
 using Flotilla.Topology;
-using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Console;
 
@@ -15,11 +14,7 @@ namespace Flotilla.Server.Console;
 /// Serves the console: the page with its script and style, its stream of updates, and its queries. For changes the page uses the
 /// same routes as every client.
 /// </summary>
-/// <param name="served">The cluster as this process knows it.</param>
-/// <param name="options">The addresses of this server, and the settings for the page.</param>
-/// <param name="logger">Logs defects.</param>
-/// <param name="stopping">Cancelled when the process stops.</param>
-internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, ILogger logger, CancellationToken stopping)
+internal sealed class ConsoleRoutes(RouteServices services)
 {
     private const string Html = "text/html; charset=utf-8";
 
@@ -27,7 +22,8 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
     private static readonly byte[] Script = Asset("console.js");
     private static readonly byte[] Style = Asset("console.css");
 
-    private readonly ReportRoutes _reports = new(served.Gateway, served.Reports);
+    private readonly Served _served = services.Served;
+    private readonly HttpServerOptions _options = services.Options;
     private ConsoleHub? _hub;
 
     /// <summary>Whether a path is the page's script or style, which have no data of the cluster.</summary>
@@ -49,12 +45,8 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
                 return exchange.Send(200, "text/css; charset=utf-8", Style);
             case "/console/events":
                 return Stream(exchange);
-            case "/console/report":
-                return _reports.Report(exchange);
-            case "/console/scale":
-                return _reports.Scale(exchange, target.Query.ToString());
             case "/console/modes":
-                return exchange.Send(200, ModeGuide.Of(served.Gateway.Status), ConsoleJson.Default.IReadOnlyListModeChoice);
+                return exchange.Send(200, ModeGuide.Of(_served.Gateway.Status), ConsoleJson.Default.IReadOnlyListModeChoice);
             case "/console/preview":
                 return Preview(exchange, target);
             case "/console/key":
@@ -66,18 +58,13 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
 
     private async Task Stream(HttpExchange exchange)
     {
-        if (served.Reports is not { } reports)
-        {
-            await exchange.Fail(Problems.NotJoined);
-            return;
-        }
-
         exchange.ResponseHeaders.CacheControl = "no-store";
         exchange.ResponseHeaders["X-Accel-Buffering"] = "no";
         var output = await exchange.Begin(200, "text/event-stream");
         if (exchange.Verb == Verbs.Get)
         {
-            var hub = LazyInitializer.EnsureInitialized(ref _hub, () => new ConsoleHub(served.Gateway, reports, logger, stopping));
+            var hub = LazyInitializer.EnsureInitialized(
+                ref _hub, () => new ConsoleHub(_served.Gateway, _served.Cluster.Reports, services.Logger, services.Stopping));
             await hub.FollowAsync(() => Hello(exchange), output, exchange.Gone);
         }
     }
@@ -87,7 +74,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
     {
         string? user = null;
         string? obstacle;
-        if (served.Authorizer is { Mode: AuthMode.On } authorizer)
+        if (_served.Authorizer is { Mode: AuthMode.On } authorizer)
         {
             var caller = authorizer.Renew(exchange.Caller!);
             if (authorizer.Check(caller, null, "GET /console/events") is not null)
@@ -104,11 +91,11 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
                 : "This node does not authenticate users, so the console allows changes only from this machine. Use the command line.";
         }
 
-        var status = served.Gateway.Status;
+        var status = _served.Gateway.Status;
         return new HelloSection(
             status.Node.ToString(), status.IsRouter, status.ClusterId.ToString("x16"), Wire.Peers.Release.Own.Name, ShellLine.Program,
             [.. Addresses(status)],
-            obstacle, user, options.Lab.Address, obstacle is null ? options.Lab.Key : null);
+            obstacle, user, _options.Lab.Address, obstacle is null ? _options.Lab.Key : null);
     }
 
     /// <summary>True if the browser runs on this machine. A proxy on this machine that adds no forwarding header looks the same.</summary>
@@ -121,7 +108,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
 
     private IEnumerable<string> Addresses(ClusterStatus status)
     {
-        var own = options.Listen.ToString();
+        var own = _options.Listen.ToString();
         return status.Nodes.Select(static node => node.Http).OfType<string>().Where(http => http != own).Prepend(own);
     }
 
@@ -129,14 +116,14 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
     {
         // When this node dies, the page continues with another one. So it may connect to all nodes of the cluster, and to nothing else.
         var sources = new StringBuilder("connect-src 'self'");
-        foreach (var address in Addresses(served.Gateway.Status))
+        foreach (var address in Addresses(_served.Gateway.Status))
         {
             // The grammar of these policies has no IPv6 addresses. A star stands for any host, and only the port is checked then.
-            sources.Append(options.Credentials is null ? " http://" : " https://")
+            sources.Append(_options.Credentials is null ? " http://" : " https://")
                 .Append(address[0] == '[' ? $"*{address[address.LastIndexOf(':')..]}" : address);
         }
 
-        if (options.Lab.Address is { } lab)
+        if (_options.Lab.Address is { } lab)
         {
             sources.Append(" http://").Append(lab); // It listens on loopback only, without TLS.
         }
@@ -147,7 +134,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
 
     private Task Preview(HttpExchange exchange, RequestTarget target)
     {
-        var (status, reported) = (served.Gateway.Status, served.Reports?.All ?? []);
+        var (status, reported) = (_served.Gateway.Status, _served.Cluster.Reports.All);
         if (target.Query.StartsWith("remove=") && int.TryParse(
             target.Query["remove=".Length..], NumberStyles.None, CultureInfo.InvariantCulture, out var shard))
         {
@@ -174,7 +161,7 @@ internal sealed class ConsoleRoutes(Served served, HttpServerOptions options, IL
         }
 
         var slot = Slot.Of(key);
-        var owner = served.Gateway.Status.Shards.FirstOrDefault(
+        var owner = _served.Gateway.Status.Shards.FirstOrDefault(
             shard => shard.Ranges.Any(range => range.First <= slot.Value && slot.Value <= range.Last));
         return exchange.Send(200, new KeyLocation(
             Encoding.UTF8.GetString(key), Encoding.UTF8.GetString(Slot.Hashed(key)), slot.Value, owner?.Shard.Value, owner?.Leader.Value,

@@ -1,5 +1,4 @@
 using System.Text;
-using Flotilla.Node;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Server.Http;
 using Flotilla.Wire.Peers.Reports;
@@ -7,30 +6,29 @@ using Flotilla.Wire.Peers.Reports;
 namespace Flotilla.Server.Console;
 
 /// <summary>Routes for programs: the console's data as one document, and messages of an auto-scaler.</summary>
-/// <param name="gateway">The cluster as this process knows it.</param>
-/// <param name="reports">The reports of all processes; null if it collects none.</param>
-internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
+internal sealed class ReportRoutes(RouteServices services)
 {
     private const int TimeoutMs = 1000;
     private const int PollIntervalMs = 20;
 
-    /// <summary>Asks every node. Answers when all live nodes have answered, at the latest after a second.</summary>
-    public async Task Report(HttpExchange exchange)
-    {
-        if (reports is not { } reported)
-        {
-            await exchange.Fail(Problems.NotJoined);
-            return;
-        }
+    private readonly IReports _reports = services.Served.Cluster.Reports;
 
+    /// <summary>Asks every node. Answers when all live nodes have answered, at the latest after a second.</summary>
+    public Task Report(HttpExchange exchange, RequestTarget _) => ReportAsync(exchange);
+
+    /// <summary>Adds an auto-scaler's message to the incidents of this process.</summary>
+    public Task Scale(HttpExchange exchange, RequestTarget target) => ScaleAsync(exchange, target.Query.ToString());
+
+    private async Task ReportAsync(HttpExchange exchange)
+    {
         var requested = Machine.Current.GetTimestamp();
-        reported.Request();
-        while (Machine.Current.GetElapsedTime(requested).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(reported.All, ms))
+        _reports.Request();
+        while (Machine.Current.GetElapsedTime(requested).TotalMilliseconds is < TimeoutMs and var ms && !HaveAnswered(_reports.All, ms))
         {
             await Machine.Current.Delay(PollIntervalMs);
         }
 
-        var (status, all, now) = (gateway.Status, reported.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
+        var (status, all, now) = (services.Gateway.Status, _reports.All, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds());
         exchange.ResponseHeaders.CacheControl = "no-store";
         var report = new ReportSection(
             now,
@@ -45,9 +43,9 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
         await exchange.Send(200, report, ConsoleJson.Default.ReportSection);
     }
 
-    /// <summary>Adds an auto-scaler's message to the incidents of this process.</summary>
-    public async Task Scale(HttpExchange exchange, string query)
+    private async Task ScaleAsync(HttpExchange exchange, string query)
     {
+        exchange.ResponseHeaders.CacheControl = "no-cache";
         var (fields, problem) = await FormFields.ReadAsync(exchange, query);
         var text = fields["text"];
         if (problem is not null || text is null || Encoding.UTF8.GetByteCount(text) > Incident.MaxTextBytes)
@@ -57,18 +55,12 @@ internal sealed class ReportRoutes(IGateway gateway, IReports? reports)
             return;
         }
 
-        if (reports is not { } reported)
-        {
-            await exchange.Fail(Problems.NotJoined);
-            return;
-        }
-
         var incident = new Incident(Machine.Current.GetUtcNow().ToUnixTimeMilliseconds(), IncidentKind.Scale, text);
-        reported.Tell(incident);
+        _reports.Tell(incident);
         await exchange.Send(200, ConsoleSections.Of(incident), ConsoleJson.Default.IncidentPart);
     }
 
     private bool HaveAnswered(IReadOnlyList<ProcessReport> all, double sinceMs) =>
-        gateway.Status.Nodes.Where(static node => node.Alive)
+        services.Gateway.Status.Nodes.Where(static node => node.Alive)
             .All(node => all.Any(process => process.Name == node.Node && process.AgeMs <= sinceMs));
 }

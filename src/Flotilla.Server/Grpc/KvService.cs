@@ -258,12 +258,6 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
     private async ValueTask<RpcReply<AddNodeResponse>> AddNodeAsync(AddNodeRequest request, RpcCall call)
     {
-        if (served.Changes is not { } changes)
-        {
-            return KvStatus.Of(
-                Problems.NotImplemented, "This process can't change the cluster. Send the request to a node or router.");
-        }
-
         var problem = NodeRules.ReadAddress(request.Address, "address", out var address);
         if ((NodeRules.NameRefusal(request.Id) ?? problem) is { } wrong)
         {
@@ -272,7 +266,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
 
         // The change continues after the caller's deadline. Answer before it, so that the caller learns the state.
         var timeout = call.Remaining is { } left && left - AnswerTime < MaxAddNodeTime ? left - AnswerTime : MaxAddNodeTime;
-        var answer = await changes.AddNodeAsync(
+        var answer = await served.Cluster.Changes.AddNodeAsync(
             new NodeId(request.Id), address, ShardChoice.Hosted, timeout < TimeSpan.Zero ? TimeSpan.Zero : timeout);
         served.Authorizer?.Note(CallerOf(call), $"{call.Path} {request.Id} at {address}", Problems.StatusOf(answer.Code));
         return answer.Code == ChangeCode.Done ? new AddNodeResponse() : KvStatus.Of(answer);
@@ -366,7 +360,7 @@ public sealed class KvService(Served served, RequestLimits limits, TimeProvider?
     /// <summary>Refuses a call because there are too many.</summary>
     private RpcStatus TooMuch()
     {
-        served.Reports?.Refuse();
+        served.Cluster.Reports.Refuse();
         return KvStatus.Overloaded;
     }
 

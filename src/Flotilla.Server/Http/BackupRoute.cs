@@ -22,10 +22,6 @@ internal sealed partial class BackupRoute(IGateway gateway, IBackups? backups, C
     private readonly NodeRelay _relay = new(gateway, credentials);
     private int _underWay;
 
-    /// <summary>Whether a request to <c>/backup</c> is about one shard.</summary>
-    public static bool Takes(HttpExchange exchange, RequestTarget target) =>
-        exchange.Verb == Verbs.Get || (exchange.Verb == Verbs.Post && target.Query.Contains("shard=", StringComparison.Ordinal));
-
     /// <summary>Answers a request.</summary>
     public Task Stream(HttpExchange exchange, RequestTarget target)
     {

@@ -116,7 +116,7 @@ internal sealed partial class HttpApplication(
         };
         if (!isGone && refusal is null)
         {
-            LogBroken(logger, failure, exchange.Route);
+            LogBroken(logger, failure, exchange.Route.Template);
         }
 
         if (isGone || exchange.Status != 0)
@@ -136,7 +136,7 @@ internal sealed partial class HttpApplication(
         answered = Task.CompletedTask;
         var headers = exchange.Headers;
         var site = headers["Sec-Fetch-Site"];
-        var isBrowserWritingByGet = exchange.Verb == Verbs.Get && Routes.All[(int)exchange.Route].WritesByGet
+        var isBrowserWritingByGet = exchange.Verb == Verbs.Get && exchange.Route.WritesByGet
             && headers.UserAgent.ToString().StartsWith("Mozilla/", StringComparison.Ordinal);
         var mayBeBrowser = isBrowserWritingByGet || site.Count != 0 || headers.Origin.Count != 0 || headers.Referer.Count != 0;
         if (!mayBeBrowser && Browsers.Takes(headers.Host))
@@ -144,7 +144,7 @@ internal sealed partial class HttpApplication(
             return false;
         }
 
-        var request = new BrowserRequest(exchange.Method, exchange.Route == Route.Page, headers.Host)
+        var request = new BrowserRequest(exchange.Method, exchange.Route.Template is "/", headers.Host)
         {
             Site = site,
             Mode = headers["Sec-Fetch-Mode"],
@@ -176,7 +176,7 @@ internal sealed partial class HttpApplication(
         }
         else if (verdict == BrowserVerdict.Refuse)
         {
-            var what = $"{exchange.Method} {Routes.All[(int)exchange.Route].Template}";
+            var what = $"{exchange.Method} {exchange.Route.Template}";
             audit?.Refuse(exchange.Security.Identity, exchange.ClientAddress, what, reason);
             answered = exchange.Fail(Problems.CrossSite, reason);
         }
@@ -187,5 +187,5 @@ internal sealed partial class HttpApplication(
     [LoggerMessage(
         1012, LogLevel.Error,
         "Internal error in a request to {Route}: the client got 500, or was disconnected. Please report it with this line.")]
-    private static partial void LogBroken(ILogger logger, Exception exception, Route route);
+    private static partial void LogBroken(ILogger logger, Exception exception, string route);
 }

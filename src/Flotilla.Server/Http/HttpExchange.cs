@@ -47,7 +47,7 @@ internal sealed class HttpExchange
     public HttpTrace? Trace { get; set; }
 
     /// <summary>The route, once known.</summary>
-    public Route Route { get; set; }
+    public Route Route { get; set; } = Routes.Unknown;
 
     /// <summary>What a change of the cluster is about, for the audit log; null for all other requests.</summary>
     public string? Act { get; set; }
@@ -103,8 +103,8 @@ internal sealed class HttpExchange
         Security ??= features.Get<ConnectionSecurity>() ?? new ConnectionSecurity();
         _request = features.Get<IHttpRequestFeature>()!;
         _response = features.Get<IHttpResponseFeature>()!;
-        Route = Route.Unknown;
-        Verb = Routes.VerbOf(_request.Method);
+        Route = Routes.Unknown;
+        Verb = VerbNames.Parse(_request.Method);
         StartedAt = startedAt;
         Status = 0;
         Act = null;
@@ -114,15 +114,14 @@ internal sealed class HttpExchange
     /// <summary>Why the caller may not use the route; null if it may. The gateway decides about keys.</summary>
     public AuthRefusal? CheckPermissions(Authorizer authorizer)
     {
-        var info = Routes.All[(int)Route];
-        var what = $"{Method} {info.Template}";
-        return info.Access switch
+        var what = $"{Method} {Route.Template}";
+        return Route.Permission switch
         {
-            RouteAccess.Open => null,
-            RouteAccess.AllRecords => authorizer.Check(Caller, isWrite: true, [], what),
-            RouteAccess.Backup => authorizer.Check(Caller!, PermissionKind.Backup, what),
-            RouteAccess.Operate => authorizer.Check(Caller!, PermissionKind.Operate, what),
-            RouteAccess.Admin => authorizer.Check(Caller!, PermissionKind.Admin, what),
+            RoutePermission.Open => null,
+            RoutePermission.AllRecords => authorizer.Check(Caller, isWrite: true, [], what),
+            RoutePermission.Backup => authorizer.Check(Caller!, PermissionKind.Backup, what),
+            RoutePermission.Operate => authorizer.Check(Caller!, PermissionKind.Operate, what),
+            RoutePermission.Admin or RoutePermission.ManageUsers => authorizer.Check(Caller!, PermissionKind.Admin, what),
             _ => authorizer.Check(Caller!, permission: null, what),
         };
     }
@@ -245,7 +244,7 @@ internal sealed class HttpExchange
     /// <summary>Sends a problem (RFC 9457). A browser that waits for events gets it as an event.</summary>
     public Task Fail(ProblemKind kind, Problem document)
     {
-        if (Route == Route.Watch && kind.IsTransient && WatchRoute.IsForEventSource(this))
+        if (Route.IsEventStream && kind.IsTransient && WatchRoute.IsForEventSource(this))
         {
             var sent = WatchRoute.Refuse(this, document);
             Status = kind.Status; // For the metrics. The browser gets 200.

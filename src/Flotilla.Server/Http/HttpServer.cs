@@ -41,7 +41,7 @@ public sealed class HttpServer : IAsyncDisposable
         _exporter = new PrometheusExporter(this, () =>
         {
             KnownSeries.Show();
-            _metrics!.ShowCounters(OperationRoutes.OpenApi);
+            _metrics!.ShowCounters(StatusRoutes.OpenApi);
         });
         _connections = new ConnectionLimit("http", options.FileQuarters, options.MaxConnections, loggers.CreateLogger<HttpServer>());
         _metrics = new HttpMetrics(this, _intake, Listeners);
@@ -95,7 +95,8 @@ public sealed class HttpServer : IAsyncDisposable
         ArgumentNullException.ThrowIfNull(served);
         _served = served;
         _clusterMetrics = new ClusterMetrics(this, served.Gateway, _options.Version, _options.Credentials);
-        var answers = new ServedRoutes(served, _options, _exporter, _loggers.CreateLogger<HttpServer>(), _stopping.Token);
+        var services = new RouteServices(served, _options, _exporter, _loggers.CreateLogger<HttpServer>(), _stopping.Token);
+        var answers = new ServedRoutes(services);
         var before = _application.Answers as WaitingRoutes;
         _application.Answers = answers;
         before?.End(answers);

@@ -8,7 +8,7 @@ internal sealed class HttpTrace(Traffic traffic, HttpExchange exchange) : Reques
 {
     protected override long Began => exchange.StartedAt;
 
-    protected override string Command => $"{exchange.Method} {Routes.All[(int)exchange.Route].Template}";
+    protected override string Command => $"{exchange.Method} {exchange.Route.Template}";
 
     protected override ClientDocument Client =>
         Shown.Client("http", exchange.ClientAddress, exchange.Caller, exchange.Headers.UserAgent, exchange.Headers["X-Forwarded-For"]);

@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using System.Globalization;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
@@ -9,7 +8,7 @@ using Flotilla.Server.Insight;
 
 namespace Flotilla.Server.Http;
 
-/// <summary><c>GET /traffic</c> and <c>GET /sizes</c>, both with <c>prefix</c> and <c>limit</c>; and <c>GET /quotas</c>.</summary>
+/// <summary>The routes that gather their answer from all processes or shards: the traffic, the sizes and the quotas.</summary>
 internal sealed class InsightRoutes(Served served, RequestLimits limits)
 {
     private const int UsualRows = 20;
@@ -21,10 +20,24 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
     private readonly ClusterInsight _cluster = served.Insight;
 
     // Operators have a separate limit, so that the user whose traffic they are investigating can't lock them out.
-    private readonly ConcurrentDictionary<(Route Route, bool IsOperator), Intake> _intakes = [];
+    private readonly Intake _operators = new(limits with { MaxInFlight = MaxAtOnce });
+    private readonly Intake _otherUsers = new(limits with { MaxInFlight = MaxAtOnce });
 
-    /// <summary>Answers <c>GET /quotas</c>.</summary>
-    public async Task ListQuotasAsync(HttpExchange exchange)
+    /// <summary>Answers <c>/quotas</c>.</summary>
+    public Task ListQuotas(HttpExchange exchange, RequestTarget _) => ListQuotasAsync(exchange);
+
+    /// <summary>Answers <c>/traffic</c>: slow requests, hot keys and busy clients.</summary>
+    public Task ShowTraffic(HttpExchange exchange, RequestTarget target) => Answer(
+        exchange,
+        target,
+        query => _cluster.TrafficAsync(query.Visible, query.Limit, WaitMsOf(query.Call, ClusterInsight.UsualWaitMs)),
+        DocumentsJson.Default.TrafficDocument);
+
+    /// <summary>Answers <c>/sizes</c>: the largest prefixes and records.</summary>
+    public Task ShowSizes(HttpExchange exchange, RequestTarget target) =>
+        Answer(exchange, target, query => SizesAsync(exchange, query), DocumentsJson.Default.SizesDocument);
+
+    private async Task ListQuotasAsync(HttpExchange exchange)
     {
         if (CallParameters.TryParse(exchange, default, limits, out var call) is { } problem)
         {
@@ -36,8 +49,9 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         await Reply(exchange, quotas, DocumentsJson.Default.QuotasDocument);
     }
 
-    /// <summary>Answers <c>GET /traffic</c> or <c>GET /sizes</c>.</summary>
-    public Task Answer(HttpExchange exchange, RequestTarget target)
+    /// <summary>Validates <c>prefix</c> and <c>limit</c>, and sends the document that <paramref name="gather"/> returns.</summary>
+    private Task Answer<T>(HttpExchange exchange, RequestTarget target, Func<Query, Task<T>> gather, JsonTypeInfo<T> type)
+        where T : class
     {
         if (!QueryParameters.TryParse(target.Query, Parameters.Prefix | Parameters.Limit, strict: true, out var query, out var problem)
             || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null)
@@ -69,17 +83,14 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
             return exchange.Fail(Problems.Of(refusal.Code), refusal.Detail);
         }
 
-        var waitMs = WaitMsOf(call, ClusterInsight.UsualWaitMs);
-        return exchange.Route == Route.Traffic
-            ? SendAsync(exchange, visible, () => _cluster.TrafficAsync(visible, limit, waitMs), DocumentsJson.Default.TrafficDocument)
-            : SendAsync(exchange, visible, SizesAsync, DocumentsJson.Default.SizesDocument);
+        return SendAsync(exchange, visible, () => gather(new Query(visible, limit, call)), type);
+    }
 
-        async Task<SizesDocument> SizesAsync()
-        {
-            var timeout = TimeSpan.FromMilliseconds(call.TimeoutMs > 0 ? call.TimeoutMs : UsualTimeoutMs);
-            using var time = new TimeLimit(timeout, Machine.Current, exchange.Gone);
-            return await _cluster.SizesAsync(visible, limit, time.Token);
-        }
+    private async Task<SizesDocument> SizesAsync(HttpExchange exchange, Query query)
+    {
+        var timeout = TimeSpan.FromMilliseconds(query.Call.TimeoutMs > 0 ? query.Call.TimeoutMs : UsualTimeoutMs);
+        using var time = new TimeLimit(timeout, Machine.Current, exchange.Gone);
+        return await _cluster.SizesAsync(query.Visible, query.Limit, time.Token);
     }
 
     // A quarter of the caller's timeout is left for sending the response.
@@ -98,7 +109,7 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
         where T : class
     {
         T? document;
-        var intake = _intakes.GetOrAdd((exchange.Route, visible.User is null), new Intake(limits with { MaxInFlight = MaxAtOnce }));
+        var intake = visible.User is null ? _operators : _otherUsers;
         using (var permit = intake.Enter())
         {
             document = permit.IsFree ? await Machine.Current.Pool.Run(gather) : null;
@@ -109,4 +120,6 @@ internal sealed class InsightRoutes(Served served, RequestLimits limits)
                 ? exchange.Fail(Problems.Forbidden, "Your permissions have changed during this request. Send it again.")
             : Reply(exchange, document, type));
     }
+
+    private sealed record Query(VisiblePrefixes Visible, int Limit, CallOptions Call);
 }

@@ -21,14 +21,14 @@ internal sealed class PendingBootstrap(NodeOptions options, BootstrapDelay delay
     public Task Answer(HttpExchange exchange)
     {
         StatusProblem[] problems = [new(StatusProblem.Bad, Text) { Kind = StatusKinds.BootstrapPending, Node = options.NodeId.Value }];
-        switch (exchange.Route)
+        switch (exchange.Route.Template)
         {
-            case Route.Status:
+            case "/status":
                 var status = new StatusDocument(options.NodeId.Value, Router: false, NoClusterId, Nodes(), Shards(), 0, [Text]);
                 return exchange.Send(200, status with { Problems = problems }, DocumentsJson.Default.StatusDocument);
-            case Route.Config:
+            case "/config":
                 return exchange.Send(200, new ConfigDocument(Nodes(), Shards()), DocumentsJson.Default.ConfigDocument);
-            case Route.RaftStatus:
+            case "/raft/status":
                 var replicas = new RaftStatusDocument(options.NodeId.Value, [], [Text]) { Problems = problems };
                 return exchange.Send(200, replicas, DocumentsJson.Default.RaftStatusDocument);
             default:

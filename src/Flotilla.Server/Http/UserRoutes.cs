@@ -2,7 +2,6 @@ using System.Globalization;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
-using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Primitives;
 using Flotilla.Redis;
@@ -12,9 +11,7 @@ using Flotilla.Wire.Peers;
 namespace Flotilla.Server.Http;
 
 /// <summary>Routes for users, their permissions and their tokens (docs/operate/security.md).</summary>
-/// <param name="users">Carries out the changes; null if this process can't.</param>
-/// <param name="gateway">Knows the format level.</param>
-internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
+internal sealed class UserRoutes(RouteServices services)
 {
     private const string Root = "/users/";
     private const string TokenEnd = "/token";
@@ -23,25 +20,41 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
     private const double MostTtlSeconds = 36_500 * 86_400.0;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
 
-    /// <summary>Answers a request.</summary>
-    public Task Answer(HttpExchange exchange, RequestTarget target)
+    private readonly UserChanges _users = services.Served.Cluster.Users;
+
+    /// <summary><c>/users</c> lists all users, or restores them from a backup.</summary>
+    public Task AllUsers(HttpExchange exchange, RequestTarget _)
     {
         exchange.ResponseHeaders.CacheControl = "no-store";
-        if (exchange is { Route: Route.Users, Verb: not Verbs.Put })
+        if (exchange.Verb == Verbs.Put)
         {
-            var (version, all) = users!.All;
-            return exchange.Send(
-                200, new UsersDocument((long)version, [.. all.Select(Document)]), UserDocumentsJson.Default.UsersDocument);
+            exchange.Act = "";
+            return SendAsync(exchange, RestoreAsync(exchange));
         }
 
-        var name = exchange.Route == Route.Users ? "" : target.Path[Root.Length..];
-        name = exchange.Route == Route.UserToken ? name[..^TokenEnd.Length] : name;
-        return AnswerAsync(exchange, Uri.UnescapeDataString(name), target.Query.ToString());
+        var (version, all) = _users.All;
+        return exchange.Send(200, new UsersDocument((long)version, [.. all.Select(Document)]), UserDocumentsJson.Default.UsersDocument);
+    }
+
+    /// <summary><c>/users/{name}</c> sets the permissions of a user, or removes the user.</summary>
+    public Task OneUser(HttpExchange exchange, RequestTarget target) => ChangeUser(
+        exchange,
+        target.Path[Root.Length..],
+        name => exchange.Verb == Verbs.Put ? SetAsync(exchange, name) : Made(_users.RemoveAsync(name, Timeout)));
+
+    /// <summary><c>/users/{name}/token</c> creates a token, or revokes tokens.</summary>
+    public Task Tokens(HttpExchange exchange, RequestTarget target)
+    {
+        var query = target.Query.ToString();
+        return ChangeUser(
+            exchange,
+            target.Path[Root.Length..^TokenEnd.Length],
+            name => exchange.Verb == Verbs.Post ? AddTokenAsync(exchange, name) : RevokeAsync(exchange, name, query));
     }
 
     private UserDocument Document(AccessUser user)
     {
-        StoredToken[] valid = [.. users!.ValidTokens(user)];
+        StoredToken[] valid = [.. _users.ValidTokens(user)];
         return new UserDocument(user.Name, [.. user.Permissions.Select(static permission => permission.ToString())], valid.Length)
         {
             Ends = Array.Exists(valid, static token => token.Ends is not null) ? [.. valid.Select(static token => Time(token.Ends))] : null,
@@ -52,25 +65,19 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
     private static string? Time(DateTimeOffset? time) =>
         time?.UtcDateTime.ToString("yyyy-MM-dd'T'HH:mm:ss'Z'", CultureInfo.InvariantCulture);
 
-    private async Task AnswerAsync(HttpExchange exchange, string name, string query)
+    private Task ChangeUser(
+        HttpExchange exchange, ReadOnlySpan<char> rawName, Func<string, Task<(UserChange? Change, string? Problem)>> change)
     {
+        var name = Uri.UnescapeDataString(rawName);
+        exchange.ResponseHeaders.CacheControl = "no-store";
         exchange.Act = name;
-        if (exchange.Route != Route.Users && !Genesis.IsNodeId(name))
-        {
-            await exchange.Fail(
-                Problems.BadRequest,
-                $"'{name}' is not a valid user name: use 1 to 64 visible ASCII characters other than , = / and quotes.");
-            return;
-        }
+        return Genesis.IsNodeId(name) ? SendAsync(exchange, change(name)) : exchange.Fail(
+            Problems.BadRequest, $"'{name}' is not a valid user name: use 1 to 64 visible ASCII characters other than , = / and quotes.");
+    }
 
-        var (change, problem) = await ((exchange.Route, exchange.Verb) switch
-        {
-            (Route.Users, _) => RestoreAsync(exchange),
-            (Route.User, Verbs.Put) => SetAsync(exchange, name),
-            (Route.User, _) => Made(users!.RemoveAsync(name, Timeout)),
-            (_, Verbs.Post) => AddTokenAsync(exchange, name),
-            _ => RevokeAsync(exchange, name, query),
-        });
+    private async Task SendAsync(HttpExchange exchange, Task<(UserChange? Change, string? Problem)> changing)
+    {
+        var (change, problem) = await changing;
         await (change is null ? exchange.Fail(Problems.BadRequest, problem)
             : change.Answer.Code != ChangeCode.Done ? exchange.Fail(Problems.Of(change.Answer.Code), change.Answer.Detail)
             : change.Token is { } token
@@ -101,19 +108,19 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         }
 
         exchange.Act = $"{name}: {string.Join(", ", permissions)}" + (database is null ? "" : $"; Redis database {database}");
-        return (await users!.SetAsync(name, permissions, Timeout, database), null);
+        return (await _users.SetAsync(name, permissions, Timeout, database), null);
     }
 
     // One shard at the required format level is enough: from then on, no process of an earlier release can connect.
     private (UserChange? Change, string? Problem)? LevelRefusal(List<Permission> permissions) =>
         permissions.Find(static permission => permission.NeedsUpgrade) is { } unknown
-            && gateway.Status.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
+            && services.Gateway.Status.Shards.All(static shard => shard.Level < FormatLevel.LimitedUsers)
             ? (new UserChange(UserChanges.NeedsUpgrade($"the permission {unknown}"), null), null)
             : null;
 
     private (UserChange? Change, string? Problem)? DatabaseRefusal(string? name) => name is null or "0" ? null
         : RedisDatabase.Named(name) is null ? (null, $"\"redisDatabase\" must be a name of {RedisDatabase.NameRule}. \"0\" removes it.")
-        : gateway.Status.HasRedisDatabases ? null
+        : services.Gateway.Status.HasRedisDatabases ? null
         : (new UserChange(UserChanges.NeedsUpgrade("Redis databases"), null), null);
 
     private async Task<(UserChange? Change, string? Problem)> AddTokenAsync(HttpExchange exchange, string name)
@@ -126,7 +133,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         }
 
         TimeSpan? life = wish.TtlSeconds is { } seconds ? TimeSpan.FromSeconds(seconds) : null;
-        return (await users!.AddTokenAsync(name, life, Timeout), null);
+        return (await _users.AddTokenAsync(name, life, Timeout), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> RevokeAsync(HttpExchange exchange, string name, string query)
@@ -140,11 +147,11 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
 
         if (certificates != "true")
         {
-            return (await users!.RevokeAsync(name, newest == "true", Timeout), null);
+            return (await _users.RevokeAsync(name, newest == "true", Timeout), null);
         }
 
         exchange.Act = $"{name} and certificates";
-        return (await users!.RevokeWithCertificatesAsync(name, newest == "true", Timeout), null);
+        return (await _users.RevokeWithCertificatesAsync(name, newest == "true", Timeout), null);
     }
 
     private async Task<(UserChange? Change, string? Problem)> RestoreAsync(HttpExchange exchange)
@@ -171,7 +178,7 @@ internal sealed class UserRoutes(UserChanges? users, IGateway gateway)
         }
 
         exchange.Act = $"restored {string.Join(", ", (backup.Users ?? []).Select(static user => user.Name))}";
-        return (new UserChange(await users!.RestoreAsync(backup, Timeout), null), null);
+        return (new UserChange(await _users.RestoreAsync(backup, Timeout), null), null);
     }
 
     private static List<Permission>? PermissionsOf(IReadOnlyList<string?>? texts, out string? problem)

@@ -30,25 +30,26 @@ internal sealed class WaitingRoutes(
     /// <inheritdoc/>
     public Task Answer(HttpExchange exchange, RequestTarget target)
     {
-        if (exchange.Route == Route.Livez)
+        var path = exchange.Route.Template;
+        if (path is "/livez")
         {
-            return OperationRoutes.Alive(exchange, target);
+            return StatusRoutes.Alive(exchange, target);
         }
 
-        if (exchange.Route == Route.Metrics && exporter is not null)
+        if (path is "/metrics" && exporter is not null)
         {
             return exchange.Security.IsTls || credentials is not { AlsoPlain: false }
-                ? OperationRoutes.Scrape(exchange, exporter)
+                ? StatusRoutes.Scrape(exchange, exporter)
                 : exchange.Fail(Problems.TlsRequired);
         }
 
-        if (exchange.Route != Route.Readyz && PendingBootstrap() is { } pending)
+        if (path is not "/readyz" && PendingBootstrap() is { } pending)
         {
             return pending.Answer(exchange);
         }
 
         return reason() is not { } why ? AnswerLaterAsync(exchange)
-            : exchange.Route == Route.Readyz ? OperationRoutes.NotReady(exchange, why)
+            : path is "/readyz" ? StatusRoutes.NotReady(exchange, why)
             : exchange.Fail(Problems.NotJoined, NotJoined(why));
     }
 

@@ -16,11 +16,11 @@ namespace Flotilla.Server.Http;
 /// <c>GET /watch?prefix=&amp;from=</c>: changes as server-sent events (docs/clients/watch.md). Events that a slow client has not read
 /// wait in the shards, not here.
 /// </summary>
-/// <param name="watches">Provides changes; null to answer 501.</param>
+/// <param name="watches">Provides the changes.</param>
 /// <param name="options">Limits.</param>
 /// <param name="logger">Logs how watches ended.</param>
 /// <param name="stopping">Cancelled when every client must use another node.</param>
-internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions options, ILogger logger, CancellationToken stopping)
+internal sealed partial class WatchRoute(IWatches watches, HttpServerOptions options, ILogger logger, CancellationToken stopping)
 {
     /// <summary>Bytes to write before a flush. Nothing more is written while the client does not read.</summary>
     private const int FlushBytes = 32 << 10;
@@ -126,7 +126,7 @@ internal sealed partial class WatchRoute(IWatches? watches, HttpServerOptions op
         using var ended = CancellationTokenSource.CreateLinkedTokenSource(stopping, exchange.Gone);
         try
         {
-            var opening = await watches!.OpenAsync(request, ended.Token);
+            var opening = await watches.OpenAsync(request, ended.Token);
             if (opening.Stream is null)
             {
                 // A client that leaves cancels the opening, which is no failure of the cluster.

@@ -24,11 +24,14 @@ internal sealed class ClusterInsight
     private const int PageMs = 15_000;
 
     private readonly Served _served;
+    private readonly IInquiries? _others;
 
-    public ClusterInsight(Served served)
+    /// <summary>Begins to answer the queries of other processes. <paramref name="others"/> is null until there is a cluster.</summary>
+    public ClusterInsight(Served served, IInquiries? others)
     {
         _served = served;
-        served.Inquiries?.Serve(async bytes => JsonSerializer.SerializeToUtf8Bytes(
+        _others = others;
+        others?.Serve(async bytes => JsonSerializer.SerializeToUtf8Bytes(
             await AnswerAsync(JsonSerializer.Deserialize(bytes.Span, InsightJson.Default.Inquiry)!), InsightJson.Default.InquiryResponse));
     }
 
@@ -48,7 +51,7 @@ internal sealed class ClusterInsight
             }
         }
 
-        var processes = status.Nodes.Select(static node => node.Node).Union([status.Node, .. _served.Inquiries?.Connected ?? []]).Order();
+        var processes = status.Nodes.Select(static node => node.Node).Union([status.Node, .. _others?.Connected ?? []]).Order();
         var parts = new List<TrafficDocument>();
         foreach (var (process, requested) in processes.Select(process => (process, InsistAsync(process, new(question), waitMs))).ToList())
         {
@@ -178,7 +181,7 @@ internal sealed class ClusterInsight
         }
 
         var question = JsonSerializer.SerializeToUtf8Bytes(inquiry, InsightJson.Default.Inquiry);
-        return _served.Inquiries is { } others && await others.QueryAsync(process, question, timeoutMs) is { IsEmpty: false } answer
+        return _others is not null && await _others.QueryAsync(process, question, timeoutMs) is { IsEmpty: false } answer
             ? JsonSerializer.Deserialize(answer.Span, InsightJson.Default.InquiryResponse)!
             : new();
     }

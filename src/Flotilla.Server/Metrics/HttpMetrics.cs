@@ -56,20 +56,20 @@ internal sealed class HttpMetrics : IDisposable
             foreach (var answer in paths.GetProperty(route.Template).EnumerateObject()
                 .SelectMany(static method => method.Value.GetProperty("responses").EnumerateObject()))
             {
-                Make(route.Route, int.Parse(answer.Name, CultureInfo.InvariantCulture)).Add(0);
+                Make(route, int.Parse(answer.Name, CultureInfo.InvariantCulture)).Add(0);
             }
         }
 
-        Make(Route.Unknown, 404).Add(0);
+        Make(Routes.Unknown, 404).Add(0);
     }
 
     /// <summary>Counts a finished request. Status 0 means that it got no answer.</summary>
     public void Record(Route route, int status, TimeSpan duration)
     {
-        var counters = _requests[(int)route];
+        var counters = _requests[route.Number];
         var counter = counters is not null && (uint)status < Statuses ? counters[status] : null;
         (counter ?? Make(route, status)).Add(1);
-        _seconds[(int)route].Record(duration.TotalSeconds);
+        _seconds[route.Number].Record(duration.TotalSeconds);
     }
 
     /// <inheritdoc/>
@@ -79,7 +79,7 @@ internal sealed class HttpMetrics : IDisposable
     {
         lock (_gate)
         {
-            var counters = _requests[(int)route] ??= new Counter<long>?[Statuses];
+            var counters = _requests[route.Number] ??= new Counter<long>?[Statuses];
 
             // The tags must be sorted by name: a meter compares unsorted lists only in part, and would return the instrument of
             // another status (.NET 10.0).
@@ -87,7 +87,7 @@ internal sealed class HttpMetrics : IDisposable
                 "flotilla_http_requests_total",
                 null,
                 "HTTP requests, by route and status code. Code 0 means that the client disconnected before the response.",
-                [new("code", status), new("route", Routes.All[(int)route].Template)]);
+                [new("code", status), new("route", route.Template)]);
         }
     }
 }

@@ -30,9 +30,10 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
     public QueueCursor? Cursor { get; init; }
 
     /// <summary>Parses the query of a route. Returns null, with an error for the client, if the query is invalid.</summary>
-    public static QueueRequest? Parse(HttpExchange exchange, ReadOnlySpan<char> text, RequestLimits limits, out string? problem)
+    public static QueueRequest? Parse(
+        QueueOperation operation, HttpExchange exchange, ReadOnlySpan<char> text, RequestLimits limits, out string? problem)
     {
-        if (!QueryParameters.TryParse(text, ParametersOf(exchange.Route), strict: true, out var query, out problem)
+        if (!QueryParameters.TryParse(text, ParametersOf(operation), strict: true, out var query, out problem)
             || (problem = CallParameters.TryParse(exchange, query, limits, out var call)) is not null)
         {
             return null;
@@ -44,8 +45,8 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
             return null;
         }
 
-        var isSearch = exchange.Route == Route.QueuePrefixes;
-        var namesQueue = (!isSearch && exchange.Route != Route.Queues) || query.Has(Parameters.Name);
+        var isSearch = operation == QueueOperation.FindPrefixes;
+        var namesQueue = (!isSearch && operation != QueueOperation.ListQueues) || query.Has(Parameters.Name);
         var state = query.Has(Parameters.State) ? JobKey.StateOf(query.State) : JobState.Dead;
         var limit = query.Has(Parameters.Limit) ? LimitOf(query.Limit) : RecordRules.DefaultPage;
         var cursor = QueueCursor.Parse(query.Cursor);
@@ -64,13 +65,13 @@ internal sealed record QueueRequest(string Prefix, QueueKeys? Queue, CallOptions
         };
     }
 
-    private static Parameters ParametersOf(Route route) => Parameters.Prefix | Parameters.Forward | route switch
+    private static Parameters ParametersOf(QueueOperation operation) => Parameters.Prefix | Parameters.Forward | operation switch
     {
-        Route.Queues => Parameters.Name | Parameters.Cursor,
-        Route.QueueJobs => Parameters.Name | Parameters.Cursor | Parameters.State | Parameters.Id | Parameters.Limit,
-        Route.QueueRetry => Parameters.Name | Parameters.Cursor | Parameters.Id,
-        Route.QueuePurge => Parameters.Name | Parameters.Cursor | Parameters.State | Parameters.Id,
-        Route.QueueTime => Parameters.Name,
+        QueueOperation.ListQueues => Parameters.Name | Parameters.Cursor,
+        QueueOperation.ListJobs => Parameters.Name | Parameters.Cursor | Parameters.State | Parameters.Id | Parameters.Limit,
+        QueueOperation.Retry => Parameters.Name | Parameters.Cursor | Parameters.Id,
+        QueueOperation.Purge => Parameters.Name | Parameters.Cursor | Parameters.State | Parameters.Id,
+        QueueOperation.ReadTime => Parameters.Name,
         _ => Parameters.None,
     };
 

@@ -3,17 +3,38 @@ using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
-using Flotilla.Node;
 using Flotilla.Server.Http;
 using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Queues;
 
+/// <summary>What a route under <c>/queues</c> does.</summary>
+internal enum QueueOperation
+{
+    /// <summary>Lists the queues, with their depth and age.</summary>
+    ListQueues,
+
+    /// <summary>Lists a page of a queue's jobs.</summary>
+    ListJobs,
+
+    /// <summary>Enqueues dead jobs again.</summary>
+    Retry,
+
+    /// <summary>Deletes jobs.</summary>
+    Purge,
+
+    /// <summary>Returns the time of a queue's shard.</summary>
+    ReadTime,
+
+    /// <summary>Searches for the key prefixes that have queues.</summary>
+    FindPrefixes,
+}
+
 /// <summary>
 /// The routes under <c>/queues</c>, which the command line, the console and the workers' metrics use. Jobs are ordinary records, so these
 /// routes only read and write records, with the permissions of the caller.
 /// </summary>
-internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
+internal sealed class QueueRoutes(RouteServices services, QueueOperation operation)
 {
     // A retry has a check, a delete and a put for each job, and a page of jobs is changed by one atomic batch.
     private const int JobsPerRetry = 100;
@@ -22,11 +43,11 @@ internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
     // The time in a key is a client's estimate of the shard's time, which is ahead by as long as a read has taken.
     private const int ClockErrorMs = 1000;
 
-    private readonly QueueReader _reader = new(gateway, limits);
+    private readonly QueueReader _reader = new(services.Gateway, services.Options);
 
     /// <summary>Answers a request.</summary>
     public Task Answer(HttpExchange exchange, RequestTarget target) =>
-        QueueRequest.Parse(exchange, target.Query, limits, out var problem) is { } request
+        QueueRequest.Parse(operation, exchange, target.Query, services.Options, out var problem) is { } request
             ? AnswerAsync(exchange, request)
             : exchange.Fail(Problems.BadRequest, problem);
 
@@ -45,13 +66,13 @@ internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
         var json = QueueDocumentsJson.Default;
         try
         {
-            await (exchange.Route switch
+            await (operation switch
             {
-                Route.QueueTime => Reply(exchange, await _reader.TimeAsync(request.Queue!, request.Call), json.QueueTimeDocument),
-                Route.Queues => Reply(exchange, await _reader.QueuesAsync(request), json.QueuesDocument),
-                Route.QueuePrefixes =>
+                QueueOperation.ReadTime => Reply(exchange, await _reader.TimeAsync(request.Queue!, request.Call), json.QueueTimeDocument),
+                QueueOperation.ListQueues => Reply(exchange, await _reader.QueuesAsync(request), json.QueuesDocument),
+                QueueOperation.FindPrefixes =>
                     Reply(exchange, await new PrefixSearch(_reader, request.Prefix, request.Call).RunAsync(), json.QueuePrefixesDocument),
-                Route.QueueJobs => Reply(exchange, await ListAsync(request), json.JobsDocument),
+                QueueOperation.ListJobs => Reply(exchange, await ListAsync(request), json.JobsDocument),
                 _ => Reply(exchange, await ChangeAsync(exchange, request), json.JobChangeDocument),
             });
         }
@@ -70,7 +91,7 @@ internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
     private async Task<JobChangeDocument> ChangeAsync(HttpExchange exchange, QueueRequest request)
     {
         exchange.Act = request.Queue!.FolderOf(request.State);
-        var retries = exchange.Route == Route.QueueRetry;
+        var retries = operation == QueueOperation.Retry;
         var page = await _reader.JobsAsync(request, retries ? JobsPerRetry : JobsPerPurge);
         var beganMs = request.Cursor?.BeganMs ?? page.TimeMs;
         var jobs = page.Jobs.FindAll(job => IsSelected(job.Key, beganMs, page.TimeMs));
@@ -81,7 +102,7 @@ internal sealed class QueueRoutes(IGateway gateway, RequestLimits limits)
         }
 
         var commands = retries ? Retries(request.Queue, jobs, page.TimeMs) : jobs.ConvertAll(static job => Command.Delete(job.Record.Key));
-        var answer = await gateway.ExecuteAsync(Command.Atomic(commands), request.Call);
+        var answer = await services.Gateway.ExecuteAsync(Command.Atomic(commands), request.Call);
         if (answer.Result.Code == ResultCode.VersionMismatch)
         {
             // Another operator has changed one of the jobs, so the next request reads this page again.

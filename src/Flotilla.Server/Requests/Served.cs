@@ -12,10 +12,14 @@ namespace Flotilla.Server.Requests;
 /// <summary>The services that a process offers through all protocols. Every request for records is authorized here.</summary>
 /// <param name="gateway">Executes the requests.</param>
 /// <param name="authorizer">Checks permissions; null to allow everything.</param>
-/// <param name="watches">Provides changes of records; null if the process can't.</param>
+/// <param name="cluster">Null only for the Redis port, which accepts clients before the node belongs to a cluster.</param>
 /// <param name="loggers">Logs unexpected exceptions; null for none.</param>
-public sealed class Served(IGateway gateway, Authorizer? authorizer = null, IWatches? watches = null, ILoggerFactory? loggers = null)
+public sealed class Served(
+    IGateway gateway, Authorizer? authorizer = null, ClusterServices? cluster = null, ILoggerFactory? loggers = null)
 {
+    private readonly ClusterServices? _cluster =
+        authorizer is null || cluster is null ? cluster : cluster with { Watches = new GuardedWatches(cluster.Watches, authorizer) };
+
     /// <summary>Decides who may do what; null to let everybody do everything.</summary>
     public Authorizer? Authorizer => authorizer;
 
@@ -23,8 +27,8 @@ public sealed class Served(IGateway gateway, Authorizer? authorizer = null, IWat
     public IGateway Gateway { get; } = new GuardedGateway(
         gateway, authorizer, (loggers ?? NullLoggerFactory.Instance).CreateLogger("Flotilla.Requests"));
 
-    /// <summary>Provides the changes that the caller may see; null if the process can't.</summary>
-    public IWatches? Watches { get; } = authorizer is null || watches is null ? watches : new GuardedWatches(watches, authorizer);
+    /// <summary>The services of the cluster. Its watches show only what the caller may read.</summary>
+    public ClusterServices Cluster => _cluster ?? throw new InvalidOperationException("The process belongs to no cluster yet.");
 
     /// <summary>Brings published messages to other nodes; null if only this process's clients get them.</summary>
     public IBroadcast? Broadcast { get; init; }
@@ -32,29 +36,20 @@ public sealed class Served(IGateway gateway, Authorizer? authorizer = null, IWat
     /// <summary>Tells which shards answer, and what they hold; null if the process does not ask them.</summary>
     public IShardProbes? Probes { get; init; }
 
-    /// <summary>Carries out changes of the cluster; null if the process can't.</summary>
-    public IClusterChanges? Changes { get; init; }
-
     /// <summary>Backs up the shards of this process; null for a router.</summary>
     public IBackups? Backups { get; init; }
 
-    /// <summary>Creates backup snapshots; null if the process can't.</summary>
-    public IBackupSnapshots? BackupSnapshots { get; init; }
+    /// <summary>For the Redis port: reads and changes users; null until the node belongs to a cluster.</summary>
+    public UserChanges? Users => _cluster?.Users;
 
-    /// <summary>Changes users; null if the process can't.</summary>
-    public UserChanges? Users { get; init; }
-
-    /// <summary>The reports of all processes, for the console; null for none.</summary>
-    public IReports? Reports { get; init; }
-
-    /// <summary>Asks the other processes; null if this one can't.</summary>
-    public IInquiries? Inquiries { get; init; }
+    /// <summary>For the Redis port: the reports of all processes; null until the node belongs to a cluster.</summary>
+    public IReports? Reports => _cluster?.Reports;
 
     /// <summary>Reads many records of the replicas here; null for a router.</summary>
     public IBulkReads? BulkReads { get; init; }
 
     /// <summary>Gathers traffic, sizes and the use of quotas from all processes.</summary>
-    internal ClusterInsight Insight => field ??= new ClusterInsight(this);
+    internal ClusterInsight Insight => field ??= new ClusterInsight(this, _cluster?.Inquiries);
 
     /// <summary>The slow log, and the sample of requests.</summary>
     internal Traffic Traffic { get; } = new();

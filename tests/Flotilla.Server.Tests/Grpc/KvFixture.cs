@@ -33,7 +33,8 @@ internal sealed class KvFixture : IAsyncDisposable
     {
         var gateway = new FakeGateway { Status = Statuses.OneShard("n1", 3) };
         var services = new RpcServices();
-        new KvService(new Served(gateway, authorizer) { Changes = changes }, options ?? new RequestLimits()).Register(services);
+        var cluster = FakeCluster.Services() with { Changes = changes ?? new FakeChanges() };
+        new KvService(new Served(gateway, authorizer, cluster), options ?? new RequestLimits()).Register(services);
         return new KvFixture(gateway, await RpcListener.StartAsync(new HostPort("127.0.0.1", 0), services, cancellation: Token));
     }
 

@@ -112,7 +112,8 @@ public sealed class BackupTests
         {
             var backups = new FakeBackups(answer);
             backups._door = HttpServer.Build(
-                new HttpServerOptions { Listen = new HostPort("127.0.0.1", 0) }, new Served(new FakeGateway()) { Backups = backups });
+                new HttpServerOptions { Listen = new HostPort("127.0.0.1", 0) },
+                new Served(new FakeGateway(), cluster: FakeCluster.Services()) { Backups = backups });
             await backups._door.StartAsync(TestContext.Current.CancellationToken);
             return backups;
         }

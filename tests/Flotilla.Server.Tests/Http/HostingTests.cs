@@ -19,7 +19,8 @@ public sealed class HostingTests
         {
             var listen = new HostPort(host, first.Door.Addresses[0].Port);
             await using var second = HttpServer.Build(
-                new HttpServerOptions { Listen = listen, ListenFlag = "--listen HOST:PORT" }, new Served(new FakeGateway()));
+                new HttpServerOptions { Listen = listen, ListenFlag = "--listen HOST:PORT" },
+                new Served(new FakeGateway(), cluster: FakeCluster.Services()));
             var failure = await Assert.ThrowsAsync<NodeFailedException>(() => second.StartAsync(TestContext.Current.CancellationToken));
             Assert.Contains($"{listen}: another process uses the port", failure.Message, StringComparison.Ordinal);
             Assert.Contains("--listen HOST:PORT", failure.Message, StringComparison.Ordinal);
@@ -33,7 +34,8 @@ public sealed class HostingTests
     [InlineData("no-such-host.invalid", "has no address")]
     public async Task An_address_that_is_not_ours_says_so(string host, string says)
     {
-        await using var door = HttpServer.Build(new HttpServerOptions { Listen = new HostPort(host, 0) }, new Served(new FakeGateway()));
+        await using var door = HttpServer.Build(
+            new HttpServerOptions { Listen = new HostPort(host, 0) }, new Served(new FakeGateway(), cluster: FakeCluster.Services()));
         var failure = await Assert.ThrowsAsync<NodeFailedException>(() => door.StartAsync(TestContext.Current.CancellationToken));
         Assert.Contains(says, failure.Message, StringComparison.Ordinal);
     }

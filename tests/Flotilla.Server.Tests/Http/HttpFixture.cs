@@ -47,13 +47,15 @@ internal sealed class HttpFixture : IAsyncDisposable
     {
         gateway ??= new FakeGateway();
         var changes = new FakeChanges();
-        var served = new Served(gateway, authorizer, watches)
+        var cluster = FakeCluster.Services();
+        cluster = cluster with
         {
             Changes = changes,
-            Users = users ?? new UserChanges(new FakeAccess()),
-            Reports = reports,
-            BulkReads = bulkReads,
+            Users = users ?? cluster.Users,
+            Reports = reports ?? cluster.Reports,
+            Watches = watches ?? cluster.Watches,
         };
+        var served = new Served(gateway, authorizer, cluster) { BulkReads = bulkReads };
         var door = HttpServer.Build(change?.Invoke(Options) ?? Options, served, loggers);
         await door.StartAsync(TestContext.Current.CancellationToken);
         return new HttpFixture(door, gateway, changes);
@@ -68,7 +70,7 @@ internal sealed class HttpFixture : IAsyncDisposable
         return new HttpFixture(door, new FakeGateway(), new FakeChanges());
     }
 
-    public void Join() => Door.Serve(new Served(Gateway));
+    public void Join() => Door.Serve(new Served(Gateway, cluster: FakeCluster.Services()));
 
     public async ValueTask DisposeAsync()
     {

@@ -52,11 +52,11 @@ public sealed class LongRequestTests
     {
         var token = await _access.AddAsync("ann", "operate");
         var backups = new Backups(() => _access.AddAsync("ann", "read a"));
-        await using var second = await StartAsync(new Served(new FakeGateway()) { Backups = backups });
+        await using var second = await StartAsync(new Served(new FakeGateway(), cluster: FakeCluster.Services()) { Backups = backups });
         var status = Statuses.Node();
         status = status with { Nodes = [.. status.Nodes.Select(node => node with { Http = second.Addresses[0].ToString() })] };
-        await using var first =
-            await StartAsync(new Served(new FakeGateway { Status = status }, _access.Authorizer()) { Backups = backups });
+        await using var first = await StartAsync(
+            new Served(new FakeGateway { Status = status }, _access.Authorizer(), FakeCluster.Services()) { Backups = backups });
         using var client = new HttpClient { DefaultRequestHeaders = { Authorization = new("Bearer", token) } };
         var failure = await Assert.ThrowsAsync<HttpRequestException>(
             () => client.GetByteArrayAsync(new Uri($"{first.Url}/backup?shard=1{relay}"), Cancel));

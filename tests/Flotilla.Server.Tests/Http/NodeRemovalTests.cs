@@ -2,7 +2,7 @@ using Flotilla.Contracts.Security;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Raft;
-using Flotilla.Server.Http;
+using Flotilla.Server.Http.Admin;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers;

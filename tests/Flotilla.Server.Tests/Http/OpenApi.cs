@@ -24,7 +24,7 @@ internal static class OpenApi
     /// </summary>
     public static string? Missing(string method, string target, Reply answer)
     {
-        var template = Routes.All[(int)Routes.Of(RequestTarget.Parse(target).Path)].Template;
+        var template = Routes.Of(RequestTarget.Parse(target).Path).Template;
         if (!Document.GetProperty("paths").TryGetProperty(template, out var path)
             || !path.TryGetProperty(method.ToLowerInvariant(), out var operation))
         {

@@ -61,6 +61,18 @@ public sealed class RouteTests
         Assert.Contains("{\"key\":\"a/../b\",\"value\":\"v\"", answer, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData("/kv", "/kv")]
+    [InlineData("/kv/", "/kv/{key}")]
+    [InlineData("/kv/users/a/token", "/kv/{key}")]
+    [InlineData("/users/token", "/users/{name}")]
+    [InlineData("/users/token/token", "/users/{name}/token")]
+    [InlineData("/console/report", "/console/report")]
+    [InlineData("/console/reports", "/console/{part}")]
+    [InlineData("/Put/a", "/Put/{key}/{value}")]
+    [InlineData("unknown", "unknown")]
+    public void The_most_specific_row_matches_a_path(string path, string template) => Assert.Equal(template, Routes.Of(path).Template);
+
     [Fact]
     public void The_document_and_the_routes_agree()
     {
@@ -78,7 +90,8 @@ public sealed class RouteTests
         foreach (var route in Routes.All.Skip(1))
         {
             var operations = document.GetProperty("paths").GetProperty(route.Template).EnumerateObject();
-            Assert.All(operations, one => Assert.Equal(route.Access == RouteAccess.Open, one.Value.TryGetProperty("security", out _)));
+            var isOpen = route.Permission == RoutePermission.Open;
+            Assert.All(operations, one => Assert.Equal(isOpen, one.Value.TryGetProperty("security", out _)));
         }
     }
 

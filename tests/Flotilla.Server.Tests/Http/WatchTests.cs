@@ -304,7 +304,8 @@ public sealed class WatchTests
         {
             var watches = new FakeWatches(refuse);
             var options = new HttpServerOptions { Listen = new HostPort("127.0.0.1", 0) };
-            watches.Door = HttpServer.Build(change?.Invoke(options) ?? options, new Served(new FakeGateway(), watches: watches));
+            var served = new Served(new FakeGateway(), cluster: FakeCluster.Services() with { Watches = watches });
+            watches.Door = HttpServer.Build(change?.Invoke(options) ?? options, served);
             await watches.Door.StartAsync(TestContext.Current.CancellationToken);
             return watches;
         }

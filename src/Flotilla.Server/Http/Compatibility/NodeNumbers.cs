@@ -9,10 +9,10 @@ namespace Flotilla.Server.Http.Compatibility;
 internal static class NodeNumbers
 {
     /// <summary>The name of the node that a request means.</summary>
-    /// <param name="node">Its name or number; null if the request names none.</param>
+    /// <param name="node">Its name or number.</param>
     /// <param name="single">The shard of this process; null if it is not for one shard.</param>
     /// <param name="shards">The shards that the request names.</param>
-    public static string? NameOf(string? node, ShardId? single, ShardChoice shards) =>
+    public static string NameOf(string node, ShardId? single, ShardChoice shards) =>
         single is { } own && int.TryParse(node, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number > 0
             ? SingleShard.NameOf(shards.Only ?? own, number).Value
             : node;

@@ -1,8 +1,12 @@
 namespace Flotilla.Server.Http.Compatibility;
 
 /// <summary>The compatibility routes for one record, which take the key and the value in the URL.</summary>
-internal sealed class ShortRoutes(RecordRoutes records)
+/// <param name="services">The gateway and the limits.</param>
+/// <param name="operation">What the route does to the record, whatever the request's method is: Get, Put or Delete.</param>
+internal sealed class ShortRoutes(RouteServices services, Verbs operation)
 {
+    private readonly RecordRoutes _records = new(services.Gateway, services.Options);
+
     /// <summary><c>/put?key=&amp;val=</c>, <c>/get?key=</c> and <c>/delete?key=</c>.</summary>
     public Task ByQuery(HttpExchange exchange, RequestTarget target)
     {
@@ -12,11 +16,11 @@ internal sealed class ShortRoutes(RecordRoutes records)
             return exchange.Fail(Problems.BadRequest, problem);
         }
 
-        if (!query.Has(Parameters.Key) || (exchange.Route == Route.QueryPut && !query.Has(Parameters.Value)))
+        if (!query.Has(Parameters.Key) || (operation == Verbs.Put && !query.Has(Parameters.Value)))
         {
             return exchange.Fail(
                 Problems.BadRequest,
-                exchange.Route == Route.QueryPut ? "Key and value are needed: /put?key=…&val=…." : "The key is missing: ?key=….");
+                operation == Verbs.Put ? "Key and value are needed: /put?key=…&val=…." : "The key is missing: ?key=….");
         }
 
         if (!PercentEncoding.TryDecode(query.Key, plusIsSpace: true, out var key)
@@ -25,12 +29,7 @@ internal sealed class ShortRoutes(RecordRoutes records)
             return exchange.Fail(Problems.BadRequest, RecordRoutes.BadEncoding);
         }
 
-        return exchange.Route switch
-        {
-            Route.QueryGet => records.WithKey(exchange, key, query, Verbs.Get),
-            Route.QueryDelete => records.WithKey(exchange, key, query, Verbs.Delete),
-            _ => records.WithKey(exchange, key, query, Verbs.Put, value),
-        };
+        return Execute(exchange, key, query, value);
     }
 
     /// <summary><c>/Get/{key}</c> and <c>/Put/{key}/{value}</c>.</summary>
@@ -47,7 +46,7 @@ internal sealed class ShortRoutes(RecordRoutes records)
         // "/Get/" and "/Put/" have the same length.
         var rest = target.Path["/Get/".Length..];
         ReadOnlySpan<char> rawValue = default;
-        if (exchange.Route == Route.PathPut)
+        if (operation == Verbs.Put)
         {
             var slash = rest.IndexOf('/');
             if (slash < 0)
@@ -66,8 +65,10 @@ internal sealed class ShortRoutes(RecordRoutes records)
             return exchange.Fail(Problems.BadRequest, RecordRoutes.BadEncoding);
         }
 
-        return exchange.Route == Route.PathGet
-            ? records.WithKey(exchange, key, query, Verbs.Get)
-            : records.WithKey(exchange, key, query, Verbs.Put, value);
+        return Execute(exchange, key, query, value);
     }
+
+    private Task Execute(HttpExchange exchange, byte[] key, in QueryParameters query, byte[] value) => operation == Verbs.Put
+        ? _records.WithKey(exchange, key, query, operation, value)
+        : _records.WithKey(exchange, key, query, operation);
 }

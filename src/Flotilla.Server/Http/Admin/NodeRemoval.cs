@@ -5,7 +5,7 @@ using Flotilla.Raft;
 using Flotilla.Topology.Descriptors;
 using Flotilla.Wire.Peers;
 
-namespace Flotilla.Server.Http;
+namespace Flotilla.Server.Http.Admin;
 
 /// <summary>Removes a node whose machine or private key may be compromised, and revokes its certificates.</summary>
 /// <remarks>

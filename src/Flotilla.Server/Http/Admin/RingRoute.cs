@@ -2,7 +2,20 @@ using System.Buffers;
 using System.Text.Json;
 using Flotilla.Topology;
 
-namespace Flotilla.Server.Http;
+namespace Flotilla.Server.Http.Admin;
+
+/// <summary><c>PUT /config/ring</c> upgrades the ring, or pauses or resumes the moves of slots.</summary>
+internal static class RingRoute
+{
+    /// <summary>Parses the body, which is a <see cref="RingRequest"/>.</summary>
+    public static async Task<AdminCommand?> ParseAsync(AdminForm form)
+    {
+        var (request, problem) = await ShortBody.ReadAsync(form.Exchange, RingRequest.Parse);
+        return request is null
+            ? form.Refuse(problem)
+            : new($"{request}", (changes, timeout) => changes.SetRingAsync(request.Version, request.IsPaused, timeout));
+    }
+}
 
 /// <summary>The body of <c>PUT /config/ring</c>: <c>{"version":2}</c> or <c>{"paused":true}</c>.</summary>
 /// <param name="Version">The new version of the ring; null to keep the present one.</param>
@@ -15,11 +28,8 @@ internal sealed record RingRequest(int? Version, bool? IsPaused)
     public override string ToString() =>
         $"{(Version is { } version ? $"version {version} " : "")}{(IsPaused is { } paused ? paused ? "paused" : "resumed" : "")}";
 
-    /// <summary>Reads the body. Null, with an error for the client, if it is invalid.</summary>
-    public static Task<(RingRequest? Request, string? Problem)> ReadAsync(HttpExchange exchange) =>
-        ShortBody.ReadAsync(exchange, Parse);
-
-    private static (RingRequest? Request, string? Problem) Parse(ReadOnlySequence<byte> body)
+    /// <summary>Parses the body. Returns null, with an error for the client, if it is invalid.</summary>
+    public static (RingRequest? Request, string? Problem) Parse(ReadOnlySequence<byte> body)
     {
         try
         {

@@ -3,7 +3,26 @@ using System.Text.Json;
 using Flotilla.Topology;
 using Flotilla.Topology.Descriptors;
 
-namespace Flotilla.Server.Http;
+namespace Flotilla.Server.Http.Admin;
+
+/// <summary><c>PUT /config/mode</c> switches the replication mode of shards.</summary>
+internal static class ModeRoute
+{
+    /// <summary>Parses the body, which is a <see cref="ModeRequest"/>.</summary>
+    public static async Task<AdminCommand?> ParseAsync(AdminForm form)
+    {
+        if (form["shard"] is not null)
+        {
+            return form.Refuse(
+                "\"shard\" has no meaning in the query here: name the shards in the body, {\"mode\": \"raft\", \"shards\": [2]}.");
+        }
+
+        var (request, problem) = await ShortBody.ReadAsync(form.Exchange, ModeRequest.Parse);
+        return request is null
+            ? form.Refuse(problem)
+            : new($"{request}", (changes, timeout) => changes.SetModeAsync(request.Mode, request.Shards, request.Force, timeout));
+    }
+}
 
 /// <summary>The body of <c>PUT /config/mode</c>: <c>{"mode":"sync","shards":"all"}</c>, or a list of shard numbers.</summary>
 /// <param name="Mode">The new mode.</param>
@@ -19,11 +38,8 @@ internal sealed record ModeRequest(ShardMode Mode, IReadOnlyCollection<ShardId>?
     public override string ToString() =>
         $"{ShardModes.NameOf(Mode)} {(Shards is null ? "all shards" : $"shards {string.Join(' ', Shards)}")}{(Force ? " by force" : "")}";
 
-    /// <summary>Reads the body. Null, with an error for the client, if it is invalid.</summary>
-    public static Task<(ModeRequest? Request, string? Problem)> ReadAsync(HttpExchange exchange) =>
-        ShortBody.ReadAsync(exchange, Parse);
-
-    private static (ModeRequest? Request, string? Problem) Parse(ReadOnlySequence<byte> body)
+    /// <summary>Parses the body. Returns null, with an error for the client, if it is invalid.</summary>
+    public static (ModeRequest? Request, string? Problem) Parse(ReadOnlySequence<byte> body)
     {
         try
         {

@@ -1,0 +1,322 @@
+using Flotilla.Contracts;
+using Flotilla.Raft;
+using Flotilla.Raft.Identity;
+using Flotilla.Wire.Peers;
+using Flotilla.Wire.Rpc;
+
+namespace Flotilla.Node.Network;
+
+/// <summary>Opens streams to peers, finds those that have moved, and checks whether a peer's process runs. Thread-safe.</summary>
+/// <remarks>
+/// The dialler uses the address that a peer last announced. While some node does not answer, the addresses from this start's flags are
+/// tried too, and the handshake tells which node is there. So nodes find each other after all of them have moved. A wrong address only
+/// costs an attempt.
+/// </remarks>
+internal sealed class Dialler(TransportContext context, StreamRunner streams, PortProbe ports)
+{
+    private const int ForgottenPauseMs = 60_000;
+    private const int DoubtfulAttempts = 3;
+
+    private volatile string? _refusal;
+
+    /// <summary>Whether nobody expects a node back. It is dialled only once a minute then. If it does return, it dials itself.</summary>
+    public Func<NodeId, bool> IsForgotten { get; set; } = static _ => false;
+
+    /// <summary>The reason that another node gave for refusing this process; null while any stream is open.</summary>
+    public string? Refusal => context.Links.All.Any(static link => link.Session is not null) ? null : _refusal;
+
+    /// <summary>
+    /// Connects to a peer, and keeps a stream open until the transport stops. A new address replaces the old one. It does nothing
+    /// before the transport has started.
+    /// </summary>
+    public void Connect(NodeId peer, string? address)
+    {
+        if (!context.Self.IsCompletedSuccessfully
+            || context.Self.Result is var self && peer == self.Node
+            || (context.Links.Find(peer) is { IsDialled: true } known && (address is null || known.Address == address)))
+        {
+            return; // The transport has not started, or nothing is new.
+        }
+
+        var link = context.Links.GetOrAdd(peer, isRouter: false);
+        link.Address = address ?? link.Address;
+        if (!link.IsRouter && link.BeginDialling())
+        {
+            context.Own(Machine.Current.Pool.Run(() => DialAsync(link, self)));
+            context.Own(self.IsRouter ? Task.CompletedTask : ports.ProbeAsync(link));
+        }
+    }
+
+    /// <summary>
+    /// Whether a process of a node runs and could answer, although it may be starting, overloaded or frozen. False if its machine refuses
+    /// the connection or is silent, or if another process answers there.
+    /// </summary>
+    public async Task<bool> MayRunAsync(NodeId node) =>
+        context.Links.Find(node) is { } link
+        && (link.Session is not null
+            || (link.Address is { } address && await MayRunAtAsync(node, address, hello => hello.Node == node))
+            || link.Session is not null);
+
+    /// <summary>
+    /// Lets a new process of a data directory in only once the earlier one is gone (<see cref="ProcessName"/>). Returns the earlier one if
+    /// it has answered, and null if there is none.
+    /// </summary>
+    /// <exception cref="NotYetException">The earlier process is neither gone, nor does it answer.</exception>
+    public async Task<Hello?> FindTwinAsync(Hello remote)
+    {
+        if (remote.IsRouter || context.Links.Find(remote.Node) is not { Last: { } first } link
+            || first.Name.Judge(remote.Name) != Newcomer.CheckTheOther)
+        {
+            return null;
+        }
+
+        if (link.Session is { } stands && stands.Remote.Name == first.Name)
+        {
+            if (await stands.AnswersAsync(context.Options.ResponseTimeout))
+            {
+                return first;
+            }
+
+            if (!stands.Ended.IsCompleted)
+            {
+                throw NotYet();
+            }
+        }
+
+        // Two processes can't listen at one address.
+        return first.Rpc is { } address && address != remote.Rpc
+            && await MayRunAtAsync(first.Node, address, hello => hello.Name == first.Name)
+                ? throw NotYet()
+                : null;
+
+        NotYetException NotYet() => new(
+            $"an earlier process of node {remote.Node} may still run at {first.Rpc}, with the same data directory. "
+            + "The new one is let in once that one is gone: stop it if it hangs");
+    }
+
+    private async Task DialAsync(PeerLink link, Hello self)
+    {
+        var isMyPart = self.IsRouter || self.Node.CompareTo(link.Peer) < 0;
+        var pauseMs = 0;
+        while (await PauseAsync(pauseMs))
+        {
+            if (link.Session is { } stands)
+            {
+                // The other side has connected.
+                await stands.Ended.Until(context.Stopping).Quietly();
+                pauseMs = isMyPart ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
+                continue;
+            }
+
+            pauseMs = IsForgotten(link.Peer)
+                ? ForgottenPauseMs
+                : Math.Clamp(pauseMs * 2, context.Options.MinBackoffMs, context.Options.MaxBackoffMs);
+            var (started, isNewDoubt) = (NodeClock.Now, false);
+            try
+            {
+                var address = link.Address ?? throw new FormatException("its RPC address is not known yet");
+                if (IsTaken(link.Occupant))
+                {
+                    ports.Report(link, Presence.Doubtful);
+                }
+                else
+                {
+                    await streams.RunAsync(link, await OpenAsync(link, address, self));
+                }
+            }
+            catch (Exception e)
+            {
+                // Retry after any exception, because without a dialler this peer would stay unreachable forever.
+                _refusal = e is HandshakeException ? e.Message : _refusal;
+                var before = link.Presence;
+                ports.Report(link, DialFailures.PresenceAfter(e));
+                isNewDoubt = before != Presence.Doubtful && link.Presence == Presence.Doubtful;
+                if (!context.Stopping.IsCancellationRequested && link.Session is null && link.Complain(e.Message))
+                {
+                    context.Log.CannotReachPeer(link.Peer, link.Address ?? "?", e.Message.TrimEnd('.'));
+                }
+            }
+
+            if (isNewDoubt)
+            {
+                // Replicas give up on a doubtful witness before the longest backoff ends. One broken connection must not cause that.
+                pauseMs = context.Options.MinBackoffMs;
+            }
+            else if (NodeClock.Now.MsSince(started) > 1000)
+            {
+                pauseMs = isMyPart ? context.Options.MinBackoffMs : context.Options.DialInsteadMs;
+            }
+        }
+    }
+
+    /// <summary>Finds the node at an address from the flags. It runs while some node can't be reached at its known address.</summary>
+    public async Task SearchAsync(PeerContact contact, Hello self)
+    {
+        var occupant = default(NodeId);
+        var complaint = default(string);
+        var options = context.Options;
+        for (var pauseMs = options.SearchAfterMs; await PauseAsync(pauseMs); pauseMs = Math.Min(pauseMs * 2, options.MaxBackoffMs))
+        {
+            var nodes = context.Links.All.Where(static link => !link.IsRouter).ToList();
+            var isAnybodyMissing = nodes.Count == 0 || nodes.Exists(static link => link.Session is null);
+            if (!isAnybodyMissing || IsTaken(occupant) || nodes.Exists(link => link.Address == contact.Address))
+            {
+                continue; // No node is missing, or the node at this address is known, or another task tries the address.
+            }
+
+            try
+            {
+                var address = await contact.RpcAsync(context.Credentials);
+                var session = await OpenAsync(address, self);
+                occupant = session.Remote.Node;
+                context.Log.FoundPeer(occupant, contact.Address);
+                Welcome(session, address);
+            }
+            catch (Exception e)
+            {
+                if (!context.Stopping.IsCancellationRequested && complaint != e.Message)
+                {
+                    complaint = e.Message;
+                    context.Log.NobodyFound(contact.Address, e.Message);
+                }
+            }
+        }
+    }
+
+    /// <summary>The node at an address is already connected, so no other node can be there.</summary>
+    private bool IsTaken(NodeId occupant) => context.Links.Find(occupant)?.Session is not null;
+
+    /// <summary>Returns false if the transport is stopping.</summary>
+    private async Task<bool> PauseAsync(int ms)
+    {
+        var stopped = new AsyncSignal();
+        await using var stopping = context.Stopping.UnsafeRegister(_ => stopped.Set(), null);
+        await Wheel.PauseAsync(TimeSpan.FromMilliseconds(ms), stopped);
+        return !context.Stopping.IsCancellationRequested;
+    }
+
+    /// <summary>
+    /// Opens a stream to a peer. If another node of the cluster answers there, it has replaced the peer, and the stream is used for it.
+    /// </summary>
+    private async Task<PeerSession> OpenAsync(PeerLink link, string address, Hello self)
+    {
+        var session = await OpenAsync(address, self);
+        if (session.Remote.Node == link.Peer)
+        {
+            return session;
+        }
+
+        link.Occupant = session.Remote.Node;
+        Welcome(session, address);
+        throw new HandshakeException(
+            $"node {session.Remote.Node} answers there, not node {link.Peer}: check the addresses in --initial-cluster or --join");
+    }
+
+    /// <summary>Opens a stream to the process at an address, unless an earlier process of its data directory may run.</summary>
+    private async Task<PeerSession> OpenAsync(string address, Hello self)
+    {
+        var session = await ShakeHandsAsync(address, self);
+        try
+        {
+            return await FindTwinAsync(session.Remote) is { } twin
+                ? throw new HandshakeException($"a copy of node {twin.Node} answers there, and the first process runs at {twin.Rpc}")
+                : session;
+        }
+        catch
+        {
+            await StreamRunner.DropAsync(session);
+            throw;
+        }
+    }
+
+    private async Task<PeerSession> ShakeHandsAsync(string address, Hello self)
+    {
+        context.ThrowIfPartitioned();
+        using var channel = new RpcChannel(
+            HostPort.Parse(address),
+            new RpcChannelOptions { Credentials = context.Credentials, Loops = context.Options.Loops });
+        var stream = await channel.OpenDuplexAsync(PeerCodec.StreamPath, context.Options.OpenTimeout, context.Stopping);
+        try
+        {
+            using var limit = new TimeLimit(context.Options.OpenTimeout, Machine.Current, context.Stopping);
+            var remote = await Handshake.DialAsync(stream, self, context.Guard, limit.Token);
+            if ((context.RefusalOfRelease(remote) ?? Handshake.Impostor(remote, stream.Security)) is { } reason)
+            {
+                throw new HandshakeException(reason);
+            }
+
+            return streams.NewSession(stream, self, remote, isDialledHere: true);
+        }
+        catch (Exception e)
+        {
+            await stream.DisposeAsync();
+            if (e is SecondProcessException)
+            {
+                context.Events.OnSecond(e.Message);
+            }
+
+            throw;
+        }
+    }
+
+    /// <summary>Runs a stream to a node that answered while the dialler was searching for another one.</summary>
+    private void Welcome(PeerSession session, string address)
+    {
+        var link = context.Links.GetOrAdd(session.Remote.Node, isRouter: false);
+        link.Address = address;
+        context.Own(Machine.Current.Pool.Run(async () =>
+        {
+            try
+            {
+                await streams.RunAsync(link, session);
+            }
+            catch (HandshakeException e)
+            {
+                context.Log.CannotReachPeer(link.Peer, address, e.Message);
+            }
+        }));
+        Connect(link.Peer, address);
+    }
+
+    private async Task<bool> MayRunAtAsync(NodeId node, string address, Func<Hello, bool> isExpected)
+    {
+        if (context.Links.All.Any(other => other.Peer != node && other.Session?.Remote.Rpc == address)
+            || await ports.ConnectAsync(address) != Presence.Present)
+        {
+            return false;
+        }
+
+        var requesting = RequestAsync();
+        context.Own(requesting);
+        await ((Task)requesting).Within(context.Options.ResponseTimeout).Quietly();
+        return !requesting.IsCompleted || await requesting;
+
+        // A proxy without a process behind it closes every connection. A process that wakes up may close one.
+        async Task<bool> RequestAsync()
+        {
+            for (var left = DoubtfulAttempts; ;)
+            {
+                try
+                {
+                    var session = await ShakeHandsAsync(address, await context.Self);
+                    if (isExpected(session.Remote))
+                    {
+                        Welcome(session, address);
+                        return true;
+                    }
+
+                    await StreamRunner.DropAsync(session);
+                    return false;
+                }
+                catch (Exception e)
+                {
+                    var presence = DialFailures.PresenceAfter(e);
+                    if (presence != Presence.Doubtful || --left == 0 || !await PauseAsync(context.Options.MinBackoffMs))
+                    {
+                        return presence is Presence.Present or null;
+                    }
+                }
+            }
+        }
+    }
+}

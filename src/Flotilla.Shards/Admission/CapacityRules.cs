@@ -12,7 +12,7 @@ namespace Flotilla.Shards.Admission;
 
 /// <summary>
 /// <para>Decides which writes a shard refuses for lack of capacity. For a low disk the node calls <see cref="MayGrow(in Command)"/> before
-/// it hands a write to the replica (<c>ShardLoop.Inputs.cs</c>). For memory the <see cref="WritePath"/> checks just before it
+/// it hands a write to the replica (<c>LoopRequests.cs</c>). For memory the <see cref="WritePath"/> checks just before it
 /// proposes.</para>
 /// <para>Memory (docs/operate/plan.md) can be filled by overlays, or by records before an upgrade is finished. All voters hold the same
 /// data, so the shard refuses to grow as soon as one voter is full.</para> <list type="number">

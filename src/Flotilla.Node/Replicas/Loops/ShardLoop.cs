@@ -1,12 +1,13 @@
 using Flotilla.Machines.Sockets;
-using Flotilla.Node.Network;
-using Flotilla.Node.Replicas.Disk;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Node.Replicas.Records;
 using Flotilla.Raft;
+using Flotilla.Registers;
 using Flotilla.Shards;
+using Flotilla.Shards.Drivers.Saving;
 using Flotilla.Shards.Hosting;
-using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Requests;
+using Flotilla.Wire.Peers;
 
 namespace Flotilla.Node.Replicas.Loops;
 
@@ -15,7 +16,7 @@ namespace Flotilla.Node.Replicas.Loops;
 /// takes all waiting inputs, and flushes the replicas that were touched or are due. It then emits one batch: writes for the log with the
 /// messages that wait for them, other messages for the peers, and answers for the clients.
 /// </summary>
-internal sealed partial class ShardLoop : ILoopWork
+internal sealed class ShardLoop : ILoopWork
 {
     /// <summary>
     /// Timers may be late by this much. So the heartbeats of all shards on this node coincide and share frames. It is small
@@ -41,15 +42,14 @@ internal sealed partial class ShardLoop : ILoopWork
     private readonly Deadlines _deadlines = new();
     private readonly ApplyTurns _turns = new();
     private readonly Action<HostedReplica> _touch;
-    private readonly List<OutboundMessage> _sendNow = [];
-    private WalJob _job = WalJob.Rent();
-    private (NodeCondition Condition, int Replicas) _reported;
+    private readonly LoopRequests _requests;
+    private readonly EffectBatch _effects;
+    private readonly UnwrittenChanges _unwritten;
+    private NodeConditions? _conditions;
     private Instant _wakesAt = Instant.Never;
     private Instant _dueAt;
     private volatile bool _isStarted;
     private bool _hasEnded;
-    private long _callsBegun;
-    private long _callsBefore;
 
     public ShardLoop(EventLoop loop, LoopLimits limits, LoopServices services, QuietShards quiet)
     {
@@ -59,6 +59,8 @@ internal sealed partial class ShardLoop : ILoopWork
         _loop = loop;
         _inbox = new Inbox(limits.Calls, limits.Messages, limits.Registers, loop.Wake);
         _services = services;
+        _requests = new LoopRequests(services);
+        _effects = new EffectBatch(services);
     }
 
     /// <summary>The waiting inputs.</summary>
@@ -198,31 +200,178 @@ internal sealed partial class ShardLoop : ILoopWork
     private void Step(ReadOnlySpan<LoopInput> inputs, ClockReading clock)
     {
         NodeMetrics.LoopBatch.Record(inputs.Length);
-        _callsBefore = _callsBegun;
-        SetAvoidsLeadership();
+        var begunBefore = _requests.Begun;
+        UpdateConditions();
         DispatchAll(inputs, clock);
         TouchDue(clock);
-        FlushTouched(clock);
+        FlushTouched(clock, hasFewCalls: _requests.Begun - begunBefore <= FewCalls);
         _dueAt = Instant.Min(Instant.Min(_quiet.NextDeadline, _deadlines.Next), clock.Now.PlusMs(LongestRestMs));
     }
 
-    private void SetAvoidsLeadership()
+    /// <summary>Gives all replicas the node's conditions, if these have changed.</summary>
+    private void UpdateConditions()
     {
-        var reported = (NodeCondition.Of(_services), _replicas.Count);
-        if (reported == _reported)
+        var conditions = NodeConditions.Of(_services);
+        if (conditions == _conditions)
         {
             return;
         }
 
-        _reported = reported;
+        // A quiet replica may have to wake because of the change.
+        var wakes = conditions.Replication != _conditions?.Replication;
+        _conditions = conditions;
         foreach (var hosted in _replicas)
         {
-            // A quiet replica may have to wake because of the change.
-            Touch(hosted);
-            _reported.Condition.ApplyTo(hosted.Replica);
+            if (wakes)
+            {
+                Touch(hosted);
+            }
+
+            conditions.ApplyTo(hosted.Replica);
         }
 
         _quiet.ElectionTimeoutMs = _replicas.Count == 0 ? 0 : _replicas.Min(static hosted => hosted.Replica.Raft.ElectionTimeoutMs);
+    }
+
+    /// <summary>Gives each input to its replica.</summary>
+    private void DispatchAll(ReadOnlySpan<LoopInput> inputs, ClockReading clock)
+    {
+        var next = 0;
+        try
+        {
+            while (next < inputs.Length)
+            {
+                ref readonly var input = ref inputs[next++];
+                if (input.Target is { } target)
+                {
+                    DispatchToReplica(target, input, clock);
+                }
+                else
+                {
+                    DispatchToLoop(input, clock);
+                }
+            }
+        }
+        catch
+        {
+            // These inputs are no longer in the inbox, so they must be answered here (hazard 7). The request that failed is in its
+            // replica's table, and is answered when the loop ends.
+            LoopRequests.FailUnstarted(inputs[next..]);
+            throw;
+        }
+    }
+
+    private void DispatchToReplica(HostedReplica target, in LoopInput input, ClockReading clock)
+    {
+        if (target.IsGone)
+        {
+            (input.Payload as Attempt)?.Fail(ResultCode.NotLeader);
+            return;
+        }
+
+        if (TryTake(target))
+        {
+            // The first input may be a message, which needs the limits of disk and memory.
+            UpdateConditions();
+        }
+
+        // A new replica may have work at once, as at the loop's start.
+        Touch(target);
+        var replica = target.Replica;
+        switch (input.Kind)
+        {
+            case LoopInputKind.Call:
+                _requests.Begin(target, (Attempt)input.Payload!, clock);
+                break;
+            case LoopInputKind.Message:
+                _quiet.BeforeMessage(target);
+                replica.Receive(input.Peer, new Incarnation(input.Number), (Message)input.Payload!, clock);
+                break;
+            case LoopInputKind.RegisterMessage:
+                replica.Registers.Receive(input.Peer, new Incarnation(input.Number), (RegisterMessage)input.Payload!, clock);
+                break;
+            case LoopInputKind.Persisted:
+                replica.Persisted(new PersistSequence(input.Number), clock);
+                break;
+            case LoopInputKind.RegistersPersisted:
+                replica.Registers.RegistersPersisted(new PersistNumber(input.Number), clock);
+                break;
+            case LoopInputKind.Fetched:
+                replica.EntriesFetched(input.Peer, (IReadOnlyList<Entry>)input.Payload!, clock);
+                break;
+            case LoopInputKind.Act:
+                ((Action<Replica, ClockReading>)input.Payload!)(replica, clock);
+                break;
+            case LoopInputKind.Host:
+                break;
+            default:
+                throw new InvalidOperationException($"An input of kind {input.Kind} names a replica.");
+        }
+    }
+
+    private void DispatchToLoop(in LoopInput input, ClockReading clock)
+    {
+        switch (input.Kind)
+        {
+            case LoopInputKind.PeerGone:
+                foreach (var hosted in _replicas)
+                {
+                    Touch(hosted);
+                    hosted.Replica.PeerGone(input.Peer, clock);
+                }
+
+                break;
+            case LoopInputKind.PeerProcess:
+                Meet((Hello)input.Payload!, clock);
+                break;
+            case LoopInputKind.Run:
+                ((Action)input.Payload!)();
+                break;
+            default:
+                throw new InvalidOperationException($"An input of kind {input.Kind} names no replica.");
+        }
+    }
+
+    /// <summary>
+    /// The stream to a process is open. Quiet groups that relied on an earlier process of that node wake. Register epochs may
+    /// continue without a voter that has lost its disk.
+    /// </summary>
+    private void Meet(Hello process, ClockReading clock)
+    {
+        _quiet.ProcessIs(process, clock.Now, _touch);
+        if (process.Incarnation.IsNone)
+        {
+            return;
+        }
+
+        foreach (var hosted in _replicas)
+        {
+            hosted.Replica.Registers.HeardOf(process.Node, process.Incarnation, clock);
+        }
+    }
+
+    private bool TryTake(HostedReplica replica)
+    {
+        var isNew = replica.TryTake();
+        if (isNew)
+        {
+            _replicas.Add(replica);
+            replica.Replica.Turns = _turns;
+            _conditions = null; // The new replica needs them.
+        }
+
+        return isNew;
+    }
+
+    private void End(HostedReplica target)
+    {
+        target.End();
+        target.Abandon();
+        _replicas.Remove(target);
+        _conditions = null; // The shortest election timeout may have changed.
+        _quiet.Forget(target);
+        SnapshotEffects.EndStreams(_services, target);
+        _unwritten.Note(target);
     }
 
     private void TouchDue(ClockReading clock)
@@ -244,88 +393,50 @@ internal sealed partial class ShardLoop : ILoopWork
         }
     }
 
-    /// <summary>
-    /// Flushes every touched replica, then emits the effects: first to the disk, because it takes longest, then to the peers, then
-    /// to the clients.
-    /// </summary>
-    private void FlushTouched(ClockReading clock)
+    /// <summary>Flushes every touched replica, emits the effects of all as one batch, and then answers the clients.</summary>
+    private void FlushTouched(ClockReading clock, bool hasFewCalls)
     {
         _touched.RemoveAll(static hosted => hosted.IsGone);
         LimitRecords();
         _turns.Begin(_touched, static hosted => hosted.Replica);
         foreach (var hosted in _touched)
         {
-            if (DiskRules.LeavesReadToLeader(hosted, _services, clock.Now))
-            {
-                hosted.Replica.Admission.LeaveReadsToLeader();
-            }
-
-            hosted.Replica.Saves.OthersWriteSnapshots = _services.Snapshots.IsWriting;
-            var leaseReads = hosted.Replica.Raft.LeaseReads;
-            var output = hosted.Flush(clock);
-            if (hosted.Replica.Raft.LeaseReads > leaseReads)
-            {
-                NodeMetrics.LeaseReads.Add(hosted.Replica.Raft.LeaseReads - leaseReads);
-            }
-
-            var changed = hosted.LostItsMembership;
-            foreach (var effect in output.Effects)
-            {
-                changed |= Carry(hosted, effect);
-            }
-
-            CarryRegisters(hosted, output);
-
-            if (output.Moves.Count > 0)
-            {
-                NodeMetrics.MovedBytes.Add(
-                    output.Moves.Sum(static to => to.Message is MoveMessage.Data data ? data.Items.Length : 0L));
-                _services.Host.Send(output.Moves);
-            }
-
-            CarryRecords(hosted, output, clock.Now);
-            var reconfigured = hosted.News.TakeReconfigured();
-
-            hosted.Publish(clock.Now, changed || reconfigured || hosted.IsStatusBehind);
-            if (changed)
-            {
-                _services.Host.RoleChanged(hosted);
-            }
-
-            if (reconfigured)
-            {
-                _services.Host.ConfigurationChanged(hosted);
-            }
-
-            if (hosted.News.Take(clock.Now) is { } news)
-            {
-                _services.Host.ShardChanged(news);
-            }
+            _effects.Flush(hosted, clock);
+            _unwritten.Note(hosted);
         }
 
-        WriteCheckpoints();
-        if (!_job.IsEmpty)
-        {
-            _job.Loop = _callsBegun - _callsBefore <= FewCalls ? _loop : null;
-            _services.Wal.Submit(_job);
-            _job = WalJob.Rent();
-        }
-
-        if (_sendNow.Count > 0)
-        {
-            _services.Host.Send(_sendNow);
-            _sendNow.Clear();
-        }
-
+        _effects.Emit(syncOn: hasFewCalls ? _loop : null);
         foreach (var hosted in _touched)
         {
-            Answer(hosted);
+            _requests.Answer(hosted);
             _quiet.Note(hosted, clock.Now);
             _deadlines.Set(hosted, hosted.Replica.NextDeadline);
         }
 
-        _services.Host.Send(_sendNow); // Sends the answers to requests of other nodes.
+        _effects.FlushStreams();
         _touched.Clear();
+    }
+
+    /// <summary>Tells the replicas of this pass how much memory they have, and adds those whose checkpoints are due.</summary>
+    private void LimitRecords()
+    {
+        foreach (var hosted in _touched)
+        {
+            _unwritten.Note(hosted);
+        }
+
+        _unwritten.DiskBytes = _services.Records.MaxCheckpointBytes;
+        _unwritten.Throttle(_services.Records.Writer.WaitedForCompactionsMs);
+        if (_unwritten.AreDue)
+        {
+            _replicas.FindAll(hosted => _unwritten.LagOf(hosted) != CheckpointLag.None).ForEach(_touch);
+        }
+
+        foreach (var hosted in _touched)
+        {
+            hosted.Replica.Saves.Lag = _unwritten.LagOf(hosted);
+            hosted.Cache.Limit(hosted.Replica.Cache!);
+        }
     }
 
     private void AbandonAll()
@@ -337,12 +448,12 @@ internal sealed partial class ShardLoop : ILoopWork
 
         (_hasEnded, _loop.Work) = (true, null);
         _quiet.End();
-        NeverStarted(_inbox.Close());
+        LoopRequests.FailUnstarted(_inbox.Close());
         foreach (var hosted in _replicas)
         {
             hosted.Abandon();
         }
 
-        _services.Host.Send(_sendNow);
+        _effects.FlushStreams();
     }
 }

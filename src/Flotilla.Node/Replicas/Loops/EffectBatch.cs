@@ -1,0 +1,200 @@
+using Flotilla.Machines.Sockets;
+using Flotilla.Node.Network;
+using Flotilla.Node.Replicas.Disk;
+using Flotilla.Raft;
+using Flotilla.Registers;
+using Flotilla.Shards;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Hosting.Moves;
+using Flotilla.Shards.Image;
+
+namespace Flotilla.Node.Replicas.Loops;
+
+/// <summary>
+/// Collects the effects of the replicas that a loop flushes in one step, so that they share one write to the log and one frame for each
+/// peer. Only the loop's thread uses it.
+/// </summary>
+internal sealed class EffectBatch(LoopServices services)
+{
+    private readonly List<OutboundMessage> _sendNow = [];
+    private readonly List<(HostedReplica, StateCheckpoint)> _checkpoints = [];
+    private WalJob _job = WalJob.Rent();
+
+    /// <summary>Flushes a replica, adds its effects to the batch, and tells the node what has changed in the replica.</summary>
+    public void Flush(HostedReplica hosted, ClockReading clock)
+    {
+        if (DiskRules.LeavesReadToLeader(hosted, services, clock.Now))
+        {
+            hosted.Replica.Admission.LeaveReadsToLeader();
+        }
+
+        // This is not one of the node's conditions, because the replica before this one may just have begun a snapshot.
+        hosted.Replica.Saves.OthersWriteSnapshots = services.Snapshots.IsWriting;
+        var leaseReads = hosted.Replica.Raft.LeaseReads;
+        var output = hosted.Flush(clock);
+        if (hosted.Replica.Raft.LeaseReads > leaseReads)
+        {
+            NodeMetrics.LeaseReads.Add(hosted.Replica.Raft.LeaseReads - leaseReads);
+        }
+
+        var hasNewRole = hosted.LostItsMembership | CarryAll(hosted, output, clock.Now);
+        var reconfigured = hosted.News.TakeReconfigured();
+        hosted.Publish(clock.Now, hasNewRole || reconfigured || hosted.IsStatusBehind);
+        if (hasNewRole)
+        {
+            services.Host.RoleChanged(hosted);
+        }
+
+        if (reconfigured)
+        {
+            services.Host.ConfigurationChanged(hosted);
+        }
+
+        if (hosted.News.Take(clock.Now) is { } news)
+        {
+            services.Host.ShardChanged(news);
+        }
+    }
+
+    /// <summary>Emits the batch: first to the disk, because it takes longest, and then to the peers.</summary>
+    /// <param name="syncOn">The loop that may sync the log itself; null to leave that to the log's thread.</param>
+    public void Emit(EventLoop? syncOn)
+    {
+        if (_checkpoints.Count > 0)
+        {
+            services.Records.Writer.Write([.. _checkpoints]);
+            _checkpoints.Clear();
+        }
+
+        if (!_job.IsEmpty)
+        {
+            _job.Loop = syncOn;
+            services.Wal.Submit(_job);
+            _job = WalJob.Rent();
+        }
+
+        if (_sendNow.Count > 0)
+        {
+            FlushStreams();
+        }
+    }
+
+    /// <summary>Sends what waits on the streams to other nodes, including the answers to their requests.</summary>
+    public void FlushStreams()
+    {
+        services.Host.Send(_sendNow);
+        _sendNow.Clear();
+    }
+
+    /// <summary>Carries out a replica's effects, or adds them to the batch. Returns true if its role, term or leader changed.</summary>
+    private bool CarryAll(HostedReplica hosted, ReplicaOutput output, Instant now)
+    {
+        var hasNewRole = false;
+        foreach (var effect in output.Effects)
+        {
+            hasNewRole |= Carry(hosted, effect);
+        }
+
+        CarryRegisters(hosted, output);
+        if (output.Moves.Count > 0)
+        {
+            NodeMetrics.MovedBytes.Add(output.Moves.Sum(static to => to.Message is MoveMessage.Data data ? data.Items.Length : 0L));
+            services.Host.Send(output.Moves);
+        }
+
+        CarryRecords(hosted, output, now);
+        return hasNewRole;
+    }
+
+    /// <summary>Carries out one effect, or adds it to the batch. Returns true if role, term or leader changed.</summary>
+    private bool Carry(HostedReplica hosted, Effect effect)
+    {
+        switch (effect)
+        {
+            case Effect.Persist persist:
+                _job.Add(hosted, persist);
+                hosted.NotePersist(persist);
+                return false;
+            case Effect.Send send:
+                var message = new OutboundMessage(send.To, hosted.Genesis.Group, send.Message);
+                if (send.After.Value == 0)
+                {
+                    _sendNow.Add(message);
+                }
+                else
+                {
+                    // Jobs are written in order, so the persist that this message waits for is in this job or an earlier one.
+                    _job.Add(message, mustSync: hosted.LacksSync(send.After));
+                }
+
+                return false;
+            case Effect.Fetch fetch:
+                services.Wal.Fetch(hosted, fetch);
+                return false;
+            case Effect.DropEntries release:
+                _job.Releases.Add((hosted, release.Through));
+                return false;
+            case Effect.RoleChanged:
+                return true;
+            case Effect.ConfigurationChanged:
+                hosted.News.Reconfigured = true;
+                return false;
+            case var _ when SnapshotEffects.TryCarry(services, hosted, effect):
+                return false;
+            default:
+                throw new InvalidOperationException($"A replica emitted {effect.GetType().Name}, which it should deal with inside.");
+        }
+    }
+
+    /// <summary>
+    /// Adds the effects of a replica's registers to the batch, after the other effects of the flush. The log has one order for both.
+    /// </summary>
+    private void CarryRegisters(HostedReplica hosted, ReplicaOutput output)
+    {
+        if (output.RegisterPersist is { } persist)
+        {
+            _job.Add(hosted, persist);
+            hosted.OnDisk.Registers.OverlayBytes = hosted.Replica.Registers.OverlayBytes;
+
+            // After an epoch only a few milestones remain. A checkpoint of them replaces all of its records in the log.
+            if (persist.Records.Any(static record => record is RegisterRecord.Milestone { Kind: MilestoneKind.Ended }))
+            {
+                hosted.WantCheckpoint();
+            }
+        }
+
+        if (hosted.TryBeginCheckpoint())
+        {
+            _job.Checkpoints.Add((hosted, hosted.Replica.Registers.TakeRegisterCheckpoint()));
+        }
+
+        foreach (var send in output.RegisterSends)
+        {
+            var message = new OutboundMessage(send.To, hosted.Genesis.Group, null, send.Message, send.ToIncarnation);
+            if (send.After == default)
+            {
+                _sendNow.Add(message);
+            }
+            else
+            {
+                // Jobs are written in order. The persist that this message waits for is in this job or an earlier one, and requests
+                // its own sync.
+                _job.Add(message, mustSync: false);
+            }
+        }
+    }
+
+    private void CarryRecords(HostedReplica hosted, ReplicaOutput output, Instant now)
+    {
+        if (output.Reads.Count > 0)
+        {
+            services.Records.Readers.Read(hosted, output.Reads, now);
+        }
+
+        SnapshotEffects.Carry(services, hosted, output);
+        if (output.Checkpoint is { } checkpoint)
+        {
+            _checkpoints.Add((hosted, checkpoint));
+        }
+    }
+}

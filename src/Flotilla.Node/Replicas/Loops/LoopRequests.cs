@@ -1,0 +1,159 @@
+using Flotilla.Calls;
+using Flotilla.Node.Replicas.Pacing;
+using Flotilla.Raft;
+using Flotilla.Shards.Hosting;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Peers;
+
+namespace Flotilla.Node.Replicas.Loops;
+
+/// <summary>Passes the requests of clients to the replicas of one loop, and delivers the answers. Only the loop's thread uses it.</summary>
+internal sealed class LoopRequests(LoopServices services)
+{
+    /// <summary>The number of requests that have been passed to replicas so far.</summary>
+    public long Begun { get; private set; }
+
+    /// <summary>Passes a request to its replica, unless the state of this node's disk or memory refuses it.</summary>
+    public void Begin(HostedReplica target, Attempt call, ClockReading clock)
+    {
+        var servesByLog = !target.Replica.Registers.ServesByRegisters;
+        if (!servesByLog && FailsInRegisters(target, call))
+        {
+            return;
+        }
+
+        if (call.Kind == CallKind.Command)
+        {
+            BeginWrites(target, call, servesByLog, clock);
+        }
+        else if (servesByLog && !call.Request.Stale && DiskRules.LeavesReadToLeader(target, services, clock.Now))
+        {
+            call.Fail(ResultCode.NotLeader);
+        }
+        else
+        {
+            BeginRead(target, call, clock);
+        }
+    }
+
+    /// <summary>Completes the requests that a replica has answered in its last flush, and explains refusals.</summary>
+    public void Answer(HostedReplica hosted)
+    {
+        var output = hosted.Output;
+        if (output.Replies.Count + output.Pages.Count == 0)
+        {
+            return;
+        }
+
+        var now = NodeClock.Now;
+        var latencies = default(Latencies);
+        var outcome = default(Outcome) with { Mode = hosted.AnswersIn, IsEvictable = !hosted.Replica.Cache!.Records.IsWhole };
+        var stall = services.Host.StalledBecause;
+        foreach (var (id, result) in output.Replies)
+        {
+            var answer = outcome with { Result = result, Detail = result.Reason is { } reason ? Explanations.Of(hosted, reason) : null };
+            if (result.Reason is Reason.NoSpaceHere && DiskRules.HandsOver(hosted, services))
+            {
+                answer = answer with { Result = CommandResult.Of(ResultCode.NoQuorum) };
+            }
+
+            latencies = latencies.With(hosted.Calls.Complete(id, stall is null ? answer : DiskRules.DuringStall(in answer, stall)), now);
+        }
+
+        foreach (var (id, page) in output.Pages)
+        {
+            latencies = latencies.With(hosted.Calls.Complete(id, outcome with { Page = page }), now);
+        }
+
+        services.Throttle.Note(latencies);
+    }
+
+    /// <summary>Fails requests that never reached a replica. Nothing was written.</summary>
+    public static void FailUnstarted(ReadOnlySpan<LoopInput> inputs)
+    {
+        foreach (ref readonly var input in inputs)
+        {
+            if (input.Payload is Attempt call)
+            {
+                call.Fail(ResultCode.NotLeader);
+            }
+        }
+    }
+
+    private void BeginWrites(HostedReplica target, Attempt call, bool servesByLog, ClockReading clock)
+    {
+        target.Replica.Capacity.DiskRefusal = DiskRules.LackOfSpace(target, services);
+        call.BeganAt = clock.Now;
+        for (var position = 0; position < call.Count; position++)
+        {
+            var command = call.CommandAt(position);
+            if (servesByLog && DiskRules.RefusalOfWrite(target, in command, services, clock.Now) is { } refusal)
+            {
+                call.Complete(position, in refusal);
+                continue;
+            }
+
+            Begun++;
+            target.Replica.Admission.Execute(target.Calls.Add(call, position), in command, call.Deadline, clock);
+        }
+    }
+
+    private void BeginRead(HostedReplica target, Attempt call, ClockReading clock)
+    {
+        Begun++;
+        var id = target.Calls.Add(call);
+        ref readonly var request = ref call.Request;
+        call.BeganAt = request.Command.Kind == CommandKind.RedisWait ? Instant.Never : clock.Now;
+        switch (call.Kind)
+        {
+            case CallKind.Get when call.Commands is { } commands:
+                target.Replica.Admission.Read(id, commands, call.Deadline, clock);
+                break;
+            case CallKind.Get when request.Command.Kind == CommandKind.RedisRead:
+                target.Replica.Admission.Read(id, request.Command, call.Deadline, clock);
+                break;
+            case CallKind.Get when request.Command.Kind == CommandKind.RedisWait:
+                target.Replica.Admission.Wait(id, request.Command, call.Deadline, clock);
+                break;
+            case CallKind.Get:
+                target.Replica.Admission.Get(id, request.Command.Key, request.Stale, call.Deadline, clock);
+                break;
+            default:
+                target.Replica.Admission.Scan(id, request.Page!.Value, request.Stale, call.Deadline, clock);
+                break;
+        }
+    }
+
+    /// <summary>
+    /// Refuses requests that another voter can serve better: writes for which this node has no memory; in mode async, reads while the disk
+    /// is full, because new writes are missing here; and all requests during a stall. Stale reads are always served. A low disk accepts no
+    /// puts, so that space remains for deletes. Registers check for a full disk themselves.
+    /// </summary>
+    private bool FailsInRegisters(HostedReplica target, Attempt call)
+    {
+        // Other kinds of writes do not go to registers, or were begun earlier, perhaps here.
+        var isNewWrite =
+            call is { Kind: CallKind.Command, Request.Command.WriteIdentity: null or WriteIdentity.ByRegister or WriteIdentity.NameWanted };
+        var mayGoElsewhere = isNewWrite || call is { Kind: not CallKind.Command, Request.Stale: false };
+        if (mayGoElsewhere && services.Host.StalledBecause is { } stall && services.Host.HasWillingVoter(target.Genesis.Shard))
+        {
+            call.Fail(ResultCode.NoQuorum, stall);
+            return true;
+        }
+
+        var refusal = isNewWrite
+            ? services.Host.NoRegisterWritesBecause
+                ?? (call.Request.Command.Kind == CommandKind.Put && !services.Host.IsFull ? services.Host.NoWritesBecause : null)
+            : call is { Kind: not CallKind.Command, Request.Stale: false }
+                && target.Replica is { HasNoSpace: true, Ownership.Mode: ShardMode.Async }
+                    ? "its disk is full"
+                    : null;
+        if (refusal is not null)
+        {
+            call.Fail(ResultCode.NoSpace, refusal);
+        }
+
+        return refusal is not null;
+    }
+}

@@ -15,7 +15,7 @@ namespace Flotilla.Node;
 /// The options of a node. Immutable. The command line has validated them, so the node checks only what it alone can know, such as
 /// ports in use and the owner of the data directory.
 /// </summary>
-public sealed record NodeOptions
+public sealed record NodeOptions : IProcessOptions
 {
     /// <summary>The default of <see cref="RespSentinelName"/>.</summary>
     public const string DefaultSentinelName = "flotilla";
@@ -231,7 +231,7 @@ public sealed record NodeOptions
 }
 
 /// <summary>The options of a router, which is a gateway without replicas.</summary>
-public sealed record RouterOptions
+public sealed record RouterOptions : IProcessOptions
 {
     /// <summary>The HTTP address to listen on. Default 127.0.0.1:3000.</summary>
     public HostPort Listen { get; init; } = new("127.0.0.1", 3000);

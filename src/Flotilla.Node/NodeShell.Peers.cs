@@ -31,7 +31,7 @@ public sealed partial class NodeShell : IPeerEvents
     {
         if (request.Kind is CallKind.Change or CallKind.Inquiry)
         {
-            _calls.Answer(session, request);
+            _network.Calls.Answer(session, request);
         }
         else
         {
@@ -76,13 +76,7 @@ public sealed partial class NodeShell : IPeerEvents
         }
 
         _gossip.Greet(session);
-        foreach (var route in _cluster.Table.Shards)
-        {
-            if (route.Leader.Leader == remote.Node)
-            {
-                route.WakeWaiters();
-            }
-        }
+        _network.WakeRequestsFor(remote.Node);
     }
 
     void IPeerEvents.OnDown(PeerSession session)
@@ -101,7 +95,7 @@ public sealed partial class NodeShell : IPeerEvents
     {
         if (call.Kind == CallKind.Inquiry)
         {
-            return await _inquiries.AnswerAsync(call);
+            return await _core.Inquiries.AnswerAsync(call);
         }
 
         return BackupStepRequest.Decode(call) is { } step

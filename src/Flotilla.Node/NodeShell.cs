@@ -9,9 +9,9 @@ using Flotilla.Node.Gateways.Transactions;
 using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
 using Flotilla.Node.Operations;
+using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Meters;
-using Flotilla.Node.Operations.Placement;
 using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
@@ -39,7 +39,7 @@ namespace Flotilla.Node;
 /// tasks. The end has the reverse order. Call <see cref="Start"/>, pass peers' streams to <see cref="AcceptPeerAsync"/>, and call once
 /// <see cref="StopAsync"/> or <see cref="AbortAsync"/>.
 /// </remarks>
-public sealed partial class NodeShell : IAsyncDisposable
+public sealed partial class NodeShell : IShell, IAsyncDisposable
 {
     private static readonly TimeSpan HandoverTimeout = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan SettleTimeout = TimeSpan.FromSeconds(1);
@@ -48,18 +48,18 @@ public sealed partial class NodeShell : IAsyncDisposable
     private readonly NodeOptions _options;
     private readonly NodeState _state;
     private readonly ILogger _log;
+    private readonly ShellNetwork _network;
+    private readonly ShellCore _core;
     private readonly PeerTransport _transport;
-    private readonly PeerCalls _calls;
     private readonly Broadcast _broadcast;
     private readonly ClusterState _cluster;
     private readonly TopologySaver _saver;
     private readonly Gossip _gossip;
     private readonly LocalReplicas _replicas;
-    private readonly Gateway _gateway;
     private readonly RequestServer _requests;
     private readonly KeptSnapshots _keptSnapshots;
-    private readonly Inquiries _inquiries;
     private readonly BulkReads _bulkReads;
+    private readonly JoinResponder _joinResponder;
     private readonly NodeOperations _operations;
     private readonly TaskCompletionSource<Exception> _failed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private int _ended;
@@ -74,31 +74,24 @@ public sealed partial class NodeShell : IAsyncDisposable
         _state = state;
         _log = loggers.CreateLogger("Flotilla.Node");
 
-        _transport = new PeerTransport(
-            new TransportOptions
-            {
-                Loops = loops,
-                IsPartitioned = () => options.Lab.IsPartitioned,
-                Contacts = PeerContact.Of(options),
-                Credentials = options.Credentials,
-                MaxQueueBytes = MemoryBudget.OfProcess.PeerQueueBytes,
-            },
-            _log);
+        var streams = new TransportOptions
+        {
+            Loops = loops,
+            Contacts = PeerContact.Of(options),
+            MaxQueueBytes = MemoryBudget.OfProcess.PeerQueueBytes,
+        };
+        NodeId[] firstNodes = [.. state.Genesis.Members.Select(static member => member.Node)];
+        _network = new ShellNetwork(options.NodeId, options, streams, firstNodes, HandleCallAsync, _log);
+        _transport = _network.Transport;
+        _cluster = _network.Cluster;
         state.Problems.Register(state.Obstacles.ProblemsOf);
         state.Problems.Register(Obstacles.SourceOf("connecting to other nodes", () => _transport.Refusal));
         _transport.Guard.AssignedBootstrapId = state.AssignedBootstrapId;
         state.Problems.Register(_transport.Guard.Problems);
-        _calls = new PeerCalls(options.NodeId, _transport, HandleCallAsync);
         _broadcast = new Broadcast(() => _transport.Links.Select(static link => link.Session));
 
-        _cluster = new ClusterState(options.NodeId, _transport.IsAlive)
-        {
-            ChecksPermissions = options.Auth.Mode == AuthMode.On,
-            FirstNodes = [.. state.Genesis.Members.Select(static member => member.Node)],
-        };
         _cluster.LearnTraits(options.NodeId, options.Zone is null ? default : new(options.Zone) { ReplaceAfter = options.ReplaceAfter });
         _cluster.LearnDirectory(options.NodeId, state.Incarnation);
-        _transport.Guard.DirectoryOf = _cluster.DirectoryOf;
         foreach (var member in state.Genesis.Members.Concat(state.Known))
         {
             var reported = options.PeerHttp.TryGetValue(member.Node, out var peer) ? peer.ToString() : null;
@@ -111,43 +104,23 @@ public sealed partial class NodeShell : IAsyncDisposable
 
         _replicas = new LocalReplicas(options, state, loops, _transport, _cluster, _gossip, Fail, _log);
 
-        var survey = new FleetSurvey(_cluster, _transport, _ => options.ReplaceAfter, _cluster.MaintenanceLeftOf)
-        {
-            Replicas = options.Single is null ? state.Flags.Replicas : null,
-            FreeSpaceAt = _replicas.Memory.FreeSpaceAt,
-            IsPaused = _cluster.IsPlacementPaused,
-            MayHoldReplicas = _cluster.MayHoldReplicas,
-        };
-        _transport.IsForgotten = survey.IsForgotten;
-        var statusSource = new ClusterStatusSource(_cluster, _transport, survey)
-        {
-            Placement = () => PlacementOutlook.Of(_cluster, survey),
-            Quotas = _cluster.Quotas,
-            AgeMs = () => _cluster.Table.Shards.All(static route => route.Local is not null) ? 0 : _gossip.AgeMs,
-            LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
-            Problems = () => state.Problems.Collect(new(options.NodeId, IsRouter: false)),
-            StalledBecause = () => _replicas.StalledBecause,
-            Memory = () => _replicas.Memory.Status,
-            BeganAlone = state.Genesis.Members.Count == 1,
-        };
-        var watches = new WatchServer();
-        _gateway = new Gateway(_cluster, _transport, statusSource, options.RequestTimeout, _log) { Clock = _replicas.Clock };
-        _requests = new RequestServer(_cluster, _transport, watches);
-        _inquiries = new Inquiries(_calls, _transport, _log);
+        _joinResponder = new JoinResponder(options, state, _cluster, _transport);
+        var adoption = new NodeAdoption(_transport, new Inviter(options.NodeId, () => _joinResponder.Introduction, options.Credentials));
+        var parts = new NodeParts(options, state, _replicas, new WatchServer(), adoption);
+        _core = new ShellCore(options, _network, _gossip, state.Problems, parts, _log);
+        _requests = new RequestServer(_cluster, _transport, parts.Watches);
         _bulkReads = new BulkReads(_cluster, _replicas.Records.Writer, Fail);
-        _keptSnapshots = new KeptSnapshots(_cluster, _replicas.Records.Writer, _calls);
-        BackupSnapshots = new BackupSnapshotCoordinator(_cluster, _calls, options.RequestTimeout);
+        _keptSnapshots = new KeptSnapshots(_cluster, _replicas.Records.Writer, _network.Calls);
         Backups = new BackupServer(_cluster, _replicas.Records.Writer, _keptSnapshots, _replicas.Throttle, options.RequestTimeout);
-        Watches = new Watches(_cluster, new WatchSources(_cluster, _transport, watches), options.MaxWatches, options.RequestTimeout, _log);
 
-        _operations = new NodeOperations(options, state, _transport, _calls, _cluster, _gossip, _replicas, statusSource, _gateway, _log);
-        _operations.Add(new TransactionSweeper(_replicas, _gossip, _gateway.Coordinator.Settler));
+        _operations = new NodeOperations(parts, _network, _gossip, _core, _log);
+        _operations.Add(new TransactionSweeper(_replicas, _gossip, _core.Gateway.Coordinator.Settler));
         _operations.Add(_keptSnapshots);
         if ((options.Resp ?? options.RespCluster) is not null)
         {
             _operations.Add(new PeriodicCheck("the search for shards that are down", () =>
             {
-                _gateway.Probes.Outages.Check();
+                _core.Gateway.Probes.Outages.Check();
                 return Outages.PollIntervalMs;
             }));
         }
@@ -159,37 +132,37 @@ public sealed partial class NodeShell : IAsyncDisposable
         }
     }
 
-    /// <summary>Carries out the requests of clients.</summary>
-    public IGateway Gateway => _gateway;
+    /// <inheritdoc/>
+    public IGateway Gateway => _core.Gateway;
 
     /// <summary>Probes the shards independently of client requests.</summary>
-    public IShardProbes Probes => _gateway.Probes;
+    public IShardProbes Probes => _core.Gateway.Probes;
 
     /// <summary>Backs up shards.</summary>
     public IBackups Backups { get; }
 
-    /// <summary>Creates backup snapshots.</summary>
-    public IBackupSnapshots BackupSnapshots { get; }
+    /// <inheritdoc/>
+    public IBackupSnapshots BackupSnapshots => _core.BackupSnapshots;
 
-    /// <summary>Sends queries to the other nodes and routers.</summary>
-    public IInquiries Inquiries => _inquiries;
+    /// <inheritdoc/>
+    public IInquiries Inquiries => _core.Inquiries;
 
     /// <summary>Reads many records of the replicas here.</summary>
     public IBulkReads BulkReads => _bulkReads;
 
-    /// <summary>Watches records.</summary>
-    public IWatches Watches { get; }
+    /// <inheritdoc/>
+    public IWatches Watches => _core.Watches;
 
     /// <summary>Brings messages of clients to the subscribers at all nodes.</summary>
     public IBroadcast Broadcast => _broadcast;
 
-    /// <summary>Carries out the commands of operators.</summary>
-    public IClusterChanges Changes => _operations.ClusterChanges;
+    /// <inheritdoc/>
+    public IClusterChanges Changes => _core.Changes;
 
-    /// <summary>The users of the cluster and their permissions.</summary>
-    public IAccess Access => _operations.Access;
+    /// <inheritdoc/>
+    public IAccess Access => _core.Access;
 
-    /// <summary>The reports of all nodes, for the console.</summary>
+    /// <inheritdoc/>
     public IReports Reports => _operations.Reports;
 
     /// <summary>The local replicas. They belong to their loops, so only the simulator may inspect them, between two events.</summary>
@@ -246,7 +219,7 @@ public sealed partial class NodeShell : IAsyncDisposable
     public Task<RpcStatus> AcceptPeerAsync(RpcDuplex stream) => _transport.AcceptAsync(stream);
 
     /// <summary>Tells a new node about this cluster, unless another node has the same name.</summary>
-    public RpcReply<Wire.Protos.JoinReply> Join(Wire.Protos.JoinRequest request) => _operations.JoinResponder.Answer(request);
+    public RpcReply<Wire.Protos.JoinReply> Join(Wire.Protos.JoinRequest request) => _joinResponder.Answer(request);
 
     /// <summary>
     /// The first step of a graceful shutdown. Hands the leadership of all shards to other voters, and returns when the new leaders are
@@ -270,8 +243,8 @@ public sealed partial class NodeShell : IAsyncDisposable
     public async Task SettleAsync()
     {
         _broadcast.End();
-        await _replicas.Handover.SettleAsync(() => _gateway.InFlight, SettleTimeout);
-        await _gateway.CloseSessionsAsync(CloseTimeout);
+        await _replicas.Handover.SettleAsync(() => _core.Gateway.InFlight, SettleTimeout);
+        await _core.Gateway.CloseSessionsAsync(CloseTimeout);
     }
 
     /// <summary>
@@ -284,7 +257,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         {
             await _operations.DisposeAsync();
             await _replicas.StopLoopsAsync();
-            _gateway.Dispose();
+            _core.Gateway.Dispose();
             _operations.KeepAtEnd();
             await _replicas.StopLogAsync();
             await EndStreamsAsync();
@@ -304,7 +277,7 @@ public sealed partial class NodeShell : IAsyncDisposable
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
             await _replicas.AbortAsync();
-            _gateway.Dispose();
+            _core.Gateway.Dispose();
             await _operations.DisposeAsync();
             await EndStreamsAsync();
         }

@@ -4,13 +4,8 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Gateways;
-using Flotilla.Node.Gateways.Backups;
-using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Network;
-using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Operations.Meters;
-using Flotilla.Node.Operations.Placement;
 using Flotilla.Raft;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology.Gossip;
@@ -25,7 +20,7 @@ namespace Flotilla.Node;
 /// <c>/status</c> of any node, and connects to all nodes, which tell it shards and leaders. While no node is connected it asks
 /// <c>/status</c> again, because all nodes may have moved.
 /// </summary>
-public sealed class RouterShell : IPeerEvents, IAsyncDisposable
+public sealed class RouterShell : IShell, IPeerEvents, IAsyncDisposable
 {
     private const int RetryMs = 250;
     private static readonly TimeSpan CloseTimeout = TimeSpan.FromMilliseconds(500);
@@ -36,17 +31,13 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     private readonly ILogger _log;
     private readonly NodeId _self;
     private readonly ClusterState _cluster;
+    private readonly ShellNetwork _network;
+    private readonly ShellCore _core;
     private readonly PeerTransport _transport;
-    private readonly PeerCalls _calls;
     private readonly Gossip _gossip;
-    private readonly ClusterStatusSource _statusSource;
-    private readonly Gateway _gateway;
-    private readonly Inquiries _inquiries;
-    private readonly ClusterAccess _access;
     private readonly NodeMeters _meters;
     private readonly Reports _reports;
     private readonly ClockMonitor _clocks;
-    private readonly ClusterClock _agreedClock;
     private readonly Discovery _discovery;
     private int _ended;
     private int _knows;
@@ -63,54 +54,26 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
         // Several routers may run on one machine, so each process needs a name of its own.
         _self = new NodeId($"router-{options.Listen.Port}-{Machine.Current.Random.Next(0x10000):x4}");
-        _transport = new PeerTransport(
-            new TransportOptions
-            {
-                IsPartitioned = () => options.Lab.IsPartitioned,
-                Credentials = options.Credentials,
-            }, _log);
+        _network = new ShellNetwork(_self, options, new TransportOptions(), firstNodes: [], HandleCallAsync, _log);
+        _transport = _network.Transport;
+        _cluster = _network.Cluster;
         Problems.Register(_transport.Guard.Problems);
         Problems.Register(Obstacles.ProblemsOf);
         Problems.Register(Obstacles.SourceOf("connecting to nodes", () => _transport.Refusal));
-        _cluster = new ClusterState(_self, _transport.IsAlive) { ChecksPermissions = options.Auth.Mode == AuthMode.On };
-        _transport.Guard.DirectoryOf = _cluster.DirectoryOf;
         _gossip = new Gossip(_cluster, _transport, new GossipOptions(0, null, 0, 0), GossipTable.Empty, saver: null, _log);
-        var survey = new FleetSurvey(_cluster, _transport, node => _cluster.TraitsOf(node)?.ReplaceAfter, _cluster.MaintenanceLeftOf)
-        {
-            IsPaused = _cluster.IsPlacementPaused,
-            MayHoldReplicas = _cluster.MayHoldReplicas,
-        };
-        _statusSource = new ClusterStatusSource(_cluster, _transport, survey)
-        {
-            Placement = () => PlacementOutlook.Of(_cluster, survey),
-            Quotas = _cluster.Quotas,
-            IsRouter = true,
-            AgeMs = () => _gossip.AgeMs,
-            LastBackup = () => AccessRules.Of(_cluster.Access.State).LastBackup,
-            Problems = () => Problems.Collect(new(_self, IsRouter: true)),
-        };
-        _transport.IsForgotten = survey.IsForgotten;
-        _agreedClock = new ClusterClock(_self, _transport);
-        _gateway = new Gateway(_cluster, _transport, _statusSource, options.RequestTimeout, _log) { Clock = _agreedClock };
-        _calls = new PeerCalls(_self, _transport, call => _inquiries!.AnswerAsync(call));
-        _inquiries = new Inquiries(_calls, _transport, _log);
-        Watches = new Watches(
-            _cluster, new WatchSources(_cluster, _transport, here: null), options.MaxWatches, options.RequestTimeout, _log);
-        _access = new ClusterAccess(_cluster, new AdminClient(_cluster, _calls));
-        Changes = new ClusterChanges(_cluster, _transport, _calls, _gossip.Comparisons, _statusSource, _access, adoption: null);
-        BackupSnapshots = new BackupSnapshotCoordinator(_cluster, _calls, options.RequestTimeout);
-        Problems.Register(process => SecurityWarnings.Of(process, options.Credentials, options.Auth, _access));
+        _core = new ShellCore(options, _network, _gossip, Problems, node: null, _log);
+        Problems.Register(process => SecurityWarnings.Of(process, options.Credentials, options.Auth, _core.Access));
         _meters = new NodeMeters(
             new MeterSources(
-                () => _statusSource.Now,
+                () => _core.Status.Now,
                 static () => [],
-                _gateway.Meter,
-                () => _gateway.InFlight,
+                _core.Gateway.Meter,
+                () => _core.Gateway.InFlight,
                 () => _transport.QueuedBytes,
                 static () => default));
         Problems.Register(_ => _meters.Problems);
         _reports = new Reports(_self, isRouter: true, _meters, () => _transport.Links);
-        _clocks = new ClockMonitor(_self, _transport, _agreedClock, _log);
+        _clocks = new ClockMonitor(_self, _transport, _core.Clock, _log);
         _discovery = new Discovery(this);
     }
 
@@ -120,35 +83,35 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     /// <summary>Collects the problems that the router reports about itself.</summary>
     public ProblemRegistry Problems { get; } = new();
 
-    /// <summary>Carries out the requests of clients. It answers <c>no_quorum</c> until the cluster is known.</summary>
-    public IGateway Gateway => _gateway;
+    /// <inheritdoc/>
+    public IGateway Gateway => _core.Gateway;
 
-    /// <summary>Sends queries to the nodes.</summary>
-    public IInquiries Inquiries => _inquiries;
+    /// <inheritdoc/>
+    public IInquiries Inquiries => _core.Inquiries;
 
-    /// <summary>Watches records.</summary>
-    public IWatches Watches { get; }
+    /// <inheritdoc/>
+    public IWatches Watches => _core.Watches;
 
-    /// <summary>Carries out the commands of operators.</summary>
-    public IClusterChanges Changes { get; }
+    /// <inheritdoc/>
+    public IClusterChanges Changes => _core.Changes;
 
-    /// <summary>Creates backup snapshots.</summary>
-    public IBackupSnapshots BackupSnapshots { get; }
+    /// <inheritdoc/>
+    public IBackupSnapshots BackupSnapshots => _core.BackupSnapshots;
 
-    /// <summary>The users of the cluster and their permissions.</summary>
-    public IAccess Access => _access;
+    /// <inheritdoc/>
+    public IAccess Access => _core.Access;
 
-    /// <summary>The reports of all nodes, for the console.</summary>
+    /// <inheritdoc/>
     public IReports Reports => _reports;
 
     /// <summary>Starts to look for the cluster.</summary>
     public void Start()
     {
         _meters.Start(Obstacles, fatal: null);
-        _access.Start(Obstacles, fatal: null);
+        _core.Access.Start(Obstacles, fatal: null);
         _gossip.Start(self: null, Obstacles, fatal: null);
         _clocks.Start(Obstacles, fatal: null);
-        _statusSource.Survey.Silences.Start(Obstacles, fatal: null);
+        _core.Status.Survey.Silences.Start(Obstacles, fatal: null);
         _discovery.Start(Obstacles, fatal: null);
     }
 
@@ -159,13 +122,13 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         {
             await _discovery.DisposeAsync();
             await _clocks.DisposeAsync();
-            await _statusSource.Survey.Silences.DisposeAsync();
+            await _core.Status.Survey.Silences.DisposeAsync();
             await _meters.DisposeAsync();
-            await _access.DisposeAsync();
-            await _gateway.CloseSessionsAsync(CloseTimeout);
+            await _core.Access.DisposeAsync();
+            await _core.Gateway.CloseSessionsAsync(CloseTimeout);
             await _gossip.DisposeAsync();
             await _transport.DisposeAsync();
-            _gateway.Dispose();
+            _core.Gateway.Dispose();
         }
     }
 
@@ -187,7 +150,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     {
         if (request.Kind == CallKind.Inquiry)
         {
-            _calls.Answer(session, request);
+            _network.Calls.Answer(session, request);
             return;
         }
 
@@ -243,18 +206,12 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
         session.CompareClocks();
         _cluster.Learn(session.Remote.Node, new NodeAddresses(session.Remote.Http, session.Remote.Rpc, null));
         _gossip.Greet(session);
-        foreach (var route in _cluster.Table.Shards)
-        {
-            if (route.Leader.Leader == session.Remote.Node)
-            {
-                route.WakeWaiters();
-            }
-        }
+        _network.WakeRequestsFor(session.Remote.Node);
     }
 
     void IPeerEvents.OnDown(PeerSession session) => _reports.NoteDown(session.Remote);
 
-    void IPeerEvents.OnClock() => _agreedClock.Refresh();
+    void IPeerEvents.OnClock() => _core.Clock.Refresh();
 
     void IPeerEvents.OnGone(NodeId peer)
     {
@@ -263,6 +220,9 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
     void IPeerEvents.OnSecond(string reason)
     {
     }
+
+    // Inquiries are the only calls that a router serves.
+    private Task<CallReply> HandleCallAsync(CallRequest call) => _core.Inquiries.AnswerAsync(call);
 
     /// <summary>Queries the configured nodes until one describes the cluster. Returns null on success, or the last error.</summary>
     private async Task<string?> DiscoverClusterAsync(HttpClient http, CancellationToken stop)
@@ -307,7 +267,7 @@ public sealed class RouterShell : IPeerEvents, IAsyncDisposable
 
         _clusterId = clusterId;
         _transport.Guard.Introducer = status.Router ? default : new NodeId(status.Node);
-        _statusSource.Survey.Replicas = status.Replicas;
+        _core.Status.Survey.Replicas = status.Replicas;
         _transport.Start(
             new Hello(PeerFrame.ProtocolVersion, _self, default, 1, clusterId, _options.Listen.ToString(), null, IsRouter: true),
             this,

@@ -1,30 +1,10 @@
-using System.Net;
 using Flotilla.Contracts;
-using Flotilla.Contracts.Http;
-using Flotilla.Machines.Disk;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
-using Flotilla.Node.Access;
-using Flotilla.Node.Cluster;
-using Flotilla.Node.Gateways;
-using Flotilla.Node.Gateways.Watching;
 using Flotilla.Node.Operations.Joining;
 using Flotilla.Node.Operations.Meters;
-using Flotilla.Node.Replicas.Memory;
-using Flotilla.Raft;
-using Flotilla.Server.Grpc;
-using Flotilla.Server.Http;
-using Flotilla.Server.Redis;
 using Flotilla.Server.Stopping;
-using Flotilla.Shards;
 using Flotilla.Storage;
-using Flotilla.Storage.Checkpoints;
-using Flotilla.Storage.Identity;
-using Flotilla.Storage.Snapshots;
-using Flotilla.Topology.Gossip;
-using Flotilla.Wire.Peers;
-using Flotilla.Wire.Protos;
-using Flotilla.Wire.Rpc;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server;
@@ -34,26 +14,19 @@ namespace Flotilla.Server;
 /// <see cref="StartAsync(NodeOptions, ILoggerFactory, CancellationToken)"/>. End it once, with <see cref="StopAsync"/>, or with
 /// <see cref="AbortAsync"/> as in a crash.
 /// </summary>
-public sealed partial class NodeHost : IAsyncDisposable
+public sealed class NodeHost : IAsyncDisposable
 {
     private static readonly TimeSpan RequestGrace = TimeSpan.FromSeconds(1);
 
     private readonly NodeOptions _options;
     private readonly ILoggerFactory _loggers;
-    private readonly TaskCompletionSource<RpcServices> _services = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private readonly RequestMemory _requestMemory = new(MemoryBudget.OfProcess.RequestBytes);
+    private readonly NodeStartup _startup = new();
     private readonly NodeChannels _channels = new();
     private readonly ProblemRegistry _problems = new();
     private readonly EventLoops _loops;
-    private DataDirectory? _directory;
-    private Wal? _wal;
-    private NodeShell? _shell;
-    private RpcListener? _rpc;
-    private HttpServer? _http;
-    private RedisServer? _redis;
-    private AuditLog? _audit;
-    private volatile ClusterEntry? _entry;
-    private volatile string? _starts = "opening its data directory";
+    private NodeStorage? _storage;
+    private ProcessSecurity? _security;
+    private NodeListeners? _listeners;
     private int _ended;
 
     private NodeHost(NodeOptions options, ILoggerFactory loggers)
@@ -61,7 +34,6 @@ public sealed partial class NodeHost : IAsyncDisposable
         _options = options with { Replica = NodeScripts.AddTo(options, _channels, loggers) };
         _loggers = loggers;
         _loops = new EventLoops(options.Loops);
-        (Http, Rpc) = (options.Http, options.Rpc);
         _problems.Register(Obstacles.SourceOf("writing the log", () => (loggers as TextLoggerFactory)?.Problem));
     }
 
@@ -92,21 +64,23 @@ public sealed partial class NodeHost : IAsyncDisposable
     public Task<Exception> Failed => Shell.Failed;
 
     /// <summary>The HTTP address, with the real port instead of 0.</summary>
-    public HostPort Http { get; private set; }
+    public HostPort Http => Listeners.Http;
 
     /// <summary>The RPC address for other nodes and gRPC clients.</summary>
-    public HostPort Rpc { get; private set; }
+    public HostPort Rpc => Listeners.Rpc;
 
     /// <summary>The address for Redis clients, with the real port instead of 0; null for none.</summary>
-    public HostPort? Resp => _redis?.Address;
+    public HostPort? Resp => Listeners.Redis?.Address;
 
     /// <summary>The address for Redis Cluster clients, with the real port instead of 0; null for none.</summary>
-    public HostPort? RespCluster => _redis?.ClusterAddress;
+    public HostPort? RespCluster => Listeners.Redis?.ClusterAddress;
 
     /// <summary>The address for clients of Redis Sentinel; null if there is none.</summary>
-    public HostPort? RespSentinel => _redis?.SentinelAddress;
+    public HostPort? RespSentinel => Listeners.Redis?.SentinelAddress;
 
-    private NodeShell Shell => _shell ?? throw new InvalidOperationException("The node has not started.");
+    private NodeShell Shell => _startup.Shell ?? throw new InvalidOperationException("The node has not started.");
+
+    private NodeListeners Listeners => _listeners ?? throw new InvalidOperationException("The node has not started.");
 
     /// <summary>
     /// Starts a node. Returns when the listeners are open, even if shards have no leader yet. An empty node returns once it has
@@ -145,18 +119,18 @@ public sealed partial class NodeHost : IAsyncDisposable
         {
             await Task.WhenAll(Shell.HandOverAsync(), LocalStopCheck.WarnAsync(Gateway, _options.Credentials, _loggers));
             using var farewell = new TimeLimit(RequestGrace, Machine.Current, CancellationToken.None);
-            var redisStopped = _redis?.StopAsync(farewell.Token) ?? Task.CompletedTask;
-            await _http!.StopAsync(RequestGrace);
+            var redisStopped = Listeners.Redis?.StopAsync(farewell.Token) ?? Task.CompletedTask;
+            await Listeners.StopHttpAsync(RequestGrace);
             await Task.WhenAll(redisStopped, _channels.SentAsync());
 
             // From here on no new clients are accepted. Open streams continue until the shell closes them, or until the time is over.
             using var grace = new TimeLimit(Timeout.InfiniteTimeSpan, Machine.Current, CancellationToken.None);
-            var rpcStopped = _rpc?.StopAsync(grace.Token) ?? Task.CompletedTask;
+            var rpcStopped = Listeners.StopRpcAsync(grace.Token);
             await Shell.SettleAsync();
             await Shell.StopAsync();
             grace.Restart(RequestGrace);
             await rpcStopped;
-            await CloseListenersAsync();
+            await Listeners.DisposeAsync();
             CloseFiles();
         }
     }
@@ -167,10 +141,14 @@ public sealed partial class NodeHost : IAsyncDisposable
         if (Interlocked.Exchange(ref _ended, 1) == 0)
         {
             // Close the listeners first. In a crash they close with everything else, so probes of other nodes must be refused.
-            await CloseListenersAsync();
-            if (_shell is not null)
+            if (_listeners is not null)
             {
-                await _shell.AbortAsync();
+                await _listeners.DisposeAsync();
+            }
+
+            if (_startup.Shell is { } shell)
+            {
+                await shell.AbortAsync();
             }
 
             CloseFiles();
@@ -183,167 +161,63 @@ public sealed partial class NodeHost : IAsyncDisposable
     private async Task BuildAsync(CancellationToken cancellation)
     {
         var log = _loggers.CreateLogger("Flotilla.Node");
-        _directory = OpenDirectory();
-        foreach (var ignored in _directory.IgnoredFlags)
+        _storage = new NodeStorage(_options);
+        var directory = _storage.Directory;
+        foreach (var ignored in directory.IgnoredFlags)
         {
             log.FlagIgnored(ignored);
         }
 
-        // Check both ports first: a failed start must not leave a new cluster behind, because this node may be meant to join one.
-        await ListenHttpAsync(cancellation);
-        await ListenRedisAsync(cancellation);
-        if (_directory.ClusterId == 0 && !_options.Enters && Bootstrapper.BootstrapAtOnce(_options, _directory.Incarnation) is { } first)
+        _security = new ProcessSecurity(_options, _options.AuditLog ?? Path.Combine(_options.DataDir, "audit.log"), _problems, _loggers);
+        _listeners = new NodeListeners(_options, _startup, _security, _loops, _problems, _loggers);
+        var rpc = new NodeRpcServices(_options, _startup, _listeners, _security, _loggers);
+
+        // Check all ports first: a failed start must not leave a new cluster behind, because this node may be meant to join one.
+        await _listeners.ListenHttpAsync(cancellation);
+        await _listeners.ListenRedisAsync(cancellation);
+        await EnterClusterAsync(_storage, rpc, log, cancellation);
+        var genesis = _storage.ComputeGenesis();
+
+        // Other nodes take a closed port for a dead node. They must wait for this one, which may know that their disks were rolled back.
+        if (!_listeners.IsRpcOpen)
         {
-            await Ports.TryAsync(_options, _loops, _loggers, cancellation);
-            await ClusterEntry.BootstrapOrJoinAsync(_options, _directory, first, log, cancellation);
+            await _listeners.ListenRpcAsync(rpc.WhileStarting(InviteeOf(directory)), cancellation);
         }
 
-        if (_directory.MovedAside is { } aside)
+        var shell = _startup.Shell = await _storage.LoadAsync(
+            genesis, _startup, _problems, new Obstacles(log), state => new NodeShell(_options, state, _loops, _loggers));
+        var served = _channels.Serve(_security.Guard(shell), _listeners.Redis);
+        shell.Start(_listeners.Reachable(Http), _listeners.Reachable(Rpc), _listeners.RedisAddresses);
+        _startup.Activity = null;
+        rpc.Serve(InviteeOf(directory), served);
+    }
+
+    /// <summary>Returns once the data directory belongs to a cluster. Until then the ports answer probes and <c>not_joined</c>.</summary>
+    private async Task EnterClusterAsync(NodeStorage storage, NodeRpcServices rpc, ILogger log, CancellationToken cancellation)
+    {
+        var directory = storage.Directory;
+        if (directory.ClusterId == 0 && !_options.Enters && Bootstrapper.BootstrapAtOnce(_options, directory.Incarnation) is { } first)
+        {
+            await Ports.TryAsync(_options, _loops, _loggers, cancellation);
+            await ClusterEntry.BootstrapOrJoinAsync(_options, directory, first, log, cancellation);
+        }
+
+        if (directory.MovedAside is { } aside)
         {
             log.BeginsAnew(_options.NodeId, aside);
         }
 
-        var rollback = _directory.Rollback;
-        if (_options.AcceptRollback)
+        storage.CheckRollback();
+        if (directory.ClusterId != 0)
         {
-            rollback.Accept();
+            return;
         }
 
-        if (_directory.ClusterId == 0)
-        {
-            await EnterAsync(_directory, log, cancellation);
-        }
-
-        // The flags of the first start still apply, except for the node addresses, which come from this start.
-        var flags = _directory.Identity.Genesis;
-        var genesis = flags.Compute();
-        if (genesis.ClusterId != _directory.ClusterId)
-        {
-            // The node's Raft groups would differ from those in its log, and would start empty.
-            throw new NodeFailedException(
-                $"{_directory.Path} belongs to cluster {_directory.ClusterId:x16}, and this release "
-                    + $"computes {genesis.ClusterId:x16} from the same flags. "
-                    + "Nothing was changed. Start the node with the release that wrote it.");
-        }
-
-        // Other nodes take a closed port for a dead node. They must wait for this one, which may know that their disks were rolled back.
-        if (_rpc is null)
-        {
-            await ListenRpcAsync(Services(InviteeOf(_directory), served: null), cancellation);
-        }
-
-        var disk = _directory.WalDisk;
-        _starts = "reading its log";
-        _wal = await AsideAsync(() => _directory.OpenLog(_options.Wal));
-        genesis = genesis with { Members = [.. genesis.Members.Select(CurrentAddress)] };
-        _starts = "loading its records";
-        var records = await AsideAsync(_directory.OpenRecords);
-        _shell = await AsideAsync(() => new NodeShell(
-            _options,
-            new NodeState(
-                genesis, flags, _directory.Identity.Known, _directory.Identity.HasEntered, _directory.Incarnation, _directory.BootNumber,
-                _wal, _directory.OpenSnapshots(_wal, records), _directory.OpenCheckpoints(_wal), () => disk.FreeBytes, _directory.Topology,
-                _directory.Identity.LateShards, _directory.Host, _directory.Identity.Retired, _directory.Retire)
-            {
-                Rollback = rollback,
-                Records = records,
-                MemberBudgets = _directory.MemberBudgets,
-                Deleted = _directory.Identity.Deleted,
-                KeepDeleted = _directory.Delete,
-                Level = _directory.Identity.Level,
-                KeepLevel = _directory.ReachLevel,
-                AssignedBootstrapId = _directory.Identity.AssignedBootstrapId,
-                KeepBootstrapId = _directory.AssignBootstrapId,
-                IsInPlace = () => _directory.IsInPlace,
-                UsedBytes = () => _directory.UsedBytes,
-                TotalBytes = () => _directory.TotalBytes,
-                Obstacles = new Obstacles(_loggers.CreateLogger("Flotilla.Node")),
-                Problems = _problems,
-            },
-            _loops,
-            _loggers));
-        var served = Served(_shell);
-        _shell.Start(Reachable(Http), Reachable(Rpc), RedisAddresses);
-        _starts = null;
-        var services = Services(InviteeOf(_directory), served);
-        _http!.Serve(served);
-        _rpc!.Serve(services);
-        _services.SetResult(services);
-        _redis?.Serve(served);
-    }
-
-    private Invitee InviteeOf(DataDirectory directory) =>
-        _entry?.Invitee ?? new Invitee(_options.NodeId, directory.Incarnation, directory.ClusterId);
-
-    /// <summary>Reads much data on a thread of its own, so that the few threads of the pool answer probes meanwhile.</summary>
-    private static async Task<T> AsideAsync<T>(Func<T> read)
-    {
-        using var thread = Machine.Current.StartThread("start");
-        await thread;
-        return read();
-    }
-
-    /// <summary>Opens the data directory. A node that joins does not know its cluster yet.</summary>
-    private DataDirectory OpenDirectory()
-    {
-        if (!_options.Enters && _options.InitialCluster.All(m => m.Node != _options.NodeId))
-        {
-            throw new NodeFailedException(
-                $"Node {_options.NodeId} is not in the initial cluster ({string.Join(", ", _options.InitialCluster.Select(m => m.Node))}). "
-                    + $"Add {_options.NodeId}={_options.Rpc} to --initial-cluster on every node, "
-                    + "start this one under one of those ids, or let it join a running cluster with --join HOST:RPC.");
-        }
-
-        if (_options.Enters && AddressCheck.IsAny(_options.Rpc.Host))
-        {
-            throw new NodeFailedException(
-                $"Other nodes can't connect to {_options.Rpc}. Set --rpc to an address of this machine that they can reach.");
-        }
-
-        var flags = _options.Enters ? null : Bootstrapper.FlagsOf(_options);
-        _ = flags?.Compute(); // Fail on invalid flags before anything is written.
-        var directory = DataDirectory.Open(new DataDirectoryOptions
-        {
-            Path = _options.DataDir,
-            Node = _options.NodeId,
-            Genesis = flags,
-            ClusterId = 0,
-        });
-        try
-        {
-            var identity = directory.Identity;
-            if (_options.Join is { } contact
-                && identity is { ClusterId: not 0, HasEntered: false, Genesis.Members: [_] }
-                && !KnowsOthers(directory))
-            {
-                throw new NodeFailedException(
-                    $"{directory.Path} belongs to another cluster, which node {_options.NodeId} bootstrapped, so the node "
-                    + $"can't join the cluster of {contact}. Start it without --join, or with an empty data directory.");
-            }
-
-            return directory;
-        }
-        catch
-        {
-            directory.Dispose();
-            throw;
-        }
-    }
-
-    /// <summary>True if the cluster had other nodes at the last run. Then <c>--join</c> is the present address of one of them.</summary>
-    private static bool KnowsOthers(DataDirectory directory) =>
-        TableCodec.Decode(directory.Topology.Read(), directory.ClusterId, out _).Nodes
-            .Any(node => node.Record.Node != directory.NodeId.Value);
-
-    /// <summary>Serves probes, and answers all else <c>not_joined</c>, until the node has joined or bootstrapped a cluster.</summary>
-    private async Task EnterAsync(DataDirectory directory, ILogger log, CancellationToken cancellation)
-    {
-        var entry = new ClusterEntry(_options, directory, log);
-        _entry = entry;
-        await ListenRpcAsync(Services(entry.Invitee, served: null), cancellation);
+        var entry = _startup.Entry = new ClusterEntry(_options, directory, log);
+        await Listeners.ListenRpcAsync(rpc.WhileStarting(entry.Invitee), cancellation);
         if (_options.Enters)
         {
-            var next = NotServing() ?? "";
+            var next = Listeners.NotServing() ?? "";
             log.WaitsToBeAdded(Http, Rpc, next);
             _options.OnWaitingToJoin?.Invoke();
         }
@@ -351,24 +225,13 @@ public sealed partial class NodeHost : IAsyncDisposable
         await entry.RunAsync(cancellation);
     }
 
-    private ClusterMember CurrentAddress(ClusterMember member)
-    {
-        foreach (var current in _options.InitialCluster)
-        {
-            if (current.Node == member.Node)
-            {
-                return current;
-            }
-        }
-
-        return member;
-    }
+    private Invitee InviteeOf(DataDirectory directory) =>
+        _startup.Entry?.Invitee ?? new Invitee(_options.NodeId, directory.Incarnation, directory.ClusterId);
 
     private void CloseFiles()
     {
         _loops.Dispose();
-        _audit?.Dispose();
-        _wal?.Dispose();
-        _directory?.Dispose();
+        _security?.Dispose();
+        _storage?.Dispose();
     }
 }

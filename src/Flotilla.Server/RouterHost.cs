@@ -1,6 +1,5 @@
 using Flotilla.Contracts;
 using Flotilla.Node;
-using Flotilla.Node.Access;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Server.Http;
 using Flotilla.Shards.Hosting;
@@ -13,11 +12,11 @@ public sealed class RouterHost : IAsyncDisposable
 {
     private readonly RouterShell _shell;
     private readonly HttpServer _http;
-    private readonly AuditLog? _audit;
+    private readonly ProcessSecurity _security;
 
-    private RouterHost(RouterShell shell, HttpServer http, AuditLog? audit)
+    private RouterHost(RouterShell shell, HttpServer http, ProcessSecurity security)
     {
-        _audit = audit;
+        _security = security;
         _shell = shell;
         _http = http;
     }
@@ -43,25 +42,14 @@ public sealed class RouterHost : IAsyncDisposable
     {
         ArgumentNullException.ThrowIfNull(options);
         var shell = new RouterShell(options, loggers);
-        var security = loggers.CreateLogger("Flotilla.Security");
-        var audit = options.Auth.Mode == AuthMode.Off ? null : new AuditLog(options.AuditLog, security);
-        shell.Problems.Register(Obstacles.SourceOf("writing the audit log", () => audit?.Problem));
+        var security = new ProcessSecurity(options, options.AuditLog, shell.Problems, loggers);
         shell.Problems.Register(Obstacles.SourceOf("writing the log", () => (loggers as TextLoggerFactory)?.Problem));
-        if (options.Credentials is { } credentials)
-        {
-            credentials.Complain = security.CertificatesStay;
-            credentials.Refused = audit is null ? null : audit.Refuse;
-            credentials.Revocations = Revocations.By(shell.Access);
-        }
-
-        var authorizer = audit is null ? null : new Authorizer(options.Auth, shell.Access, audit, shell.Gateway.Clock);
-        authorizer?.Start();
         var httpOptions = new HttpServerOptions
         {
             Listen = options.Listen,
             ListenFlag = options.ListenFlag,
             Credentials = options.Credentials,
-            Audit = audit,
+            Audit = security.Audit,
             AllowedHosts = options.AllowedHosts,
 
             // The nodes' --max-key and --max-value decide. Their replicas check each write.
@@ -70,13 +58,7 @@ public sealed class RouterHost : IAsyncDisposable
             Memory = new(MemoryBudget.OfProcess.RequestBytes),
             Lab = options.Lab,
         };
-        var users = new UserChanges(shell.Access, shell.Gateway.Clock);
-        var cluster = new ClusterServices(shell.Watches, shell.Changes, shell.BackupSnapshots, users, shell.Reports, shell.Inquiries);
-        var served = new Served(shell.Gateway, authorizer, cluster, loggers)
-        {
-            Traffic = { Slow = { ThresholdMicros = (long)options.SlowRequest.TotalMicroseconds } },
-        };
-        var http = HttpServer.Build(httpOptions, served, loggers);
+        var http = HttpServer.Build(httpOptions, security.Guard(shell), loggers);
         shell.Problems.Register(Obstacles.SourceOf("accepting new connections", () => http.Connections.Problem));
         try
         {
@@ -96,7 +78,7 @@ public sealed class RouterHost : IAsyncDisposable
         }
 
         shell.Start();
-        return new RouterHost(shell, http, audit);
+        return new RouterHost(shell, http, security);
     }
 
     /// <summary>Stops gracefully: keeps answering requests for up to a second.</summary>
@@ -111,6 +93,6 @@ public sealed class RouterHost : IAsyncDisposable
     {
         await _http.DisposeAsync();
         await _shell.DisposeAsync();
-        _audit?.Dispose();
+        _security.Dispose();
     }
 }

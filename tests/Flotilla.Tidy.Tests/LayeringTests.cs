@@ -77,9 +77,9 @@ public sealed partial class LayeringTests
         var wrong = new List<string>();
         foreach (var file in Repository.CSharp.Where(static file => file.Path.StartsWith(Node, StringComparison.Ordinal)))
         {
-            // The root has what all parts share, so it is below them. Only the two shells there put the parts together.
+            // The root has what all parts share, so it is below them. Only the shells there put the parts together.
             var part = file.Path[Node.Length..].Split('/')[0];
-            if (part.StartsWith("NodeShell.", StringComparison.Ordinal) || part == "RouterShell.cs")
+            if (part.Contains("Shell", StringComparison.Ordinal))
             {
                 continue;
             }

@@ -16,13 +16,10 @@ public sealed partial class SourceTests
     private static readonly Dictionary<string, int> LargeClasses = new(StringComparer.Ordinal)
     {
         ["Flotilla.Raft.Raft"] = int.MaxValue, // Its files follow the sections of its paper.
-        ["Flotilla.Node.Network.PeerTransport"] = 873,
         ["Flotilla.Server.Redis.RedisClient"] = 872,
         ["Flotilla.Client.FlotillaClient"] = 818,
-        ["Flotilla.Node.Replicas.Loops.ShardLoop"] = 764,
         ["Flotilla.Shards.State.StateMachine"] = 754,
         ["Flotilla.Storage.Wal"] = 702,
-        ["Flotilla.Server.NodeHost"] = 677,
         ["Flotilla.Node.Network.Broadcast"] = 646,
         ["Flotilla.Node.Replicas.Disk.WalWriter"] = 614,
         ["Flotilla.Node.Network.PeerSession"] = 593,

@@ -1,7 +1,6 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Access;
 using Flotilla.Node.Cluster;
-using Flotilla.Node.Gateways;
 using Flotilla.Node.Network;
 using Flotilla.Node.Operations.Admin;
 using Flotilla.Node.Operations.Joining;
@@ -10,7 +9,6 @@ using Flotilla.Node.Operations.Meters;
 using Flotilla.Node.Operations.Placement;
 using Flotilla.Node.Operations.Quotas;
 using Flotilla.Node.Operations.Shards;
-using Flotilla.Node.Replicas;
 using Flotilla.Node.Replicas.Memory;
 using Microsoft.Extensions.Logging;
 
@@ -23,20 +21,15 @@ internal sealed class NodeOperations : IAsyncDisposable
     private readonly List<PeriodicTask> _tasks;
 
     /// <summary>Creates the tasks. None runs before <see cref="Start"/>.</summary>
-    public NodeOperations(
-        NodeOptions options, NodeState state, PeerTransport transport, PeerCalls calls, ClusterState cluster, Gossip gossip,
-        LocalReplicas replicas, ClusterStatusSource statusSource, Gateway gateway, ILogger log)
+    public NodeOperations(NodeParts node, ShellNetwork network, Gossip gossip, ShellCore core, ILogger log)
     {
-        JoinResponder = new JoinResponder(options, state, cluster, transport);
-        var inviter = new Inviter(options.NodeId, () => JoinResponder.Introduction, options.Credentials);
-        var adoption = new NodeAdoption(transport, inviter);
+        var (options, state, replicas, _, adoption) = node;
+        var (transport, calls, cluster) = (network.Transport, network.Calls, network.Cluster);
+        var (statusSource, gateway, access) = (core.Status, core.Gateway, core.Access);
+        var client = new AdminClient(cluster, calls);
         Admin = new AdminServer(new AdminServices(
             cluster, transport, gossip, replicas, statusSource.Survey, adoption, new CopyGrants(cluster), options.Single?.Shard));
-        var client = new AdminClient(cluster, calls);
-        var access = new ClusterAccess(cluster, client);
-        var changes = new ClusterChanges(cluster, transport, calls, gossip.Comparisons, statusSource, access, adoption);
-        (ClusterChanges, Access) = (changes, access);
-        _rollback = new RollbackMonitor(options.NodeId, state.Rollback, replicas.Host, transport, cluster, changes, gossip, log);
+        _rollback = new RollbackMonitor(options.NodeId, state.Rollback, replicas.Host, transport, cluster, core.Changes, gossip, log);
         var directory = new DirectorySize(state.UsedBytes);
         var meters = new NodeMeters(new MeterSources(
             () => statusSource.Now, () => replicas.Host.Replicas, gateway.Meter, () => gateway.InFlight, () => transport.QueuedBytes,
@@ -103,17 +96,8 @@ internal sealed class NodeOperations : IAsyncDisposable
         ]);
     }
 
-    /// <summary>Answers nodes that want to join.</summary>
-    public JoinResponder JoinResponder { get; }
-
     /// <summary>Executes administrative requests at this node.</summary>
     public AdminServer Admin { get; }
-
-    /// <summary>Carries out commands in the whole cluster.</summary>
-    public IClusterChanges ClusterChanges { get; }
-
-    /// <summary>The users of the cluster and their permissions.</summary>
-    public IAccess Access { get; }
 
     /// <summary>The reports of all nodes, for the console.</summary>
     public Reports Reports { get; }

@@ -1,0 +1,110 @@
+using Flotilla.Machines.Connections;
+using Flotilla.Node;
+using Flotilla.Node.Operations.Joining;
+using Flotilla.Server.Grpc;
+using Flotilla.Wire.Peers;
+using Flotilla.Wire.Protos;
+using Flotilla.Wire.Rpc;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Server;
+
+/// <summary>The methods of a node's RPC port, for other nodes and for gRPC clients.</summary>
+internal sealed class NodeRpcServices(
+    NodeOptions options, NodeStartup startup, NodeListeners listeners, ProcessSecurity security, ILoggerFactory loggers)
+{
+    private readonly TaskCompletionSource<RpcServices> _services = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+    /// <summary>
+    /// The methods before the node has started: only those by which it gets a cluster. Other calls are refused until the node belongs to a
+    /// cluster, and then wait for <see cref="Serve"/>.
+    /// </summary>
+    public RpcServices WhileStarting(Invitee invitee) => Build(invitee, served: null);
+
+    /// <summary>Makes all ports serve requests, and continues the calls that have waited for that.</summary>
+    public void Serve(Invitee invitee, Served served)
+    {
+        var services = Build(invitee, served);
+        listeners.Serve(served, services);
+        _services.SetResult(services);
+    }
+
+    private RpcServices Build(Invitee invitee, Served? served)
+    {
+        var services = new RpcServices(loggers)
+        {
+            Later = served is null ? _services.Task : null,
+            Refusal = (path, connection) => Refused(path, connection)
+                ?? Starting(path)
+                ?? (path is JoinCodec.AdoptPath or BootstrapCodec.ProbePath or PeerCodec.StreamPath || !startup.IsWaiting
+                    ? null
+                    : NotJoinedToPeers()),
+            Http1Answer = () =>
+                $"{listeners.Reachable(listeners.Rpc)} is where node {options.NodeId} serves other nodes and gRPC clients (RPC). "
+                    + $"HTTP is served at {listeners.Reachable(listeners.Http)}. Nothing was done.",
+        };
+        services
+            .Duplex(PeerCodec.StreamPath, AcceptPeerAsync)
+            .Unary<AdoptRequest, AdoptReply>(JoinCodec.AdoptPath, AdoptRequest.Parser, (request, call) => Adopt(invitee, request, call));
+        if (startup.Entry is { IsWaiting: true } entry)
+        {
+            services.Unary<ProbeRequest, ProbeReply>(BootstrapCodec.ProbePath, ProbeRequest.Parser, (_, _) => new(entry.AnswerProbe()));
+        }
+
+        if (served is not null)
+        {
+            services.Unary<JoinRequest, JoinReply>(
+                JoinCodec.Path,
+                JoinRequest.Parser,
+                async (request, call) => await JoinRules.AnswerAsync(startup.Shell!, request, call, served));
+            new KvService(served, listeners.Limits).Register(services);
+        }
+
+        return services;
+    }
+
+    private async Task<RpcStatus> AcceptPeerAsync(RpcDuplex stream)
+    {
+        if (startup.Entry is { IsWaiting: true } entry)
+        {
+            await entry.NoteCallerAsync(stream);
+            return NotJoinedToPeers();
+        }
+
+        await _services.Task.Until(stream.Closed);
+        return Audited(await startup.Shell!.AcceptPeerAsync(stream), PeerCodec.StreamPath, stream.Security);
+    }
+
+    private ValueTask<RpcReply<AdoptReply>> Adopt(Invitee invitee, AdoptRequest request, RpcCall call)
+    {
+        var reply = invitee.Adopt(request);
+        _ = Audited(reply.Status, call.Path, call.Security);
+        return new(reply);
+    }
+
+    /// <summary>The refusal of a node that reads its data; null afterwards. Clients try another node, and nodes wait for it.</summary>
+    private RpcStatus? Starting(string path) => startup.Entry is null && listeners.NotServing() is { } why
+        ? RpcStatus.WithCode(
+            RpcCode.Unavailable, path is PeerCodec.StreamPath or JoinCodec.Path ? NodeShell.NotYetCode : "not_joined", why)
+        : null;
+
+    /// <summary>The <c>not_joined</c> status for gRPC. Omits the last reply to <c>--join</c>, which could contain this message.</summary>
+    private RpcStatus NotJoinedToPeers() => RpcStatus.WithCode(
+        RpcCode.Unavailable, "not_joined",
+        $"Node {options.NodeId} belongs to no cluster yet. "
+            + (options.Enters ? listeners.HowToAdd : "Its /readyz says what it waits for."));
+
+    private RpcStatus? Refused(string path, ConnectionSecurity connection) =>
+        PeerRules.Refusal(path, connection, options.Credentials) is { } refusal ? Audited(refusal, path, connection) : null;
+
+    /// <summary>Writes the status into the audit log, if it refuses the other process.</summary>
+    private RpcStatus Audited(RpcStatus status, string path, ConnectionSecurity connection)
+    {
+        if (status.Code is RpcCode.Unauthenticated or RpcCode.PermissionDenied or RpcCode.FailedPrecondition)
+        {
+            security.Audit?.Refuse(connection.Identity, connection.From, path, status.Message);
+        }
+
+        return status;
+    }
+}

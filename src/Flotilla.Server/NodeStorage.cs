@@ -1,0 +1,163 @@
+using Flotilla.Node;
+using Flotilla.Node.Operations.Joining;
+using Flotilla.Shards;
+using Flotilla.Storage;
+using Flotilla.Storage.Identity;
+using Flotilla.Topology.Gossip;
+
+namespace Flotilla.Server;
+
+/// <summary>Opens and closes the files of a node: its data directory, its log and its records.</summary>
+internal sealed class NodeStorage(NodeOptions options) : IDisposable
+{
+    private RollbackFiles? _rollback;
+    private Wal? _wal;
+
+    /// <summary>The data directory, which is locked against other processes. A node that joins does not know its cluster yet.</summary>
+    public DataDirectory Directory { get; } = OpenDirectory(options);
+
+    /// <summary>Reads whether the data directory is known to be rolled back, and accepts that if the operator has said so.</summary>
+    public void CheckRollback()
+    {
+        _rollback = Directory.Rollback;
+        if (options.AcceptRollback)
+        {
+            _rollback.Accept();
+        }
+    }
+
+    /// <summary>Computes the first state of the cluster from the flags of its first start, with the node addresses of this start.</summary>
+    /// <exception cref="NodeFailedException">This release computes another cluster from these flags.</exception>
+    public Genesis ComputeGenesis()
+    {
+        var genesis = Directory.Identity.Genesis.Compute();
+        if (genesis.ClusterId != Directory.ClusterId)
+        {
+            // The node's Raft groups would differ from those in its log, and would start empty.
+            throw new NodeFailedException(
+                $"{Directory.Path} belongs to cluster {Directory.ClusterId:x16}, and this release "
+                    + $"computes {genesis.ClusterId:x16} from the same flags. "
+                    + "Nothing was changed. Start the node with the release that wrote it.");
+        }
+
+        return genesis with { Members = [.. genesis.Members.Select(CurrentAddress)] };
+    }
+
+    /// <summary>Reads the log and the records, and builds the node from them. Call <see cref="CheckRollback"/> first.</summary>
+    /// <param name="genesis">The result of <see cref="ComputeGenesis"/>.</param>
+    /// <param name="startup">Learns what is being read.</param>
+    /// <param name="problems">Collects the problems of the node.</param>
+    /// <param name="obstacles">Receives the failures of the node's periodic tasks.</param>
+    /// <param name="build">Builds the node, which loads its replicas.</param>
+    public async Task<NodeShell> LoadAsync(
+        Genesis genesis, NodeStartup startup, ProblemRegistry problems, Obstacles obstacles, Func<NodeState, NodeShell> build)
+    {
+        var directory = Directory;
+        var disk = directory.WalDisk;
+        startup.Activity = "reading its log";
+        var wal = _wal = await AsideAsync(() => directory.OpenLog(options.Wal));
+        startup.Activity = "loading its records";
+        var records = await AsideAsync(directory.OpenRecords);
+        return await AsideAsync(() => build(StateOf(directory.Identity)));
+
+        NodeState StateOf(NodeIdentity identity) => new(
+            genesis, identity.Genesis, identity.Known, identity.HasEntered, directory.Incarnation, directory.BootNumber,
+            wal, directory.OpenSnapshots(wal, records), directory.OpenCheckpoints(wal), () => disk.FreeBytes, directory.Topology,
+            identity.LateShards, directory.Host, identity.Retired, directory.Retire)
+        {
+            Rollback = _rollback!,
+            Records = records,
+            MemberBudgets = directory.MemberBudgets,
+            Deleted = identity.Deleted,
+            KeepDeleted = directory.Delete,
+            Level = identity.Level,
+            KeepLevel = directory.ReachLevel,
+            AssignedBootstrapId = identity.AssignedBootstrapId,
+            KeepBootstrapId = directory.AssignBootstrapId,
+            IsInPlace = () => directory.IsInPlace,
+            UsedBytes = () => directory.UsedBytes,
+            TotalBytes = () => directory.TotalBytes,
+            Obstacles = obstacles,
+            Problems = problems,
+        };
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _wal?.Dispose();
+        Directory.Dispose();
+    }
+
+    private static DataDirectory OpenDirectory(NodeOptions options)
+    {
+        if (!options.Enters && options.InitialCluster.All(m => m.Node != options.NodeId))
+        {
+            throw new NodeFailedException(
+                $"Node {options.NodeId} is not in the initial cluster ({string.Join(", ", options.InitialCluster.Select(m => m.Node))}). "
+                    + $"Add {options.NodeId}={options.Rpc} to --initial-cluster on every node, "
+                    + "start this one under one of those ids, or let it join a running cluster with --join HOST:RPC.");
+        }
+
+        if (options.Enters && AddressCheck.IsAny(options.Rpc.Host))
+        {
+            throw new NodeFailedException(
+                $"Other nodes can't connect to {options.Rpc}. Set --rpc to an address of this machine that they can reach.");
+        }
+
+        var flags = options.Enters ? null : Bootstrapper.FlagsOf(options);
+        _ = flags?.Compute(); // Fail on invalid flags before anything is written.
+        var directory = DataDirectory.Open(new DataDirectoryOptions
+        {
+            Path = options.DataDir,
+            Node = options.NodeId,
+            Genesis = flags,
+            ClusterId = 0,
+        });
+        try
+        {
+            var identity = directory.Identity;
+            if (options.Join is { } contact
+                && identity is { ClusterId: not 0, HasEntered: false, Genesis.Members: [_] }
+                && !KnowsOthers(directory))
+            {
+                throw new NodeFailedException(
+                    $"{directory.Path} belongs to another cluster, which node {options.NodeId} bootstrapped, so the node "
+                    + $"can't join the cluster of {contact}. Start it without --join, or with an empty data directory.");
+            }
+
+            return directory;
+        }
+        catch
+        {
+            directory.Dispose();
+            throw;
+        }
+    }
+
+    /// <summary>True if the cluster had other nodes at the last run. Then <c>--join</c> is the present address of one of them.</summary>
+    private static bool KnowsOthers(DataDirectory directory) =>
+        TableCodec.Decode(directory.Topology.Read(), directory.ClusterId, out _).Nodes
+            .Any(node => node.Record.Node != directory.NodeId.Value);
+
+    /// <summary>Reads much data on a thread of its own, so that the few threads of the pool answer probes meanwhile.</summary>
+    private static async Task<T> AsideAsync<T>(Func<T> read)
+    {
+        using var thread = Machine.Current.StartThread("start");
+        await thread;
+        return read();
+    }
+
+    private ClusterMember CurrentAddress(ClusterMember member)
+    {
+        foreach (var current in options.InitialCluster)
+        {
+            if (current.Node == member.Node)
+            {
+                return current;
+            }
+        }
+
+        return member;
+    }
+}

@@ -24,7 +24,7 @@ internal static class Ports
         catch (Exception e) when (e is IOException or SocketException)
         {
             var alsoThere = options.InitialCluster.Count > 1 ? " (and in --initial-cluster of a new cluster)" : "";
-            var why = DescribeFailure(options.Rpc, options.RpcFlag + alsoThere, e);
+            var why = ListenFailures.Describe(options.Rpc, options.RpcFlag + alsoThere, e);
             throw new NodeFailedException($"RPC can't listen on {options.Rpc}: {why}", e);
         }
     }
@@ -35,25 +35,4 @@ internal static class Ports
     {
         await using var rpc = await ListenAsync(options, new RpcServices(loggers), loops, loggers, cancellation);
     }
-
-    /// <summary>Why a listener has failed to open, and what to do with its flag.</summary>
-    public static string DescribeFailure(HostPort listen, string flag, Exception failure) => CodeOf(failure) switch
-    {
-        SocketError.AddressAlreadyInUse =>
-            $"another process uses the port. Stop it (`{ShellLine.WhoListens(listen.Port)}` shows it), "
-                + $"or choose another port with {flag}.",
-        SocketError.AccessDenied => $"this user may not use the port. Choose one above 1023 with {flag}.",
-        SocketError.AddressNotAvailable => $"this machine does not have the address. Choose one from `ip address` with {flag}.",
-        SocketError.HostNotFound or SocketError.NoData or SocketError.TryAgain =>
-            $"the name {listen.Host} has no address. Give an address that this machine has with {flag}.",
-        _ => $"{failure.Message} Choose another address with {flag}.",
-    };
-
-    private static SocketError? CodeOf(Exception? failure) => failure switch
-    {
-        null => null,
-        SocketException known => known.SocketErrorCode,
-        AddressInUseException => SocketError.AddressAlreadyInUse,
-        _ => CodeOf(failure.InnerException),
-    };
 }

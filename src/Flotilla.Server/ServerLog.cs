@@ -57,12 +57,6 @@ internal static partial class ServerLog
     public static partial void AdvertisedAsUnknownName(this ILogger log, HostPort told, string name, NodeId node);
 
     [LoggerMessage(
-        EventId = 3010, Level = LogLevel.Warning,
-        Message = "Node {Node} is stopping, which leaves {Count} of its shards without a majority of up-to-date voters. "
-            + "Their writes fail until a majority is back. {Examples} Next time, check first: flotilla ok-to-stop {Node}")]
-    public static partial void StopCostsMajority(this ILogger log, NodeId node, int count, string examples);
-
-    [LoggerMessage(
         EventId = 2602, Level = LogLevel.Warning,
         Message = "Node {Node} begins with an empty data directory, because its old data could not be used. The old data is in {Aside}; "
             + "delete it when you no longer need it.")]

@@ -1,6 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Server.Http;
+using Flotilla.Server.Status;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Wire.Peers;
 

@@ -6,6 +6,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
 using Flotilla.Primitives;
 using Flotilla.Server;
+using Flotilla.Server.Status;
 using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Cli.Commands;

@@ -1,6 +1,7 @@
 using Flotilla.Cli.Flags;
 using Flotilla.Client;
 using Flotilla.Server;
+using Flotilla.Server.Status;
 
 namespace Flotilla.Cli.Commands;
 

@@ -5,6 +5,7 @@ using Flotilla.Contracts.Calls;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Network;
 using Flotilla.Server;
+using Flotilla.Server.Status;
 
 using static Flotilla.Cli.Doctor.CommonChecks;
 using static Flotilla.Cli.Doctor.Diagnosis;

@@ -2,6 +2,7 @@ using System.Net.Sockets;
 using Flotilla.Contracts;
 using Flotilla.Node.Network;
 using Flotilla.Server;
+using Flotilla.Server.Requests;
 using Flotilla.Storage.Identity;
 using static Flotilla.Cli.Doctor.CommonChecks;
 using static Flotilla.Cli.Doctor.Diagnosis;
@@ -111,7 +112,7 @@ internal static class MachineChecks
             : isUsed && facts.Disk?.Process?.Ports.Contains(address.Port) == true ? Ok("ports", $"The node listens on {address}.")
             : isUsed && facts.Disk is { Process: null, Failure: not null }
                 ? Unchecked("ports", $"{address} is in use. Without a usable data directory, doctor can't tell if this node uses it.")
-            : Bad("ports", $"The node can't listen on {address}: {Ports.DescribeFailure(address, flag, failure)}");
+            : Bad("ports", $"The node can't listen on {address}: {ListenFailures.Describe(address, flag, failure)}");
     }
 
     private static bool Overlap(HostPort a, HostPort b) =>

@@ -6,7 +6,7 @@ using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
 using Flotilla.Server;
-using Flotilla.Server.Queues;
+using Flotilla.Server.Http.Queues;
 
 namespace Flotilla.Cli.Queues;
 

@@ -1,6 +1,7 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
 using Flotilla.Server;
+using Flotilla.Server.Status;
 
 namespace Flotilla.Cli.Status;
 

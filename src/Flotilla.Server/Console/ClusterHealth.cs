@@ -1,6 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Raft;
+using Flotilla.Server.Status;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Console;

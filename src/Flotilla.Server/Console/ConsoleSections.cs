@@ -4,7 +4,7 @@ using Flotilla.Node.Cluster;
 using Flotilla.Node.Operations.Meters;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Raft;
-using Flotilla.Server.Http;
+using Flotilla.Server.Status;
 using Flotilla.Topology;
 using Flotilla.Wire.Peers.Reports;
 

@@ -1,6 +1,6 @@
 using Flotilla.Contracts;
 using Flotilla.Node;
-using Flotilla.Server.Http;
+using Flotilla.Server.Status;
 
 namespace Flotilla.Server.Console;
 

@@ -1,4 +1,5 @@
 using Flotilla.Contracts.Http;
+using Flotilla.Server.Status;
 
 namespace Flotilla.Server.Console;
 

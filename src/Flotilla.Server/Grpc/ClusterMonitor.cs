@@ -1,7 +1,7 @@
 using Flotilla.Contracts.Protos;
 using Flotilla.Node;
 using Flotilla.Raft;
-using Flotilla.Server.Http;
+using Flotilla.Server.Status;
 using Flotilla.Wire.Rpc;
 using Google.Protobuf.Collections;
 

@@ -1,6 +1,4 @@
 using Flotilla.Node.Access;
-using Flotilla.Server.Console;
-using Flotilla.Server.Metrics;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Abstractions;

@@ -204,5 +204,5 @@ public sealed class HttpServer : IAsyncDisposable
     }
 
     private string Explain(Exception exception) =>
-        $"HTTP can't listen on {_options.Listen}: {Ports.DescribeFailure(_options.Listen, _options.ListenFlag, exception)}";
+        $"HTTP can't listen on {_options.Listen}: {ListenFailures.Describe(_options.Listen, _options.ListenFlag, exception)}";
 }

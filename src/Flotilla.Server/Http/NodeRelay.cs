@@ -1,8 +1,8 @@
-using System.Globalization;
 using System.Net.Http;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
 using Flotilla.Node;
+using Flotilla.Server.Status;
 
 namespace Flotilla.Server.Http;
 
@@ -14,21 +14,12 @@ namespace Flotilla.Server.Http;
 /// <param name="credentials">The process's certificate and trusted CAs; null for no TLS.</param>
 internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
 {
-    /// <summary>
-    /// The header in which a process names its cluster when it asks a node by HTTP. Such a request has no handshake, and a node of
-    /// another cluster may have the same name and address.
-    /// </summary>
-    public const string ClusterHeader = "Flotilla-Cluster";
-
     private const int PartBytes = 64 << 10;
 
     /// <summary>How long the node may send nothing, also in the middle of its answer.</summary>
     private static readonly TimeSpan WaitTimeout = TimeSpan.FromSeconds(10);
 
     private readonly HttpClient _nodes = Machine.Current.HttpClient(TimeSpan.FromSeconds(1), credentials);
-
-    /// <summary>The value of <see cref="ClusterHeader"/> for a process.</summary>
-    public static string ClusterOf(ClusterStatus status) => status.ClusterId.ToString("x16", CultureInfo.InvariantCulture);
 
     /// <summary>
     /// Forwards the request if the query names another node, and refuses one from another cluster. False if this process must answer.
@@ -41,7 +32,8 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     public bool Passes(HttpExchange exchange, ReadOnlySpan<char> node, string target, out Task answered, byte[]? content = null)
     {
         answered = Task.CompletedTask;
-        if (exchange.Headers[ClusterHeader] is [{ } requester] && ClusterOf(gateway.Status) is var own && requester != own)
+        if (exchange.Headers[ClusterHeader.Name] is [{ } requester]
+            && ClusterHeader.ValueFor(gateway.Status) is var own && requester != own)
         {
             answered = exchange.Fail(Problems.OtherCluster, $"The process at this address belongs to another cluster, {own}.");
             return true;
@@ -75,7 +67,7 @@ internal sealed class NodeRelay(IGateway gateway, Credentials? credentials)
     private async Task PassOnAsync(HttpExchange exchange, string node, Uri target, byte[]? content)
     {
         using var request = new HttpRequestMessage(content is null ? HttpMethod.Get : HttpMethod.Post, target);
-        request.Headers.Add(ClusterHeader, ClusterOf(gateway.Status));
+        request.Headers.Add(ClusterHeader.Name, ClusterHeader.ValueFor(gateway.Status));
         request.Content = content is null ? null : new ByteArrayContent(content);
         using var timeout = new TimeLimit(WaitTimeout, Machine.Current, exchange.Gone);
         try

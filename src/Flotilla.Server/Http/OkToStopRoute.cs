@@ -1,6 +1,7 @@
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Node;
+using Flotilla.Server.Status;
 using Flotilla.Server.Stopping;
 
 namespace Flotilla.Server.Http;

@@ -1,8 +1,7 @@
 using System.Collections.Frozen;
-using Flotilla.Server.Console;
 using Flotilla.Server.Http.Admin;
 using Flotilla.Server.Http.Compatibility;
-using Flotilla.Server.Queues;
+using Flotilla.Server.Http.Queues;
 using static Flotilla.Server.Http.RoutePermission;
 using static Flotilla.Server.Http.Verbs;
 

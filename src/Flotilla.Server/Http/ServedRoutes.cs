@@ -1,5 +1,3 @@
-using Flotilla.Server.Console;
-
 namespace Flotilla.Server.Http;
 
 /// <summary>

@@ -4,6 +4,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Server.Metrics;
+using Flotilla.Server.Status;
 
 namespace Flotilla.Server.Http;
 

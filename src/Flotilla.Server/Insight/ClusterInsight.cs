@@ -23,19 +23,27 @@ internal sealed class ClusterInsight
     private const int RetryMs = 250;
     private const int PageMs = 15_000;
 
-    private readonly Served _served;
+    private readonly IGateway _gateway;
+    private readonly Traffic _traffic;
+    private readonly IBulkReads? _bulkReads;
     private readonly IInquiries? _others;
 
-    /// <summary>Begins to answer the queries of other processes. <paramref name="others"/> is null until there is a cluster.</summary>
-    public ClusterInsight(Served served, IInquiries? others)
+    /// <summary>Begins to answer the queries of other processes.</summary>
+    /// <param name="gateway">Knows the nodes and shards.</param>
+    /// <param name="traffic">The traffic of this process.</param>
+    /// <param name="bulkReads">Reads the replicas here; null for a router.</param>
+    /// <param name="others">Calls the other processes; null until this one belongs to a cluster.</param>
+    public ClusterInsight(IGateway gateway, Traffic traffic, IBulkReads? bulkReads, IInquiries? others)
     {
-        _served = served;
+        _gateway = gateway;
+        _traffic = traffic;
+        _bulkReads = bulkReads;
         _others = others;
         others?.Serve(async bytes => JsonSerializer.SerializeToUtf8Bytes(
             await AnswerAsync(JsonSerializer.Deserialize(bytes.Span, InsightJson.Default.Inquiry)!), InsightJson.Default.InquiryResponse));
     }
 
-    private ClusterStatus Status => _served.Gateway.Status;
+    private ClusterStatus Status => _gateway.Status;
 
     /// <summary>The traffic of all nodes and routers that answer within a time. The slowest one is often the one that matters.</summary>
     public async Task<TrafficDocument> TrafficAsync(VisiblePrefixes visible, int limit, int waitMs)
@@ -189,8 +197,8 @@ internal sealed class ClusterInsight
     private async Task<InquiryResponse> AnswerAsync(Inquiry inquiry) => inquiry switch
     {
         { Traffic: { IsOfAll: true } all } => new(await TrafficAsync(all.Visible, all.Limit, all.WaitMs ?? UsualWaitMs)),
-        { Traffic: { } own } => new(_served.Traffic.Report(Status.Node.Value, own.Visible, own.Limit)),
-        { Sizes: { } page } when _served.BulkReads is { } reads =>
+        { Traffic: { } own } => new(_traffic.Report(Status.Node.Value, own.Visible, own.Limit)),
+        { Sizes: { } page } when _bulkReads is { } reads =>
             new(Sizes: await reads.ReadAsync(new ShardId(page.Shard), (records, slots) => SizePage.Read(records, slots, page), PageMs)),
         { Quotas: true } => new(Quotas: QuotaSums.LedIn(Status)),
         _ => new(),

@@ -3,7 +3,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Node;
 using Flotilla.Raft;
-using Flotilla.Server.Http;
+using Flotilla.Server.Status;
 using Flotilla.Shards.Admission;
 using Flotilla.Shards.Drivers.Quotas;
 

@@ -227,7 +227,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         catch (SocketException e)
         {
             opened.ForEach(static acceptor => acceptor.Dispose());
-            var why = $"Redis clients can't be served on {address}: " + Ports.DescribeFailure(address, $"{flag} HOST:PORT", e);
+            var why = $"Redis clients can't be served on {address}: " + ListenFailures.Describe(address, $"{flag} HOST:PORT", e);
             if (!Options.IfFree || e.SocketErrorCode != SocketError.AddressAlreadyInUse)
             {
                 throw new NodeFailedException(why, e);

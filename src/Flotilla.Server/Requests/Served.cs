@@ -49,7 +49,7 @@ public sealed class Served(
     public IBulkReads? BulkReads { get; init; }
 
     /// <summary>Gathers traffic, sizes and the use of quotas from all processes.</summary>
-    internal ClusterInsight Insight => field ??= new ClusterInsight(this, _cluster?.Inquiries);
+    internal ClusterInsight Insight => field ??= new ClusterInsight(Gateway, Traffic, BulkReads, _cluster?.Inquiries);
 
     /// <summary>The slow log, and the sample of requests.</summary>
     internal Traffic Traffic { get; } = new();

@@ -4,13 +4,14 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
 using Flotilla.Node;
-using Flotilla.Server.Http;
+using Flotilla.Raft;
+using Flotilla.Server.Status;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Stopping;
 
 /// <summary>Runs a <see cref="StopCheck"/> in a node or router, which asks the other nodes by HTTP.</summary>
-internal static class LocalStopCheck
+internal static partial class LocalStopCheck
 {
     private const int ShardsInWarning = 3;
 
@@ -21,7 +22,7 @@ internal static class LocalStopCheck
     {
         using var http = Machine.Current.HttpClient(RequestTimeout, credentials);
         var status = gateway.Status;
-        http.DefaultRequestHeaders.Add(NodeRelay.ClusterHeader, NodeRelay.ClusterOf(status));
+        http.DefaultRequestHeaders.Add(ClusterHeader.Name, ClusterHeader.ValueFor(status));
         var check = new StopCheck(ReadStatusAsync, static time => Machine.Current.Delay(time));
         return await check.RunAsync(ClusterDocuments.Config(status), nodes);
 
@@ -60,4 +61,10 @@ internal static class LocalStopCheck
             return null;
         }
     }
+
+    [LoggerMessage(
+        EventId = 3010, Level = LogLevel.Warning,
+        Message = "Node {Node} is stopping, which leaves {Count} of its shards without a majority of up-to-date voters. "
+            + "Their writes fail until a majority is back. {Examples} Next time, check first: flotilla ok-to-stop {Node}")]
+    private static partial void StopCostsMajority(this ILogger log, NodeId node, int count, string examples);
 }

@@ -5,6 +5,7 @@ using Flotilla.Contracts.Http;
 using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Server;
+using Flotilla.Server.Status;
 
 namespace Flotilla.Cli.Tests.Doctor;
 

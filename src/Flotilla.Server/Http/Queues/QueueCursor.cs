@@ -1,8 +1,7 @@
 using System.Buffers.Text;
 using System.Globalization;
-using Flotilla.Server.Http;
 
-namespace Flotilla.Server.Queues;
+namespace Flotilla.Server.Http.Queues;
 
 /// <summary>The opaque cursor of the routes under <c>/queues</c>. It works at any node, and never expires.</summary>
 /// <param name="BeganMs">The shard's time at the first page. A retry or a purge leaves newer jobs alone, so that it ends.</param>

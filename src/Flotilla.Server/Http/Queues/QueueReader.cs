@@ -3,10 +3,9 @@ using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
 using Flotilla.Data;
 using Flotilla.Node;
-using Flotilla.Server.Http;
 using Flotilla.Shards.Requests;
 
-namespace Flotilla.Server.Queues;
+namespace Flotilla.Server.Http.Queues;
 
 /// <summary>Reads job queues for operators, with the permissions of the caller. Throws <see cref="QueueException"/>.</summary>
 internal sealed class QueueReader(IGateway gateway, RequestLimits limits)

@@ -1,9 +1,9 @@
 using System.Text;
 using Flotilla.Node.Operations.Meters;
-using Flotilla.Server.Http;
+using Flotilla.Server.Console;
 using Flotilla.Wire.Peers.Reports;
 
-namespace Flotilla.Server.Console;
+namespace Flotilla.Server.Http;
 
 /// <summary>Routes for programs: the console's data as one document, and messages of an auto-scaler.</summary>
 internal sealed class ReportRoutes(RouteServices services)

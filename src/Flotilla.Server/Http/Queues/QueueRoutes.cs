@@ -3,10 +3,9 @@ using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
-using Flotilla.Server.Http;
 using Flotilla.Shards.Requests;
 
-namespace Flotilla.Server.Queues;
+namespace Flotilla.Server.Http.Queues;
 
 /// <summary>What a route under <c>/queues</c> does.</summary>
 internal enum QueueOperation

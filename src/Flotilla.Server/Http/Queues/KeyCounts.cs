@@ -2,7 +2,7 @@ using System.Text;
 using Flotilla.Node;
 using Flotilla.Shards.Requests;
 
-namespace Flotilla.Server.Queues;
+namespace Flotilla.Server.Http.Queues;
 
 /// <summary>
 /// Counts the keys with a prefix by scanning them. All callers share a count, and it is reused for 20 times as long as it took. So however

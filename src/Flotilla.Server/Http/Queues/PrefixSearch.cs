@@ -5,7 +5,7 @@ using Flotilla.Data;
 using Flotilla.Node;
 using Flotilla.Shards.Requests;
 
-namespace Flotilla.Server.Queues;
+namespace Flotilla.Server.Http.Queues;
 
 /// <summary>Finds the key prefixes of applications that have queues, for an operator who does not know them.</summary>
 /// <remarks>

@@ -5,7 +5,7 @@ using Flotilla.Raft;
 using Flotilla.Shards.Drivers.Epochs;
 using Flotilla.Shards.State.Records;
 
-namespace Flotilla.Server.Http;
+namespace Flotilla.Server.Status;
 
 /// <summary>Converts this process's view of the cluster to documents.</summary>
 internal static class ClusterDocuments

@@ -2,7 +2,7 @@ using System.Text.RegularExpressions;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 
-namespace Flotilla.Server;
+namespace Flotilla.Server.Status;
 
 /// <summary>
 /// Recognises the problems of release 1.9.0 and earlier, which have no kinds. The phrases here are what those releases send, so they

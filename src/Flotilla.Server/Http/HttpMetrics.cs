@@ -2,9 +2,8 @@ using System.Diagnostics.Metrics;
 using System.Globalization;
 using System.Text.Json;
 using Flotilla.Machines.Connections;
-using Flotilla.Server.Http;
 
-namespace Flotilla.Server.Metrics;
+namespace Flotilla.Server.Http;
 
 /// <summary>
 /// Counters of HTTP requests. Each pair of route and status is an instrument with fixed tags, found by index. So a request costs

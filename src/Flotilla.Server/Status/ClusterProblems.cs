@@ -2,7 +2,7 @@ using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
 using Flotilla.Node.Network;
 
-namespace Flotilla.Server;
+namespace Flotilla.Server.Status;
 
 /// <summary>
 /// The list of problems that <c>/status</c>, <c>/readyz</c>, the metrics, the console and <c>flotilla status</c> show. A pure function

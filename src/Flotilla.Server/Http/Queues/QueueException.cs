@@ -1,7 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Shards.Requests;
 
-namespace Flotilla.Server.Queues;
+namespace Flotilla.Server.Http.Queues;
 
 /// <summary>Ends a request under <c>/queues</c>, because one of its reads or writes has failed.</summary>
 /// <param name="answer">The failure, which the client receives.</param>

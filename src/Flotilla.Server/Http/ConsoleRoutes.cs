@@ -5,10 +5,10 @@ using Flotilla.Contracts;
 using Flotilla.Node;
 using Flotilla.Node.Access;
 using Flotilla.Node.Network;
-using Flotilla.Server.Http;
+using Flotilla.Server.Console;
 using Flotilla.Topology;
 
-namespace Flotilla.Server.Console;
+namespace Flotilla.Server.Http;
 
 /// <summary>
 /// Serves the console: the page with its script and style, its stream of updates, and its queries. For changes the page uses the

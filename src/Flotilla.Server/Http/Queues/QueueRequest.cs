@@ -4,9 +4,8 @@ using System.Text.Unicode;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Queues;
 using Flotilla.Node;
-using Flotilla.Server.Http;
 
-namespace Flotilla.Server.Queues;
+namespace Flotilla.Server.Http.Queues;
 
 /// <summary>The validated query of a request under <c>/queues</c>.</summary>
 /// <param name="Prefix">The application's key prefix.</param>

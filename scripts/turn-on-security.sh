@@ -7,7 +7,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 ./flotilla --version
-flotilla=$PWD/flotilla
+flotilla=("$PWD/flotilla")
+. scripts/shared/launch-node.sh
 work=$(mktemp -d -t flotilla-security-XXXXXX)
 cd "$work"
 pids=(0 0 0 0) loads=()
@@ -30,8 +31,7 @@ fail() {
 start() {
     local i=$1
     shift
-    "$flotilla" node --node-id "n$i" --http "127.0.0.1:1860$i" --rpc "127.0.0.1:1865$i" --data-dir "data/n$i" \
-        --initial-cluster "$members" "$@" >> "n$i.log" 2>&1 &
+    launch_node "$i" "127.0.0.1:1860$i" "127.0.0.1:1865$i" --initial-cluster "$members" "$@"
     pids[i]=$!
 }
 
@@ -62,7 +62,7 @@ roll() {
 load() {
     local name=$1
     shift
-    "$flotilla" bench --mix mixed --clients 8 --keys 200 --duration 10m --warm-up 0s --op-timeout 5s --exactly-once --routing any \
+    "${flotilla[@]}" bench --mix mixed --clients 8 --keys 200 --duration 10m --warm-up 0s --op-timeout 5s --exactly-once --routing any \
         --endpoint "$all" --output json "$@" > "$name.json" 2> "$name.err" &
     loads+=($!)
     eval "$name=$!"
@@ -80,12 +80,12 @@ sys.exit(1 if errors else 0)
 P
 }
 
-"$flotilla" cert ca > /dev/null
+"${flotilla[@]}" cert ca > /dev/null
 for i in 1 2 3; do
-    "$flotilla" cert node "n$i" localhost 127.0.0.1 > /dev/null
+    "${flotilla[@]}" cert node "n$i" localhost 127.0.0.1 > /dev/null
     start "$i"
 done
-"$flotilla" cert user admin > /dev/null
+"${flotilla[@]}" cert user admin > /dev/null
 for i in 1 2 3; do
     ready "$i"
 done

@@ -16,7 +16,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 here=$PWD
-flotilla=$here/../../flotilla
+flotilla=("$here/../../flotilla")
+. ../../scripts/shared/launch-node.sh
 port=${PORT:-21100}
 http=$port rpc=$((port + 10)) plain=$((port + 20)) cluster=$((port + 30))
 work=${WORK:-$(mktemp -d -t flotilla-redis-XXXXXX)}
@@ -26,7 +27,7 @@ nodes=() clients=() steady=() hit=() roaming=()
 finish() {
     local status=$?
     { kill -9 -- "${clients[@]/#/-}" "${nodes[@]}"; wait; } 2> /dev/null || true
-    [ $status -eq 0 ] || echo "faults.sh: the logs are in $work/logs" >&2
+    [ $status -eq 0 ] || echo "faults.sh: the logs are in $work and $work/logs" >&2
     [ $status -ne 0 ] || [ -n "${WORK:-}" ] || rm -rf "$work"
 }
 trap finish EXIT
@@ -46,9 +47,9 @@ eventually() {
 }
 
 start() {
-    "$flotilla" node --node-id "n$1" --data-dir "data/n$1" --http "127.0.0.1:$((http + $1))" --rpc "127.0.0.1:$((rpc + $1))" \
+    launch_node "$1" "127.0.0.1:$((http + $1))" "127.0.0.1:$((rpc + $1))" \
         --resp "127.0.0.1:$((plain + $1))" --resp-cluster "127.0.0.1:$((cluster + $1))" \
-        --initial-cluster "n1=127.0.0.1:$((rpc + 1)),n2=127.0.0.1:$((rpc + 2)),n3=127.0.0.1:$((rpc + 3))" >> "logs/n$1.out" 2>&1 &
+        --initial-cluster "n1=127.0.0.1:$((rpc + 1)),n2=127.0.0.1:$((rpc + 2)),n3=127.0.0.1:$((rpc + 3))"
     nodes[$1]=$!
 }
 
@@ -104,10 +105,10 @@ go_on() {
 python=${PYTHON:-python3}
 $python -c 'import redis' 2> /dev/null || [ -n "${PYTHON:-}" ] || python=/usr/bin/python3
 redis_py=$($python -c 'import redis; print(redis.__version__)') || fail "install redis-py, or name a Python that has it in PYTHON"
-"$flotilla" --version
+"${flotilla[@]}" --version
 mkdir -p "$work"
 cd "$work"
-rm -rf data logs
+rm -rf n[1-9] n[1-9].log logs
 mkdir logs
 cp -ru "$here/use" "$here/count" .
 [ -d node_modules ] || npm install --prefix . --silent --no-audit --no-fund redis@latest ioredis@latest
@@ -160,7 +161,7 @@ step quiet "${#all[@]} clients count"
 go_on "${all[@]}"
 
 holds $other "any(.shards[]; .leader == \"n$victim\")" ||
-    "$flotilla" transfer-leader 1 "n$victim" --endpoint "127.0.0.1:$((http + other))"
+    "${flotilla[@]}" transfer-leader 1 "n$victim" --endpoint "127.0.0.1:$((http + other))"
 step hit "n$victim, a leader, is killed"
 # The followers are paused for a moment. So the leader dies with writes that it has sent on and not answered, which will take effect.
 kill -STOP "${nodes[other]}" "${nodes[third]}"
@@ -175,7 +176,7 @@ step hit "n$victim is back"
 go_on "${all[@]}"
 
 step quiet "slots move to a new shard"
-"$flotilla" add-shard 4 --endpoint "127.0.0.1:$((http + other))" > logs/add-shard.out
+"${flotilla[@]}" add-shard 4 --endpoint "127.0.0.1:$((http + other))" > logs/add-shard.out
 eventually "the slots have moved" holds $other \
     '(.shards | length == 4) and all(.shards[]; .state == "active" and .slots > 0 and .moves == null)'
 step quiet "the slots have moved"

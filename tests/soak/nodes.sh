@@ -1,5 +1,6 @@
 # For the scripts beside this one: nodes, three as a rule, in a folder of their own, on ports that nothing else here uses.
 # Needs $flotilla (an array: the command) and sets work, http, rpc, pids; stops what it started when the script exits.
+. scripts/shared/launch-node.sh
 work=$(mktemp -d)
 http=(18411 18412 18413 18414 18415)
 rpc=(18421 18422 18423 18424 18425)
@@ -17,7 +18,7 @@ trap 'exit 130' INT TERM
 start_node() {
     local i=$1
     shift
-    "${flotilla[@]}" node --node-id "n$((i + 1))" --http "127.0.0.1:${http[i]}" --rpc "127.0.0.1:${rpc[i]}" --data-dir "$work/n$((i + 1))" "$@" >>"$work/n$((i + 1)).log" 2>&1 &
+    launch_node $((i + 1)) "127.0.0.1:${http[i]}" "127.0.0.1:${rpc[i]}" "$@"
     pids+=($!)
 }
 

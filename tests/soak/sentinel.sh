@@ -33,13 +33,14 @@ timeout_s=30
 work=$(mktemp -d)
 trap 'exec 2> /dev/null; kill -9 -1; wait; rm -rf "$work"' EXIT
 fail() { echo "failed: $*" >&2; tail -n 8 "$work/app.log" | cut -c1-200 >&2; exit 1; }
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+. scripts/shared/launch-node.sh
 . tests/soak/namespaces.sh 2
 
 start_node() {
-    nsenter -t "${holders[$1]}" -n dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll node --node-id "n$1" --data-dir "$work/n$1" \
-        --http "10.0.0.10$1:8001" --rpc "10.0.0.10$1:50051" --resp "10.0.0.10$1:6379" --resp-sentinel "10.0.0.10$1:26379" \
-        --initial-cluster n1=10.0.0.101:50051,n2=10.0.0.102:50051,n3=10.0.0.103:50051 --resp-database app --insecure --memory 2GiB \
-        &>> "$work/n$1.log" &
+    NETWORK_OF=${holders[$1]} launch_node "$1" "10.0.0.10$1:8001" "10.0.0.10$1:50051" \
+        --resp "10.0.0.10$1:6379" --resp-sentinel "10.0.0.10$1:26379" --resp-database app --insecure --memory 2GiB \
+        --initial-cluster n1=10.0.0.101:50051,n2=10.0.0.102:50051,n3=10.0.0.103:50051
     pids[$1]=$!
 }
 

@@ -16,13 +16,13 @@ work=$(mktemp -d)
 trap 'exec 2> /dev/null; kill -9 -1; wait; rm -rf "$work"' EXIT
 fail() { echo "failed: $*" >&2; tail -n 3 "$work"/*.log >&2; exit 1; }
 
+. scripts/shared/launch-node.sh
 . tests/soak/namespaces.sh 1
 zone_of() { echo $((($1 - 1) % 3 + 1)); }
 host_of() { echo "10.0.0.10$(zone_of "$1")"; }
 start_node() {
-    nsenter -t "${holders[$(zone_of "$1")]}" -n "${flotilla[@]}" node --node-id "n$1" --zone "z$(zone_of "$1")" --data-dir "$work/n$1" \
-        --http "$(host_of "$1"):800$1" --rpc "$(host_of "$1"):5005$1" --insecure --memory 1GiB --replace-after ${replace_after}s "${@:2}" \
-        &> "$work/n$1.log" &
+    NETWORK_OF=${holders[$(zone_of "$1")]} launch_node "$1" "$(host_of "$1"):800$1" "$(host_of "$1"):5005$1" \
+        --zone "z$(zone_of "$1")" --insecure --memory 1GiB --replace-after ${replace_after}s "${@:2}"
     pids[$1]=$!
 }
 

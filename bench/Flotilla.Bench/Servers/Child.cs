@@ -1,5 +1,4 @@
-using System.Diagnostics;
-using System.Runtime.InteropServices;
+using Flotilla.Launcher;
 
 namespace Flotilla.Bench.Servers;
 
@@ -7,7 +6,7 @@ namespace Flotilla.Bench.Servers;
 internal sealed class Child : IDisposable
 {
     private const double MicrosecondsPerTick = 10_000;
-    private readonly Process _process;
+    private readonly LaunchedProcess _process;
     private readonly string[] _command;
     private readonly string _folder;
 
@@ -16,11 +15,7 @@ internal sealed class Child : IDisposable
     {
         _command = command;
         _folder = folder;
-        File.WriteAllText($"{folder}/out", "");
-        File.WriteAllText($"{folder}/err", "");
-        var start = new ProcessStartInfo("sh", ["-c", "exec env \"$@\" > \"$0/out\" 2> \"$0/err\" < /dev/null", folder, .. command]);
-        start.Environment["DOTNET_ROOT"] = Path.GetFullPath("../../..", RuntimeEnvironment.GetRuntimeDirectory());
-        _process = Process.Start(start)!;
+        _process = new LaunchedProcess(command, $"{folder}/out", $"{folder}/err");
     }
 
     public int Id => _process.Id;
@@ -91,14 +86,9 @@ internal sealed class Child : IDisposable
         return _process.ExitCode == 0 ? Output : throw Ended();
     }
 
-    public void Dispose()
-    {
-        if (!_process.HasExited)
-        {
-            _process.Kill(entireProcessTree: true);
-            _process.WaitForExit();
-        }
-    }
+    public void Signal(string signal) => _process.Signal(signal);
+
+    public void Dispose() => _process.Dispose();
 
     private static IEnumerable<double> TimesOf(string stat) =>
         stat[(stat.LastIndexOf(')') + 2)..].Split(' ')[11..15].Select(static ticks => long.Parse(ticks) * MicrosecondsPerTick);

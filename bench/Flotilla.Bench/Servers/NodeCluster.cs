@@ -5,6 +5,7 @@ using System.Security.Cryptography.X509Certificates;
 using Flotilla.Bench.Loads;
 using Flotilla.Contracts.Http;
 using Flotilla.Contracts.Security;
+using Flotilla.Launcher;
 
 namespace Flotilla.Bench.Servers;
 
@@ -40,9 +41,9 @@ internal sealed class NodeCluster(Workspace workspace, Build build, int nodes, N
         }
 
         _http = new HttpClient(new SocketsHttpHandler { UseProxy = false, SslOptions = _certificates?.Tls() ?? new() });
-        var members = string.Join(',', Servers.Select(static server => $"{server.Name}={server.Rpc}"));
+        var members = NodeCommand.InitialCluster(Servers.Select(CommandOf));
         var clock = Stopwatch.StartNew();
-        await Task.WhenAll(Servers.Select(server => StartNodeAsync(server, "--initial-cluster", members)));
+        await Task.WhenAll(Servers.Select(server => StartNodeAsync(server, members)));
         await UntilReadyAsync();
         if (_certificates is not null)
         {
@@ -130,6 +131,8 @@ internal sealed class NodeCluster(Workspace workspace, Build build, int nodes, N
         base.Dispose();
     }
 
+    private static NodeCommand CommandOf(Server server) => new(server.Name, $"{server.Http}", $"{server.Rpc}", server.Folder);
+
     private Uri UrlOf(Server server, string path) => new($"{(settings.IsSecure ? "https" : "http")}://{server.Http}{path}");
 
     private Task<string> CertifyAsync(params string[] what) =>
@@ -147,8 +150,7 @@ internal sealed class NodeCluster(Workspace workspace, Build build, int nodes, N
         server.Start(
         [
             "FLOTILLA_BOOTSTRAP_AFTER=0s",
-            .. settings.Variables, build.Program, "node", "--node-id", server.Name, "--data-dir", server.Folder,
-            "--http", $"{server.Http}", "--rpc", $"{server.Rpc}", "--resp", $"{server.Resp}", .. flags, .. settings.Flags,
+            .. settings.Variables, build.Program, .. CommandOf(server).With(flags), "--resp", $"{server.Resp}", .. settings.Flags,
         ]);
     }
 

@@ -29,7 +29,7 @@ internal sealed class Server(string name, Workspace workspace)
     public void StartAgain() => Process = workspace.Start(_command);
 
     /// <summary>Sends a signal, such as <c>STOP</c>.</summary>
-    public Task SignalAsync(string signal) => workspace.RunAsync("sh", "-c", $"kill -{signal} {Process.Id}");
+    public Task SignalAsync(string signal) => Task.Run(() => Process.Signal(signal));
 
     /// <summary>The disk space of a subfolder. Files that vanish meanwhile are no error.</summary>
     public async Task<double> DiskMiBAsync(string subfolder) =>

@@ -24,12 +24,11 @@ internal static class Shell
         return (process.ExitCode, said, complained);
     }
 
-    /// <summary>Starts a program with its output redirected, and also its input if <paramref name="takesInput"/>.</summary>
-    public static Process Start(string file, IEnumerable<string> args, bool takesInput = false) =>
+    /// <summary>Starts a program with its output redirected.</summary>
+    public static Process Start(string file, IEnumerable<string> args) =>
         Process.Start(new ProcessStartInfo(file, args)
         {
             UseShellExecute = false,
-            RedirectStandardInput = takesInput,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
         })!;

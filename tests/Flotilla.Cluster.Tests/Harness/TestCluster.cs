@@ -1,6 +1,7 @@
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Launcher;
 
 namespace Flotilla.Cluster.Tests.Harness;
 
@@ -16,7 +17,7 @@ internal sealed class TestCluster : IAsyncDisposable
     {
         Needs.Linux();
         Nodes = [.. Enumerable.Range(1, nodes).Select(static i => new TestNode($"n{i}"))];
-        _flags = ["--initial-cluster", string.Join(',', Nodes.Select(static node => $"{node.Id}={node.Rpc}")), .. flags];
+        _flags = [.. NodeCommand.InitialCluster(Nodes.Select(CommandOf)), .. flags];
     }
 
     public IReadOnlyList<TestNode> Nodes { get; }
@@ -49,7 +50,7 @@ internal sealed class TestCluster : IAsyncDisposable
     {
         var router = new TestNode("router") { Under = under };
         _others.Add(router);
-        router.Start(["router", "--listen", $"{router.Http}", "--nodes", string.Join(',', Endpoints), .. flags]);
+        router.Start(["router", "--listen", $"{router.Http}", "--nodes", string.Join(',', Endpoints), .. flags], _folder);
         await router.ReadyAsync();
         return router;
     }
@@ -110,6 +111,7 @@ internal sealed class TestCluster : IAsyncDisposable
         Directory.Delete(_folder, recursive: true);
     }
 
-    private void Start(TestNode node, string[] flags) =>
-        node.Start(["node", "--node-id", node.Id, "--http", $"{node.Http}", "--rpc", $"{node.Rpc}", "--data-dir", DataDir(node), .. flags]);
+    private NodeCommand CommandOf(TestNode node) => new(node.Id, $"{node.Http}", $"{node.Rpc}", DataDir(node));
+
+    private void Start(TestNode node, string[] flags) => node.Start(CommandOf(node).With(flags), _folder);
 }

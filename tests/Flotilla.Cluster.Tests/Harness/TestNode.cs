@@ -1,16 +1,14 @@
-using System.Diagnostics;
-using System.Text;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
+using Flotilla.Launcher;
 
 namespace Flotilla.Cluster.Tests.Harness;
 
 /// <summary>One node of a test cluster: its addresses, its process if it runs, and its output.</summary>
 internal sealed class TestNode(string id)
 {
-    private readonly StringBuilder _said = new();
-    private readonly Notifier _heard = new();
+    private string? _log;
 
     public string Id { get; } = id;
 
@@ -24,30 +22,18 @@ internal sealed class TestNode(string id)
     /// <summary>The command prefix under which the node runs from its next start on: a program and its arguments.</summary>
     public string[] Under { get; set; } = [];
 
-    public Process? Process { get; private set; }
+    public LaunchedProcess? Process { get; private set; }
 
     public bool IsRunning => Process is { HasExited: false };
 
-    public string Said
-    {
-        get
-        {
-            lock (_said)
-            {
-                return _said.ToString();
-            }
-        }
-    }
+    /// <summary>The output of all its starts so far.</summary>
+    public string Said => _log is null ? "" : File.ReadAllText(_log);
 
-    /// <summary>Starts the program with these arguments.</summary>
-    public void Start(string[] arguments)
+    /// <summary>Starts the program with these arguments, and with its output in a file of this folder.</summary>
+    public void Start(string[] arguments, string folder)
     {
-        string[] command = [.. Under, "dotnet", Program, .. arguments];
-        Process = Shell.Start(command[0], command[1..], takesInput: true);
-        Process.OutputDataReceived += Hear;
-        Process.ErrorDataReceived += Hear;
-        Process.BeginOutputReadLine();
-        Process.BeginErrorReadLine();
+        _log = Path.Combine(folder, $"{Id}-{Http.Port}.log");
+        Process = new LaunchedProcess([.. Under, "dotnet", Program, .. arguments], _log, _log, takesInput: true);
     }
 
     public async Task ReadyAsync()
@@ -59,8 +45,8 @@ internal sealed class TestNode(string id)
     }
 
     /// <summary>Waits until its output has these words.</summary>
-    public Task SaysAsync(string words) =>
-        _heard.UntilAsync(() => Said.Contains(words, StringComparison.Ordinal), () => $"{Id} says '{words}'; it said:\n{Said}");
+    public Task SaysAsync(string words) => Eventually.IsTrueAsync(
+        () => Task.FromResult(Said.Contains(words, StringComparison.Ordinal)), () => $"{Id} says '{words}'; it said:\n{Said}");
 
     /// <summary>The node's report on its replicas, or null if it does not answer.</summary>
     public async Task<RaftStatusDocument?> StatusAsync()
@@ -70,41 +56,24 @@ internal sealed class TestNode(string id)
     }
 
     /// <summary>Sends SIGKILL, and waits until the process is gone.</summary>
-    public async Task KillAsync()
-    {
-        if (Process is { HasExited: false } process)
-        {
-            process.Kill(entireProcessTree: true);
-            await process.WaitForExitAsync();
-        }
-    }
+    public Task KillAsync() => Process?.KillAsync() ?? Task.CompletedTask;
 
     /// <summary>Sends SIGTERM, and waits until the process has handed over and ended.</summary>
     public async Task StopAsync()
     {
-        Shell.Signal(Process!, "TERM");
-        await Process!.WaitForExitAsync();
+        Process!.Signal("TERM");
+        await Process.WaitForExitAsync();
     }
 
-    /// <summary>Waits until the process has exited by itself, and its output is complete.</summary>
+    /// <summary>Waits until the process has exited by itself.</summary>
     public Task EndedAsync() => Process!.WaitForExitAsync();
 
     /// <summary>Sends a line to the node's standard input.</summary>
-    public void Tell(string line) => Process!.StandardInput.WriteLine(line);
+    public void Tell(string line) => Process!.WriteLine(line);
 
-    public void Pause() => Shell.Signal(Process!, "STOP");
+    public void Pause() => Process!.Signal("STOP");
 
-    public void Continue() => Shell.Signal(Process!, "CONT");
+    public void Continue() => Process!.Signal("CONT");
 
     private FlotillaClient Client() => new(new FlotillaClientOptions { Endpoints = [Http], Timeout = TimeSpan.FromSeconds(2) });
-
-    private void Hear(object sender, DataReceivedEventArgs line)
-    {
-        lock (_said)
-        {
-            _said.Append(line.Data).Append('\n');
-        }
-
-        _heard.Notify();
-    }
 }

@@ -1,5 +1,6 @@
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
+using Flotilla.Launcher;
 using Flotilla.LongRun.Report;
 
 namespace Flotilla.LongRun.Cluster;
@@ -31,8 +32,8 @@ internal sealed class Fleet(string program, string work, string results, Journal
         Directory.CreateDirectory(Backups);
         await Command.RunAsync(program, "cert", "ca", "--certs", Certificates);
         await Command.RunAsync(program, "cert", "user", "admin", "--certs", Certificates);
-        var first = string.Join(',', Nodes.Take(FirstNodes).Select(static node => $"{node.Id}={node.Rpc}"));
-        await Task.WhenAll(Nodes.Take(FirstNodes).Select(node => BeginAsync(node, "--initial-cluster", first)));
+        var first = NodeCommand.InitialCluster(Nodes.Take(FirstNodes).Select(static node => node.CommandLine));
+        await Task.WhenAll(Nodes.Take(FirstNodes).Select(node => BeginAsync(node, first)));
         await HealedAsync();
 
         await AddUserAsync("shop", "write=shop/", "write={redis:1}");
@@ -116,9 +117,8 @@ internal sealed class Fleet(string program, string work, string results, Journal
         await Command.RunAsync(program, "cert", "node", node.Id, "127.0.0.1", "--certs", Certificates);
         await node.BeginAsync(
         [
-            program, "node", "--node-id", node.Id, "--http", node.Http, "--rpc", node.Rpc, "--resp", node.Resp,
-            "--data-dir", Path.Join(node.Disk.Folder, "data"), "--certs", Path.Join(Certificates, node.Id),
-            "--memory", $"{Plan.NodeMemoryMiB}MiB", "--zone", "main", "--replace-after", "45s", .. flags,
+            program, .. node.CommandLine.With(flags), "--resp", node.Resp, "--certs", Path.Join(Certificates, node.Id),
+            "--memory", $"{Plan.NodeMemoryMiB}MiB", "--zone", "main", "--replace-after", "45s",
         ]);
     }
 

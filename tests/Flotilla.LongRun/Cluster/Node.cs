@@ -1,4 +1,4 @@
-using System.Diagnostics;
+using Flotilla.Launcher;
 using Flotilla.LongRun.Report;
 
 namespace Flotilla.LongRun.Cluster;
@@ -7,7 +7,7 @@ namespace Flotilla.LongRun.Cluster;
 internal sealed class Node(int number, Disk disk, string log, Journal journal)
 {
     private string[] _command = [];
-    private volatile Process? _process;
+    private volatile LaunchedProcess? _process;
 
     public string Id { get; } = $"n{number}";
 
@@ -17,6 +17,8 @@ internal sealed class Node(int number, Disk disk, string log, Journal journal)
 
     public string Resp { get; } = $"127.0.0.1:{7000 + number}";
 
+    public NodeCommand CommandLine => new(Id, Http, Rpc, Path.Join(disk.Folder, "data"));
+
     public Disk Disk => disk;
 
     public string Log => log;
@@ -25,22 +27,7 @@ internal sealed class Node(int number, Disk disk, string log, Journal journal)
     public bool IsMember { get; set; }
 
     /// <summary>The memory of its process in RAM; null while it has none.</summary>
-    public long? ResidentBytes
-    {
-        get
-        {
-            try
-            {
-                var process = _process;
-                process?.Refresh();
-                return process?.WorkingSet64;
-            }
-            catch (InvalidOperationException)
-            {
-                return null; // It was killed just now.
-            }
-        }
-    }
+    public long? ResidentBytes => _process?.ResidentBytes;
 
     public async Task BeginAsync(string[] command)
     {
@@ -52,7 +39,7 @@ internal sealed class Node(int number, Disk disk, string log, Journal journal)
 
     public void Start()
     {
-        var process = Process.Start("sh", ["-c", "exec \"$@\" >> \"$0\" 2>&1", log, .. _command]);
+        var process = new LaunchedProcess(_command, log, log);
         _process = process;
         _ = journal.WatchAsync(MustNotEndAsync(process));
     }
@@ -61,17 +48,16 @@ internal sealed class Node(int number, Disk disk, string log, Journal journal)
     {
         var process = _process!;
         _process = null;
-        process.Kill();
-        await process.WaitForExitAsync();
+        await process.KillAsync();
     }
 
     public Task FreezeAsync() => SignalAsync("STOP");
 
     public Task ThawAsync() => SignalAsync("CONT");
 
-    private Task<string> SignalAsync(string signal) => Command.RunAsync("sh", "-c", $"kill -{signal} {_process!.Id}");
+    private Task SignalAsync(string signal) => Task.Run(() => _process!.Signal(signal));
 
-    private async Task MustNotEndAsync(Process process)
+    private async Task MustNotEndAsync(LaunchedProcess process)
     {
         await process.WaitForExitAsync();
         Claim.That(_process != process, $"{Id} has ended by itself with exit code {process.ExitCode}: see {log}");

@@ -9,6 +9,8 @@ shift 2
 libraries=(ioredis redis58 redis5 redis6 predis-web predis-worker redis-py stackexchange)
 noticed_after=6 # By then every Sentinel has noticed a fault, and a library can't be working by luck.
 timeout=70 # Longer than the timeouts of the libraries: PHP waits for a socket for 60 s.
+flotilla=(dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll)
+. scripts/shared/launch-node.sh
 holders=() pids=() sentinel_pids=() clients=()
 trap 'exec 2> /dev/null; kill -9 -1; wait' EXIT
 
@@ -46,10 +48,9 @@ make_network() {
 }
 
 start_flotilla() {
-    nsenter -t "${holders[$1]}" -n dotnet src/Flotilla.Cli/bin/Release/net10.0/flotilla.dll node --node-id "n$1" --data-dir "$work/n$1" \
-        --http "10.0.0.$1:8001" --rpc "10.0.0.$1:50051" --initial-cluster n1=10.0.0.1:50051,n2=10.0.0.2:50051,n3=10.0.0.3:50051 \
-        --resp "10.0.0.$1:6379" --resp-sentinel "10.0.0.$1:26379" --resp-sentinel-name mymaster --shards 1 --insecure --memory 256MiB \
-        &>> "$work/n$1.log" &
+    NETWORK_OF=${holders[$1]} launch_node "$1" "10.0.0.$1:8001" "10.0.0.$1:50051" \
+        --initial-cluster n1=10.0.0.1:50051,n2=10.0.0.2:50051,n3=10.0.0.3:50051 \
+        --resp "10.0.0.$1:6379" --resp-sentinel "10.0.0.$1:26379" --resp-sentinel-name mymaster --shards 1 --insecure --memory 256MiB
     pids[$1]=$!
 }
 

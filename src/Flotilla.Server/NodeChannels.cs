@@ -2,6 +2,7 @@ using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Redis.Notifications;
 using Flotilla.Server.Redis;
+using Flotilla.Server.Redis.PubSub;
 using Flotilla.Server.Requests;
 using Flotilla.Shards.Hosting;
 

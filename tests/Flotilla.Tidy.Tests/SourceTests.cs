@@ -16,7 +16,6 @@ public sealed partial class SourceTests
     private static readonly Dictionary<string, int> LargeClasses = new(StringComparer.Ordinal)
     {
         ["Flotilla.Raft.Raft"] = int.MaxValue, // Its files follow the sections of its paper.
-        ["Flotilla.Server.Redis.RedisClient"] = 872,
         ["Flotilla.Client.FlotillaClient"] = 818,
         ["Flotilla.Shards.State.StateMachine"] = 754,
         ["Flotilla.Storage.Wal"] = 702,

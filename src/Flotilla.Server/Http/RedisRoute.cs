@@ -4,6 +4,7 @@ using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
 using Flotilla.Redis;
 using Flotilla.Server.Redis;
+using Flotilla.Server.Redis.Clients;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
 using Flotilla.Wire.Resp;
@@ -100,7 +101,7 @@ internal sealed class RedisRoute(IGateway gateway, RequestLimits limits)
 
             while (reader.TryRead(out var command))
             {
-                commands.Add(DataRequests.ArgumentsOf(command));
+                commands.Add(RespArguments.Of(command));
                 if (commands.Count > RedisBatch.MaxCommands || (arguments += command.Count) > RedisBatch.MaxArguments)
                 {
                     return Problems.BadRequest;

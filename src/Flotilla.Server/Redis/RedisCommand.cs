@@ -1,16 +1,12 @@
 using System.Text;
 using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Commands;
+using Flotilla.Server.Redis.Masters;
+using Flotilla.Server.Redis.PubSub;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis;
-
-/// <summary>Whether a command reads records, writes records, or does neither.</summary>
-internal enum CommandClass
-{
-    Read,
-    Write,
-    Other,
-}
 
 /// <summary>
 /// A command that Redis clients can send, with its handler. Commands on the content of records come from <see cref="DataCommand"/>, and run
@@ -21,7 +17,7 @@ internal enum CommandClass
 /// <param name="Flags">The flags that <c>COMMAND</c> reports.</param>
 /// <param name="Run">Executes the command, and writes the reply.</param>
 internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func<RedisClient, RespCommand, ValueTask> Run)
-    : CommandSpec(Name, Arity)
+    : CommandEntry(Name, Arity, Flags)
 {
     private static readonly CommandTable<RedisCommand> Table;
 
@@ -31,7 +27,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         RedisCommand[] all =
         [
             .. ConnectionCommands.All, ClientCommands.Client, .. ServerCommands.All, Introspection.Command, InfoCommand.Info,
-            .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All, ScriptRequests.Command,
+            .. ClusterCommands.All, .. ListingCommands.All, .. Transaction.All, .. Subscriptions.All, ScriptCommands.Command,
             SlowLogCommands.Command, .. InspectionCommands.All, .. named.Select(Of),
         ];
         All = [.. all.OrderBy(static command => command.Name, StringComparer.Ordinal)];
@@ -49,37 +45,8 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
     /// <summary>All commands, each followed by its subcommands.</summary>
     public static IReadOnlyList<RedisCommand> WithSubcommands { get; }
 
-    /// <summary>The command's index in <see cref="WithSubcommands"/>.</summary>
-    public int Number { get; private set; }
-
-    /// <summary>Whether the command reads records, writes records, or does neither.</summary>
-    public CommandClass Class { get; } = Flags.Contains("readonly") ? CommandClass.Read
-        : Flags.Contains("write") || Name == "exec" ? CommandClass.Write : CommandClass.Other;
-
-    /// <summary>Whether the command sends requests to shards, and so may have to wait for one.</summary>
-    public bool QueriesShards =>
-        Class != CommandClass.Other || IsListing || Name is "watch" or "wait" or "script|load" or "script|exists" or "script|flush";
-
-    /// <summary>Whether the command is <c>PUBLISH</c> or <c>SPUBLISH</c>.</summary>
-    public bool Publishes => Name is "publish" or "spublish";
-
-    /// <summary>Whether the command is served while the node loads its data.</summary>
-    public bool IsServedWhileLoading => Flags.Contains("loading");
-
     /// <summary>The subcommands, which the command's second word selects; empty if it has none.</summary>
     public IReadOnlyList<RedisCommand> Subcommands { get; init; } = [];
-
-    /// <summary>What runs on the replicas; null for other commands.</summary>
-    public DataCommand? Data { get; init; }
-
-    /// <summary>Whether the command is allowed before the client has authenticated.</summary>
-    public bool IsNoAuth { get; init; }
-
-    /// <summary>Whether the command concerns all records, so that a transaction may contain it only in an unsharded database.</summary>
-    public bool IsListing { get; init; }
-
-    /// <summary>Whether the command is executed immediately, even after <c>MULTI</c>.</summary>
-    public bool IsControl { get; init; }
 
     /// <summary>A command that runs on the replicas.</summary>
     public static RedisCommand Of(DataCommand data) => new(data.Name, data.Arity, FlagsOf(data), RunsElsewhere)
@@ -91,7 +58,7 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
         Data = data,
     };
 
-    /// <summary>A command whose second word says what to do.</summary>
+    /// <summary>A command whose second word selects one of its subcommands.</summary>
     public static RedisCommand Of(string name, string[] flags, params IReadOnlyList<RedisCommand> subcommands) =>
         new(name, -2, flags, RunsElsewhere)
         {
@@ -103,10 +70,10 @@ internal sealed record RedisCommand(string Name, int Arity, string[] Flags, Func
             ],
         };
 
-    /// <summary>Finds what a client has sent. Null if there is no such command, or if it has too few or too many arguments.</summary>
+    /// <summary>Finds the entry for a command. Null if there is no such command, or if it has too few or too many arguments.</summary>
     /// <param name="command">The command.</param>
     /// <param name="refusal">The error in the words of Redis; null if there is none.</param>
-    /// <param name="isOfSentinel">It was sent to the port of the <see cref="Sentinel"/>.</param>
+    /// <param name="isOfSentinel">True if the command was sent to the port of the <see cref="Sentinel"/>.</param>
     public static RedisCommand? Find(RespCommand command, out string? refusal, bool isOfSentinel = false)
     {
         var found = (isOfSentinel ? SentinelCommands.Table : Table).Find(command[0].Span);

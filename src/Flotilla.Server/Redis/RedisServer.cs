@@ -6,13 +6,19 @@ using Flotilla.Contracts;
 using Flotilla.Machines.Connections;
 using Flotilla.Machines.Sockets;
 using Flotilla.Node;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Commands;
+using Flotilla.Server.Redis.Connection;
+using Flotilla.Server.Redis.Masters;
+using Flotilla.Server.Redis.PubSub;
+using Flotilla.Server.Redis.Statistics;
 using Microsoft.Extensions.Logging;
 
 namespace Flotilla.Server.Redis;
 
 /// <summary>
 /// The listeners for Redis clients. The standalone port looks like a single Redis server, however the cluster is sharded, and the cluster
-/// port speaks Redis Cluster. Each connection is a task (<see cref="RedisClient"/>) on one of the node's <see cref="EventLoops"/>. The
+/// port speaks Redis Cluster. Each connection is a task (<see cref="CommandLoop"/>) on one of the node's <see cref="EventLoops"/>. The
 /// server translates commands into requests, and makes no decisions.
 /// </summary>
 public sealed partial class RedisServer : IAsyncDisposable
@@ -28,7 +34,6 @@ public sealed partial class RedisServer : IAsyncDisposable
     private readonly ConcurrentDictionary<long, (LoopSocket Socket, Task Ended)> _open = new();
     private readonly Lazy<long> _firstTicket = new(static () => (long)Machine.Current.UniqueNumber() << 32);
     private RedisServer? _sentinelPort; // The Sentinel port has its own clients and subscribers.
-    private volatile Served _served;
     private volatile bool _isLoading = true;
     private volatile bool _isStopping;
     private long _lastId;
@@ -43,7 +48,12 @@ public sealed partial class RedisServer : IAsyncDisposable
         _log = loggers.CreateLogger<RedisServer>();
         Connections = ofData?.Connections ?? new ConnectionLimit("redis", 1, options.MaxConnections, _log, keepsIdle: true);
         Metrics = new RedisMetrics(options.MetricsScope ?? this, () => Clients.Values, Connections.Most);
-        _served = new Served(new NoCluster(), loggers: loggers);
+        Context = new ServerContext(options, new Served(new NoCluster(), loggers: loggers))
+        {
+            DefaultDatabase = options.Database,
+            RequestTimeout = options.RequestTimeout,
+            ScriptTimeLimitMs = options.Scripts.TimeLimitMs,
+        };
         Subscribers = new Subscribers(options.Memory.MaxBytes, _log);
         _tls = options.Credentials is { } credentials ? new TlsConnections(credentials, protocol: null, _log) : null;
         _loops = options.Loops ?? Machine.Current.SharedLoops;
@@ -68,13 +78,16 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>The master that this node's Sentinel port names; null if there is none.</summary>
     internal SentinelInstance? SentinelMaster => _sentinelPort?.Sentinel!.State.Master;
 
-    /// <summary>Names the master if this is the listener for clients of Redis Sentinel; else null.</summary>
+    /// <summary>The Sentinel, if this server is the listener for clients of Redis Sentinel; otherwise null.</summary>
     internal Sentinel? Sentinel { get; }
 
-    /// <summary>What the process serves: nothing while it loads.</summary>
-    internal Served Served => _served;
+    /// <summary>The services and settings that all clients share.</summary>
+    internal ServerContext Context { get; }
 
-    /// <summary>The node has not joined its cluster yet, or reads its data.</summary>
+    /// <summary>The gateway and the other services of the process. While the node loads its data, the gateway knows no shards.</summary>
+    internal Served Served => Context.Served;
+
+    /// <summary>True while the node has not joined its cluster yet, or is loading its data.</summary>
     internal bool IsLoading => _isLoading;
 
     /// <summary>The counters of both ports.</summary>
@@ -96,7 +109,7 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// <summary>The clients that get published messages.</summary>
     internal Subscribers Subscribers { get; }
 
-    /// <summary>The listings under way, at all nodes.</summary>
+    /// <summary>The cursors of the <c>SCAN</c> iterations in progress, including those of other nodes.</summary>
     internal ScanCursors Cursors { get; } = new();
 
     /// <summary>The masters that are reported to Redis Cluster clients.</summary>
@@ -141,17 +154,17 @@ public sealed partial class RedisServer : IAsyncDisposable
     /// </summary>
     internal long NewTicket() => _firstTicket.Value + Interlocked.Increment(ref _lastTicket);
 
-    /// <summary>From now on the process serves.</summary>
+    /// <summary>Ends the loading state, and starts to serve commands with the given services.</summary>
     public void Serve(Served served)
     {
         ArgumentNullException.ThrowIfNull(served);
         Subscribers.Notified = () => served.Users?.KeyspaceEvents ?? default;
         served.Broadcast?.Serve(Subscribers, Cursors.Hear);
-        _served = served;
+        Context.Served = served;
         _isLoading = false;
         if (_sentinelPort is { } port)
         {
-            port._served = served;
+            port.Context.Served = served;
             port.Sentinel!.Start();
             port._isLoading = false;
         }
@@ -169,7 +182,7 @@ public sealed partial class RedisServer : IAsyncDisposable
         }
     }
 
-    /// <summary>Stops listening. Commands under way may end until the token is cancelled; then their connections are closed.</summary>
+    /// <summary>Stops listening. Commands in flight may finish until the token is cancelled; then their connections are closed.</summary>
     public async Task StopAsync(CancellationToken cancellation)
     {
         _isStopping = true;
@@ -273,7 +286,7 @@ public sealed partial class RedisServer : IAsyncDisposable
                 : await _tls.AcceptAsync(socket, ends.From, socket.Abort, closed.Token);
             using var client = new RedisClient(this, ends, new ClientStream(socket, stream, Options.Memory, _bulk, Metrics), security);
             Clients[ends.Id] = client;
-            await client.ServeAsync(admitted);
+            await new CommandLoop(client).ServeAsync(admitted);
         }
         catch (Exception e) when (e is IOException or AuthenticationException)
         {
@@ -299,11 +312,3 @@ public sealed partial class RedisServer : IAsyncDisposable
     [LoggerMessage(1032, LogLevel.Warning, "{Reason} The node runs without this port.")]
     private static partial void DoesWithout(ILogger logger, string reason);
 }
-
-/// <summary>The two ends of a client's connection.</summary>
-/// <param name="Id">The client's id, unique in this process.</param>
-/// <param name="From">The client's address.</param>
-/// <param name="To">The address that the client connected to.</param>
-/// <param name="IsCluster">True if the client connected to the cluster port.</param>
-/// <param name="IsReplica">True if the client connected to the port that reports the role of a replica.</param>
-internal sealed record ClientEnds(long Id, IPEndPoint From, IPEndPoint To, bool IsCluster, bool IsReplica);

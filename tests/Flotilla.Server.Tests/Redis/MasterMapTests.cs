@@ -1,6 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Raft;
 using Flotilla.Server.Redis;
+using Flotilla.Server.Redis.Masters;
 using Flotilla.Topology;
 
 namespace Flotilla.Server.Tests.Redis;

@@ -1,4 +1,5 @@
 using Flotilla.Server.Redis;
+using Flotilla.Server.Redis.Commands;
 
 namespace Flotilla.Server.Tests.Redis;
 

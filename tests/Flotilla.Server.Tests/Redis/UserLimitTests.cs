@@ -1,6 +1,7 @@
 using Flotilla.Node;
 using Flotilla.Primitives;
 using Flotilla.Server.Redis;
+using Flotilla.Server.Redis.Clients;
 using Flotilla.Server.Requests;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards.Requests;

@@ -1,0 +1,163 @@
+using Flotilla.Machines.Connections;
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Clients;
+
+/// <summary>
+/// The user, the database and the protocol of one client: all that is needed to turn its commands into requests for shards. Only the
+/// client's own task uses this class, except where a member says otherwise.
+/// </summary>
+/// <param name="server">The services and settings of the server.</param>
+/// <param name="ends">The client's id and addresses.</param>
+/// <param name="security">The TLS state of the connection. A client certificate can identify the user.</param>
+internal sealed class ClientState(ServerContext server, ClientEnds ends, ConnectionSecurity security)
+{
+    private static readonly RedisDatabase?[] Numbered =
+        [.. Enumerable.Range(0, RedisDatabase.Numbers).Select(static number => RedisDatabase.Named($"{number}"))];
+
+    private (string? UserName, RedisDatabase? Database) _userDatabase;
+
+    /// <summary>The services and settings of the server.</summary>
+    public ServerContext Server => server;
+
+    /// <summary>The gateway and the other services of the process.</summary>
+    public Served Served => server.Served;
+
+    /// <summary>The client's id and addresses.</summary>
+    public ClientEnds Ends => ends;
+
+    /// <summary>The TLS state of the connection.</summary>
+    public ConnectionSecurity Security => security;
+
+    /// <summary>The version of RESP that the client speaks, 2 or 3.</summary>
+    public int Protocol { get; set; } = 2;
+
+    /// <summary>Which replies the client has turned off with <c>CLIENT REPLY</c>.</summary>
+    public ReplySilence Silence { get; set; }
+
+    /// <summary>The client's identity, with its latest permissions; null if access control is off.</summary>
+    public Caller? Caller => LastCaller = Served.Authorizer is not { } authorizer ? null
+        : LastCaller is null ? authorizer.Identify(null, security, null, security.From)
+        : authorizer.Renew(LastCaller);
+
+    /// <summary>The value that <see cref="Caller"/> returned last. Reading it does not look for newer permissions.</summary>
+    public Caller? LastCaller { get; private set; }
+
+    /// <summary>The name of the client's user at its last command. Any thread may read it.</summary>
+    public string User => LastCaller?.Identity?.Name ?? "default";
+
+    /// <summary>True if the client has authenticated, or does not have to.</summary>
+    public bool IsAuthenticated => Served.Authorizer is not { Mode: AuthMode.On } || Caller?.Identity is not null;
+
+    /// <summary>The call options for the client's requests.</summary>
+    public CallOptions Options => CallOptions.Default with { Caller = Caller, FailsFast = true };
+
+    /// <summary>The number that <c>SELECT</c> has chosen. Any thread may read it.</summary>
+    public int DatabaseNumber { get; set; }
+
+    /// <summary>The selected database; null for the sharded key space. Returns the same object until the database changes.</summary>
+    public RedisDatabase? Database => DatabaseOf(DatabaseNumber);
+
+    /// <summary>The key prefix of the records in the selected database.</summary>
+    public ReadOnlyMemory<byte> Prefix => Database?.Prefix ?? default;
+
+    /// <summary>The number of databases that the client can select.</summary>
+    public int DatabaseCount => ends.IsCluster ? 1 : RedisDatabase.Numbers;
+
+    /// <summary>Whether the upgrade to databases is finished. Until then, their prefixes have no meaning. Cheap once true.</summary>
+    public bool HasDatabases => field = field || Served.Gateway.Status.HasRedisDatabases;
+
+    /// <summary>
+    /// The user's own database; null if the user has none. It is read once for each user, because a later change must not split a
+    /// pipeline or a transaction.
+    /// </summary>
+    public RedisDatabase? UserDatabase
+    {
+        get
+        {
+            if (LastCaller?.User is { } user && user.Name != _userDatabase.UserName)
+            {
+                _userDatabase = (user.Name, user.RedisDatabase);
+            }
+
+            return _userDatabase.Database;
+        }
+    }
+
+    /// <summary>Whether the client's transactions may have keys in several slots.</summary>
+    public bool SpansSlots => !ends.IsCluster && Database is null && Served.Probes is not null;
+
+    /// <summary>The database that a number means for this client; null for the sharded key space.</summary>
+    public RedisDatabase? DatabaseOf(int number) =>
+        number > 0 ? Numbered[number] : ends.IsCluster ? null : UserDatabase ?? server.DefaultDatabase;
+
+    /// <summary>The head for a batch of this client's commands.</summary>
+    public BatchHead HeadOf(BatchForm form, int replyBytes = RedisBatch.MaxReplyBytes) => new(form, Prefix, replyBytes, Protocol == 2);
+
+    /// <summary>The slot of a command's keys in the selected database; null if the keys are in several slots.</summary>
+    public Slot? SlotOf(CommandSpec entry, RespCommand command)
+    {
+        if (Database is { } database)
+        {
+            return database.Slot;
+        }
+
+        var keys = entry.KeysIn(command);
+        var slot = Slot.Of((keys.Count == 0 ? RedisBatch.NoKey : command[keys[0]]).Span);
+        for (var i = 1; i < keys.Count; i++)
+        {
+            if (Slot.Of(command[keys[i]].Span) != slot)
+            {
+                return null;
+            }
+        }
+
+        return slot;
+    }
+
+    /// <inheritdoc cref="IShardProbes.LevelOf"/>
+    public int LevelOf(Slot slot) => Served.Probes?.LevelOf(slot) ?? 0;
+
+    /// <summary>Authenticates with a token. Returns the reason for the audit log if the token is refused, and otherwise null.</summary>
+    /// <param name="authorizer">Knows the tokens.</param>
+    /// <param name="user">The user to whom the token must belong; null for any user.</param>
+    /// <param name="token">The token.</param>
+    public string? Authenticate(Authorizer authorizer, string? user, string token)
+    {
+        var caller = authorizer.Identify(null, security, token.AsMemory(), security.From);
+        if (caller.Identity is null || (user is not null && user != caller.Identity.Value.Name))
+        {
+            return caller.Problem ?? $"The token belongs to {caller}, but was sent with another user name.";
+        }
+
+        LastCaller = caller;
+        return null;
+    }
+
+    /// <summary>Returns to the user and the database of a new connection, and turns replies on.</summary>
+    public void Reset()
+    {
+        LastCaller = null;
+        _userDatabase = default;
+        DatabaseNumber = 0;
+        Silence = ReplySilence.None;
+    }
+}
+
+/// <summary>Which replies a client has turned off with <c>CLIENT REPLY</c>.</summary>
+internal enum ReplySilence
+{
+    /// <summary>Replies are sent.</summary>
+    None,
+
+    /// <summary>No replies are sent.</summary>
+    All,
+
+    /// <summary>The next command gets no reply.</summary>
+    Next,
+}

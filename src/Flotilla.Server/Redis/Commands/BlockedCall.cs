@@ -1,0 +1,216 @@
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>Why a blocked client stops waiting.</summary>
+internal enum Unblocking
+{
+    Turn,
+    Timeout,
+    Error,
+    HangUp,
+}
+
+/// <summary>
+/// A blocking command on its client's node. It asks the shard's leader for a turn, and then runs the command as an ordinary sub-batch,
+/// called the pop. The leader's side is in <c>Shards/Admission/Blocking/Waiters.cs</c>.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A wait ends for exactly one reason. If that is a turn, neither a timeout nor <c>CLIENT UNBLOCK</c> can drop the pop's
+/// reply.</item>
+/// <item>No pop starts for a client that is known to have disconnected. The gateway checks the permissions for each request.</item>
+/// <item>A pop is repeated only if the previous one has certainly removed nothing.</item>
+/// <item>A timeout replies with null only after the shard has reported that it has no element.</item>
+/// </list>
+/// </remarks>
+internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arguments, long timeoutMs)
+{
+    /// <summary>
+    /// The timeout of one request. A pop gets the same long timeout, because an element is lost if the pop's outcome stays unknown.
+    /// </summary>
+    private const int RequestMs = 20_000;
+
+    private const int PauseMs = 100;
+
+    private readonly long _ticket = client.Server.NewTicket();
+    private readonly long _began = Machine.Current.GetTimestamp();
+    private volatile TaskCompletionSource<Unblocking> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private Command _batch = RedisBatch.Of([arguments], [], client.State.HeadOf(BatchForm.SubBatch));
+    private Task<Answer>? _request; // The most recent long-running request.
+    private long _place;
+    private bool _hasFoundNothing;
+    private bool _isServed;
+
+    private double LeftMs => timeoutMs == 0 ? double.MaxValue : timeoutMs - Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
+
+    /// <summary>Ends the wait. False if it has ended already. Any thread.</summary>
+    public bool TryEnd(Unblocking reason) => _end.TrySetResult(reason);
+
+    /// <summary>Waits, and writes the reply.</summary>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task RunAsync()
+    {
+        try
+        {
+            while (await WaitAsync() is { } answer && !await TryFinishAsync(answer))
+            {
+                client.Blocking.IsBlocked = _hasFoundNothing;
+            }
+        }
+        finally
+        {
+            client.Blocking.IsBlocked = false;
+            _ = TryEnd(Unblocking.Error); // After an exception, the call must not count as waiting.
+            _ = _isServed ? null : LeaveAsync(client.Served.Gateway);
+        }
+    }
+
+    private static WaitStep? StepOf(in Answer answer) =>
+        answer.Result.Code == ResultCode.Ok ? WaitMessage.Decode(answer.Result.Value).Step : null;
+
+    private static bool LacksLeader(in Answer answer) =>
+        answer.Result.Code is ResultCode.NoQuorum or ResultCode.NotLeader or ResultCode.SlotMoving or ResultCode.ReplicaUnavailable;
+
+    // Returns the leader's next answer; null if the wait has ended otherwise, and the reply is written.
+    private async ValueTask<Answer?> WaitAsync()
+    {
+        if (!HasEnded() && !_hasFoundNothing)
+        {
+            return await RequestAsync(WaitStep.Enter, requestMs: 0);
+        }
+
+        for (_request = null; !HasEnded();)
+        {
+            if ((_request ??= RequestAsync(WaitStep.Stay, RequestMs).AsTask()).IsCompleted)
+            {
+                return await _request;
+            }
+
+            using var timer = LeftMs > 2 * RequestMs ? null
+                : Machine.Current.After(TimeSpan.FromMilliseconds(Math.Max(1, Math.Ceiling(LeftMs))), () => TryEnd(Unblocking.Timeout));
+            await ListenAsync(_request);
+        }
+
+        switch (await _end.Task)
+        {
+            case Unblocking.Timeout:
+                client.Reply.WriteNullArray();
+                break;
+            case Unblocking.Error:
+                client.Reply.WriteError("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+                break;
+            default:
+                client.IsLeaving = true;
+                break;
+        }
+
+        return null;
+    }
+
+    // Waits until the request or the wait ends, the client sends something or disconnects, or a pub/sub message arrives for the client.
+    private async Task ListenAsync(Task request)
+    {
+        var subscriptions = client.Subscriptions;
+        await client.Stream.ReceiveAheadAsync(subscriptions.Count > 0 ? [request, _end.Task, subscriptions.Arrival] : [request, _end.Task]);
+        if (subscriptions.Count > 0)
+        {
+            await subscriptions.SendAsync();
+        }
+    }
+
+    private bool HasEnded() => _end.Task.IsCompleted || (client.HasEnded && TryEnd(Unblocking.HangUp))
+        || (_hasFoundNothing && LeftMs <= 0 && TryEnd(Unblocking.Timeout));
+
+    private ValueTask<Answer> RequestAsync(WaitStep step, int requestMs) => client.Served.Gateway.ExecuteAsync(
+        new WaitMessage(step, _place, _batch.Value).ToRequest(_batch.Key, _ticket),
+        client.State.Options with { TimeoutMs = requestMs, FailsFast = !_hasFoundNothing });
+
+    // TryFinishAsync, TryPopAsync and TryFailAsync return true if they have written the reply.
+    private async ValueTask<bool> TryFinishAsync(Answer answer)
+    {
+        if (answer.Result.Code != ResultCode.Ok)
+        {
+            // A replica's mode may be stale. Only the refusal of a pop is certain.
+            return answer.Result.Code == ResultCode.UnsupportedInMode ? await TryPopAsync()
+                : await TryFailAsync(answer, LacksLeader(in answer) || (_hasFoundNothing && answer.Result.Code == ResultCode.Overloaded));
+        }
+
+        (var step, _place, var batch) = WaitMessage.Decode(answer.Result.Value);
+        _batch = batch.IsEmpty ? _batch : _batch with { Value = batch };
+        _hasFoundNothing |= step == WaitStep.Stay;
+        return step == WaitStep.Turn && await TryPopAsync();
+    }
+
+    private async ValueTask<bool> TryPopAsync()
+    {
+        if (HasEnded() || !TryEnd(Unblocking.Turn))
+        {
+            return false;
+        }
+
+        client.Blocking.IsBlocked = false;
+        var answer = await PopAsync();
+        var replies = answer.Result.Code == ResultCode.Ok ? answer.Result.Value : default;
+        if (RedisBatch.TryTakeReply(ref replies, out var reply, out _) && !BlockingCommand.IsNothing(reply))
+        {
+            client.Reply.WriteEncoded(reply.Span);
+            return _isServed = true;
+        }
+
+        client.Memory.Release();
+        _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        _hasFoundNothing |= !reply.IsEmpty && !_batch.IsRead; // The leader has yet to fix the ids of an XREAD.
+        return reply.IsEmpty && await TryFailAsync(answer, LacksLeader(in answer));
+    }
+
+    private async ValueTask<bool> TryFailAsync(Answer answer, bool mayPass)
+    {
+        if (mayPass && (_hasFoundNothing || LeftMs > 0))
+        {
+            await Machine.Current.Delay(PauseMs);
+            return false;
+        }
+
+        client.Reply.WriteError(RedisErrors.OfRedisBatch(client.State, in answer));
+        return true;
+    }
+
+    // A pop does not run if its reply would exceed the reserved space. It is then sent again with space for the largest possible reply.
+    private async ValueTask<Answer> PopAsync()
+    {
+        var (options, valueBytes) = (client.State.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
+        var space = RequestMemory.Small + (client.Memory.TryReserve(valueBytes) ? valueBytes : 0);
+        var answer = await client.Served.Gateway.ExecuteAsync(PopWith(space), options);
+        if (answer.Result.ReasonOfBatch is not Reason.NotRun)
+        {
+            return answer;
+        }
+
+        return await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes) && !client.HasEnded
+            ? await DataRequests.ExecuteAsync(client.State, PopWith(RedisBatch.MaxReplyBytes))
+            : DataRequests.NoMemory;
+    }
+
+    private Command PopWith(int space) =>
+        RedisBatch.Of([RedisBatch.Decode(in _batch).Commands[0].Arguments], [], client.State.HeadOf(BatchForm.SubBatch, space)) with
+        {
+            Delta = _ticket,
+        };
+
+    // Leaves the queue, so that other waiters do not wait for one that is gone. The gateway never throws, so nobody needs to await this.
+    private async Task LeaveAsync(IGateway gateway)
+    {
+        var (leave, late) = (new WaitMessage(WaitStep.Leave).ToRequest(_batch.Key, _ticket), _request is { IsCompleted: false });
+        _ = await gateway.ExecuteAsync(leave, CallOptions.Default);
+        if (late && StepOf(await _request!) is WaitStep.Stay or WaitStep.Turn)
+        {
+            _ = await gateway.ExecuteAsync(leave, CallOptions.Default); // The request may have reached a new leader afterwards.
+        }
+    }
+}

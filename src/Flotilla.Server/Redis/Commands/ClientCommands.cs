@@ -1,0 +1,271 @@
+using System.Globalization;
+using System.Text;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary><c>CLIENT</c>: the settings of a connection, and the clients of this node.</summary>
+internal static class ClientCommands
+{
+    /// <summary>The error for a name that <see cref="NameIn"/> refuses.</summary>
+    public const string BadName = "ERR Client names cannot contain spaces, newlines or special characters.";
+
+    /// <summary>Bounds client names, because a name lives as long as its connection and its memory is not accounted for.</summary>
+    private const int MaxNameBytes = 1024;
+
+    private static readonly string[] Usual = ["noscript", "loading", "stale"];
+    private static readonly string[] Admin = ["admin", .. Usual];
+
+    public static RedisCommand Client { get; } = RedisCommand.Of(
+        "client", [],
+        new("client|id", 2, Usual, static (client, _) => client.ReplyWith(client.Ends.Id)),
+        new("client|getname", 2, Usual, GetName),
+        new("client|setname", 3, Usual, SetName),
+        new("client|setinfo", 4, Usual, SetInfo),
+        new("client|info", 2, Usual, static (client, _) => client.ReplyVerbatim(LineOf(client))),
+        new("client|list", -2, Admin, List),
+        new("client|kill", -3, Admin, Kill),
+        new("client|unblock", -3, Admin, Unblock),
+        new("client|no-evict", 3, Admin, Switch),
+        new("client|no-touch", 3, Usual, Switch),
+        new("client|reply", 3, Usual, SetReply));
+
+    /// <summary>
+    /// Parses a client name, and truncates a long one. Null unless it is visible ASCII without spaces, as Redis requires.
+    /// </summary>
+    public static string? NameIn(ReadOnlyMemory<byte> text) => text.Span.ContainsAnyExceptInRange((byte)'!', (byte)'~') ? null
+        : Encoding.ASCII.GetString(text.Span[..Math.Min(text.Length, MaxNameBytes)]);
+
+    private static bool Is(ReadOnlyMemory<byte> text, string word) => RespArguments.Is(text, word);
+
+    private static ValueTask GetName(RedisClient client, RespCommand command)
+    {
+        if (client.Name.Length > 0)
+        {
+            client.Reply.WriteBulkString(client.Name);
+        }
+        else
+        {
+            client.Reply.WriteNull();
+        }
+
+        return default;
+    }
+
+    private static ValueTask SetName(RedisClient client, RespCommand command)
+    {
+        if (NameIn(command[2]) is not { } name)
+        {
+            return client.Fail(BadName);
+        }
+
+        client.Name = name;
+        return client.ReplyOk();
+    }
+
+    private static ValueTask Switch(RedisClient client, RespCommand command)
+    {
+        var isOn = Is(command[2], "on");
+        if (!isOn && !Is(command[2], "off"))
+        {
+            return client.Fail(DataErrors.Syntax);
+        }
+
+        client.Switches = Is(command[1], "no-evict") ? client.Switches with { NoEvict = isOn } : client.Switches with { NoTouch = isOn };
+        return client.ReplyOk();
+    }
+
+    private static ValueTask SetInfo(RedisClient client, RespCommand command)
+    {
+        var isName = Is(command[2], "lib-name");
+        if (!isName && !Is(command[2], "lib-ver"))
+        {
+            return client.Fail($"ERR Unrecognized option '{Encoding.UTF8.GetString(command[2].Span)}'");
+        }
+
+        if (NameIn(command[3]) is not { } text)
+        {
+            return client.Fail($"ERR {(isName ? "lib-name" : "lib-ver")} cannot contain spaces, newlines or special characters.");
+        }
+
+        client.Library = isName ? client.Library with { Name = text } : client.Library with { Version = text };
+        return client.ReplyOk();
+    }
+
+    private static ValueTask SetReply(RedisClient client, RespCommand command)
+    {
+        var how = command[2];
+        if (Is(how, "on"))
+        {
+            client.State.Silence = ReplySilence.None;
+            return client.ReplyOk();
+        }
+
+        if (!Is(how, "off") && !Is(how, "skip"))
+        {
+            return client.Fail(DataErrors.Syntax);
+        }
+
+        if (Is(how, "off"))
+        {
+            client.State.Silence = ReplySilence.All;
+        }
+        else if (client.State.Silence == ReplySilence.None)
+        {
+            client.State.Silence = ReplySilence.Next;
+        }
+
+        return default;
+    }
+
+    private static ValueTask List(RedisClient client, RespCommand command)
+    {
+        if (client.RefuseIfForbidden("client list"))
+        {
+            return default;
+        }
+
+        Func<RedisClient, bool>? isSelected = static _ => true;
+        if (command.Count == 4 && Is(command[2], "type"))
+        {
+            isSelected = OfType(command[3]);
+        }
+        else if (command.Count > 3 && Is(command[2], "id"))
+        {
+            var ids = new HashSet<long>();
+            for (var i = 3; i < command.Count; i++)
+            {
+                if (!RespInteger.TryParse(command[i].Span, out var id))
+                {
+                    return client.Fail("ERR Invalid client ID");
+                }
+
+                ids.Add(id);
+            }
+
+            isSelected = other => ids.Contains(other.Ends.Id);
+        }
+        else if (command.Count > 2)
+        {
+            return client.Fail(DataErrors.Syntax);
+        }
+
+        return isSelected is null ? client.Fail(UnknownType(command[3]))
+            : client.ReplyVerbatim(
+                string.Concat(client.Server.Clients.Values.Where(isSelected).OrderBy(static one => one.Ends.Id).Select(LineOf)));
+    }
+
+    private static ValueTask Unblock(RedisClient client, RespCommand command)
+    {
+        var reason = command.Count == 4 && Is(command[3], "error") ? Unblocking.Error : Unblocking.Timeout;
+        return client.RefuseIfForbidden("client unblock") ? default
+            : command.Count > 4 ? client.Fail(DataErrors.Syntax)
+            : command.Count == 4 && reason == Unblocking.Timeout && !Is(command[3], "timeout")
+                ? client.Fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
+            : !RespInteger.TryParse(command[2].Span, out var id) ? client.Fail(DataErrors.NotInteger)
+            : client.ReplyWith(client.Server.Clients.TryGetValue(id, out var other) && other.Blocking.TryUnblock(reason) ? 1 : 0);
+    }
+
+    /// <summary><c>CLIENT KILL</c>. Takes either an address (the old form), or filters that must all match.</summary>
+    private static ValueTask Kill(RedisClient client, RespCommand command)
+    {
+        if (client.RefuseIfForbidden("client kill"))
+        {
+            return default;
+        }
+
+        if (command.Count == 3)
+        {
+            var address = Encoding.UTF8.GetString(command[2].Span);
+            return End(client, other => $"{other.Ends.From}" == address) > 0 ? client.ReplyOk() : client.Fail("ERR No such client");
+        }
+
+        // As in Redis, the last filter of a kind counts.
+        var (filters, skipsSelf) = (new Dictionary<string, Func<RedisClient, bool>>(StringComparer.Ordinal), true);
+        for (var i = 2; i < command.Count; i += 2)
+        {
+            var name = i + 1 < command.Count ? Encoding.UTF8.GetString(command[i].Span).ToLowerInvariant() : "";
+            if (name == "skipme" && (Is(command[i + 1], "yes") || Is(command[i + 1], "no")))
+            {
+                skipsSelf = Is(command[i + 1], "yes");
+            }
+            else if (FilterOf(client, name, name == "" ? default : command[i + 1], out var error) is { } filter)
+            {
+                filters[name] = filter;
+            }
+            else
+            {
+                return client.Fail(error);
+            }
+        }
+
+        return client.ReplyWith(End(client, other => !(skipsSelf && other == client) && filters.Values.All(matches => matches(other))));
+    }
+
+    private static Func<RedisClient, bool>? FilterOf(RedisClient client, string name, ReadOnlyMemory<byte> value, out string error)
+    {
+        var text = Encoding.UTF8.GetString(value.Span);
+        error = name switch
+        {
+            "id" => "ERR client-id should be greater than 0",
+            "type" => UnknownType(value),
+            "user" => $"ERR No such user '{text}'",
+            _ => DataErrors.Syntax,
+        };
+        return name switch
+        {
+            "id" when RespInteger.TryParse(value.Span, out var id) && id > 0 => other => other.Ends.Id == id,
+            "addr" => other => $"{other.Ends.From}" == text,
+            "laddr" => other => $"{other.Ends.To}" == text,
+            "user" when text == "default" || client.Served.Authorizer is not null => other => other.State.User == text,
+            "type" => OfType(value),
+            _ => null,
+        };
+    }
+
+    /// <summary>Null for an unknown type. Other nodes never connect to these ports.</summary>
+    private static Func<RedisClient, bool>? OfType(ReadOnlyMemory<byte> type) =>
+        Is(type, "normal") ? static other => other.Subscriptions.Count == 0
+        : Is(type, "pubsub") ? static other => other.Subscriptions.Count > 0
+        : Is(type, "master") || Is(type, "replica") || Is(type, "slave") ? static _ => false
+        : null;
+
+    private static string UnknownType(ReadOnlyMemory<byte> type) => $"ERR Unknown client type '{Encoding.UTF8.GetString(type.Span)}'";
+
+    private static int End(RedisClient client, Func<RedisClient, bool> isSelected)
+    {
+        var selected = client.Server.Clients.Values.Where(isSelected).ToArray();
+        foreach (var other in selected)
+        {
+            if (other == client)
+            {
+                client.IsLeaving = true;
+            }
+            else
+            {
+                _ = client.Server.Clients.TryRemove(other.Ends.Id, out _); // The next CLIENT LIST must not show the killed client.
+                other.Abort();
+            }
+        }
+
+        return selected.Length;
+    }
+
+    private static string LineOf(RedisClient client)
+    {
+        var age = (long)(Machine.Current.GetUtcNow() - client.Since).TotalSeconds;
+        var idle = (long)Machine.Current.GetElapsedTime(client.Meter.Arrived).TotalSeconds;
+        var (transaction, subscriptions) = (client.Transaction, client.Subscriptions);
+        var flags = (subscriptions.Count > 0 ? "P" : "") + (transaction.IsOpen ? "x" : "") + (client.Blocking.IsBlocked ? "b" : "")
+            + (client.Redirects.ReadsHere ? "r" : "") + (client.Switches.NoEvict ? "e" : "") + (client.Switches.NoTouch ? "T" : "");
+        return string.Create(
+            CultureInfo.InvariantCulture,
+            $"id={client.Ends.Id} addr={client.Ends.From} laddr={client.Ends.To} name={client.Name} age={age} idle={idle} "
+            + $"flags={(flags == "" ? "N" : flags)} db={client.State.DatabaseNumber} "
+            + $"sub={subscriptions.Counts.Channels} psub={subscriptions.Counts.Patterns} ssub={subscriptions.Counts.Sharded} "
+            + $"multi={(transaction.IsOpen ? transaction.Count : -1)} cmd={client.LastCommand} user={client.State.User} "
+            + $"resp={client.State.Protocol} lib-name={client.Library.Name} lib-ver={client.Library.Version}\n");
+    }
+}

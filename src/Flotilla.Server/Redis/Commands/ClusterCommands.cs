@@ -1,0 +1,178 @@
+using System.Globalization;
+using System.Text;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Masters;
+using Flotilla.Topology;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>What the cluster port says about the cluster (<see cref="MasterMap"/>), and when it sends a client to another node.</summary>
+internal static class ClusterCommands
+{
+    private const string Disabled = "ERR This instance has cluster support disabled";
+
+    private static readonly string[] Usual = ["stale"];
+    private static readonly string[] OfConnection = ["loading", "stale", "fast"];
+
+    public static RedisCommand[] All { get; } =
+    [
+        RedisCommand.Of(
+            "cluster", [],
+            new("cluster|keyslot", 3, Usual, static (client, command) => client.ReplyWith(Slot.Of(command[2].Span).Value)),
+            Part("slots", 2, Slots),
+            Part("shards", 2, Shards),
+            Part("nodes", 2, Nodes),
+            Part("info", 2, Info),
+            Part("myid", 2, static (client, _) => client.ReplyWith(client.Masters.Self.Id)),
+            Part("countkeysinslot", 3, CountKeysAsync) with { IsListing = true },
+            Part("getkeysinslot", 4, GetKeysAsync) with { IsListing = true }),
+        new("asking", 1, ["fast"], static (client, _) => Allow(client, client.Redirects with { IsAsking = true })),
+        new("readonly", 1, OfConnection, static (client, _) => Allow(client, client.Redirects with { ReadsHere = true })),
+        new("readwrite", 1, OfConnection, static (client, _) => Allow(client, client.Redirects with { ReadsHere = false })),
+    ];
+
+    /// <summary>Why a command on the cluster port is not carried out here; null if it is.</summary>
+    public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        var redirects = client.Redirects;
+        client.Redirects = redirects with { IsAsking = redirects.IsAsking && (client.Transaction.IsOpen || entry.Name == "multi") };
+        if (entry.KeysIn(command).Count == 0)
+        {
+            return null;
+        }
+
+        if (client.State.SlotOf(entry, command) is not { } slot)
+        {
+            return RedisErrors.CrossSlotFor(client.State);
+        }
+
+        var isHere = redirects.IsAsking || (redirects.ReadsHere && entry.Data is { IsWrite: false })
+            || client.Server.Masters.Get(client.Served.Gateway, KnownMasters.UsableMs).Of(slot).IsSelf;
+        return !isHere && client.Masters.Of(slot) is { IsSelf: false, Address: var to } ? $"MOVED {slot.Value} {to.Host}:{to.Port}" : null;
+    }
+
+    private static RedisCommand Part(string name, int arity, Func<RedisClient, RespCommand, ValueTask> run) =>
+        new($"cluster|{name}", arity, Usual, (client, command) => client.Ends.IsCluster ? run(client, command) : client.Fail(Disabled));
+
+    private static ValueTask Allow(RedisClient client, Redirects redirects)
+    {
+        client.Redirects = redirects;
+        return client.ReplyOk();
+    }
+
+    private static ValueTask Slots(RedisClient client, RespCommand command)
+    {
+        var reply = client.Reply;
+        var ranges = client.Masters.All.SelectMany(static master => master.Ranges.Select(range => (range, master))).ToArray();
+        reply.WriteArrayHeader(ranges.Length);
+        foreach (var ((first, last), master) in ranges.OrderBy(static one => one.range))
+        {
+            reply.WriteArrayHeader(3);
+            reply.WriteInteger(first);
+            reply.WriteInteger(last);
+            reply.WriteArrayHeader(4);
+            reply.WriteBulkString(master.Address.Host);
+            reply.WriteInteger(master.Address.Port);
+            reply.WriteBulkString(master.Id);
+            reply.WriteMapHeader(0);
+        }
+
+        return default;
+    }
+
+    private static ValueTask Shards(RedisClient client, RespCommand command)
+    {
+        var (reply, masters) = (client.Reply, client.Masters.All);
+        reply.WriteArrayHeader(masters.Count);
+        foreach (var master in masters)
+        {
+            reply.WriteMapHeader(2);
+            reply.WriteBulkString("slots"u8);
+            reply.WriteArrayHeader(2 * master.Ranges.Count);
+            foreach (var (first, last) in master.Ranges)
+            {
+                reply.WriteInteger(first);
+                reply.WriteInteger(last);
+            }
+
+            reply.WriteBulkString("nodes"u8);
+            reply.WriteArrayHeader(1);
+            reply.WriteMapHeader(7);
+            Text("id", master.Id);
+            Number(client.Server.Options.Credentials is { AlsoPlain: false } ? "tls-port" : "port", master.Address.Port);
+            Text("ip", master.Address.Host);
+            Text("endpoint", master.Address.Host);
+            Text("role", "master");
+            Number("replication-offset", 0);
+            Text("health", master.IsAlive ? "online" : "fail");
+        }
+
+        return default;
+
+        void Text(string name, string value)
+        {
+            reply.WriteBulkString(name);
+            reply.WriteBulkString(value);
+        }
+
+        void Number(string name, long value)
+        {
+            reply.WriteBulkString(name);
+            reply.WriteInteger(value);
+        }
+    }
+
+    private static ValueTask Nodes(RedisClient client, RespCommand command)
+    {
+        var nowMs = Machine.Current.GetUtcNow().ToUnixTimeMilliseconds();
+
+        // Clients warn about a dead master without slots, or try to connect to it.
+        var masters = client.Masters.All.Index().Where(static one => one.Item.IsAlive || one.Item.Ranges.Count > 0);
+        return client.ReplyVerbatim(string.Concat(masters.Select(one => Line(one.Item, epoch: one.Index + 1))));
+
+        string Line(Master master, int epoch) => string.Create(
+            CultureInfo.InvariantCulture,
+            $"{master.Id} {master.Address.Host}:{master.Address.Port}@0 {(master.IsSelf ? "myself," : "")}master"
+            + $"{(master.IsAlive ? "" : ",fail")} - 0 {(master.IsAlive ? nowMs : 0)} {epoch} {(master.IsAlive ? "" : "dis")}connected"
+            + $"{string.Concat(master.Ranges.Select(Words))}\n");
+
+        static string Words((int First, int Last) range) => range.First == range.Last ? $" {range.First}" : $" {range.First}-{range.Last}";
+    }
+
+    private static ValueTask Info(RedisClient client, RespCommand command)
+    {
+        var map = client.Masters;
+        (string Name, object Value)[] fields =
+        [
+            ("state", map.SlotsDown == 0 ? "ok" : "fail"), ("slots_assigned", Slot.Count), ("slots_ok", Slot.Count - map.SlotsDown),
+            ("slots_pfail", 0), ("slots_fail", map.SlotsDown), ("known_nodes", map.All.Count),
+            ("size", map.All.Count(static master => master.Ranges.Count > 0)), ("current_epoch", map.All.Count),
+            ("my_epoch", map.All.TakeWhile(static master => !master.IsSelf).Count() + 1),
+        ];
+        return client.ReplyVerbatim(string.Concat(fields.Select(static field => $"cluster_{field.Name}:{field.Value}\r\n")));
+    }
+
+    private static ValueTask CountKeysAsync(RedisClient client, RespCommand command) =>
+        !RespInteger.TryParse(command[2].Span, out var slot) ? client.Fail(DataErrors.NotInteger)
+        : slot is < 0 or >= Slot.Count ? client.Fail("ERR Invalid slot")
+        : ListingCommands.CountAsync(client, ListingOf(client, slot));
+
+    private static ValueTask GetKeysAsync(RedisClient client, RespCommand command) =>
+        !RespInteger.TryParse(command[2].Span, out var slot) || !RespInteger.TryParse(command[3].Span, out var most)
+            ? client.Fail(DataErrors.NotInteger)
+        : slot is < 0 or >= Slot.Count || most < 0 ? client.Fail("ERR Invalid slot or number of keys")
+        : ListingCommands.KeysAsync(client, ListingOf(client, slot), Encoding.ASCII.GetBytes("*"), most);
+
+    // As in Redis, only the master of a slot has its keys.
+    private static Listing ListingOf(RedisClient client, long slot) =>
+        new(client) { Slots = client.Masters.Own.Intersect(SlotSet.Of([new Slot((ushort)slot)])) };
+}
+
+/// <summary>
+/// The commands that a client of the cluster port wants this node to run instead of redirecting them to the slot's master.
+/// </summary>
+/// <param name="IsAsking">The next command or transaction (<c>ASKING</c>).</param>
+/// <param name="ReadsHere">All reads (<c>READONLY</c>). They stay linearizable.</param>
+internal readonly record struct Redirects(bool IsAsking, bool ReadsHere);

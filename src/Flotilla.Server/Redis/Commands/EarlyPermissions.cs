@@ -1,0 +1,41 @@
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>
+/// Checks the permissions for a command on arrival, where a check at execution would be too late: a transaction would run without the
+/// command, its script would be stored, or some of its keys would be written. The check at execution still happens, because permissions may
+/// be revoked in between.
+/// </summary>
+internal static class EarlyPermissions
+{
+    /// <summary>The error for a command whose user lacks a permission; null if the command may go on.</summary>
+    public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        var isEarly = client.Transaction.IsOpen || entry.Data is { IsScript: true } or { IsWrite: true, Joining: not Joining.None };
+        if (!isEarly || client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
+        {
+            return null;
+        }
+
+        return Check(authorizer, client, entry, command) is { } refusal ? ErrorOf(refusal) : null;
+    }
+
+    /// <summary>A refusal as a Redis error.</summary>
+    public static string ErrorOf(AuthRefusal refusal) => $"{Problems.Of(refusal.Code).Redis} {refusal.Detail}";
+
+    private static AuthRefusal? Check(Authorizer authorizer, RedisClient client, RedisCommand entry, RespCommand command) => entry switch
+    {
+        { Data: { } data } =>
+            GuardedGateway.CheckRedisCommand(authorizer, client.State.Caller, client.State.Prefix, data, RespArguments.Of(command)),
+        { Name: "script|load" } => authorizer.CheckAnyKey(client.State.Caller, "script load"),
+        { Name: "script|exists" } => ScriptCommands.CheckExists(client),
+        { Name: "script|flush" or "client|list" or "client|kill" or "client|unblock" or "config|set" or "slowlog|reset" } =>
+            authorizer.Check(client.State.Caller!, PermissionKind.Operate, entry.Name.Replace('|', ' ')),
+        _ => null,
+    };
+}

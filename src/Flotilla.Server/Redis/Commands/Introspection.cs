@@ -1,0 +1,175 @@
+using System.Text;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary><c>COMMAND</c>, which describes the supported commands to clients.</summary>
+internal static class Introspection
+{
+    private static readonly string[] Usual = ["loading", "stale"];
+
+    public static RedisCommand Command { get; } = RedisCommand.Of(
+        "command", Usual,
+        new("command|count", 2, Usual, Count),
+        new("command|docs", -2, Usual, NoDocs),
+        new("command|list", -2, Usual, List),
+        new("command|info", -2, Usual, Describe),
+        new("command|getkeys", -4, Usual, KeysOf)) with
+    {
+        Arity = -1,
+        Run = DescribeAll,
+    };
+
+    private static bool Is(ReadOnlyMemory<byte> text, string word) => RespArguments.Is(text, word);
+
+    /// <summary>Also finds a subcommand by its whole name, such as <c>client|list</c>.</summary>
+    private static RedisCommand? Find(ReadOnlyMemory<byte> name) =>
+        name.Span.IndexOf((byte)'|') is > 0 and var end
+            ? RedisCommand.Find(name.Span[..end])?.Subcommands.FirstOrDefault(sub => Is(name, sub.Name))
+            : RedisCommand.Find(name.Span);
+
+    private static ValueTask Count(RedisClient client, RespCommand command)
+    {
+        client.Reply.WriteInteger(RedisCommand.All.Count);
+        return default;
+    }
+
+    /// <summary><c>COMMAND DOCS</c>, with an empty reply. Clients use the docs for hints while the user types.</summary>
+    private static ValueTask NoDocs(RedisClient client, RespCommand command)
+    {
+        client.Reply.WriteMapHeader(0);
+        return default;
+    }
+
+    private static ValueTask List(RedisClient client, RespCommand command)
+    {
+        Func<RedisCommand, bool>? isSelected = command.Count == 2 ? static _ => true
+            : command.Count != 5 || !Is(command[2], "filterby") ? null
+            : Is(command[3], "module") ? static _ => false
+            : Is(command[3], "aclcat") ? entry => CategoriesOf(entry).Any(category => Is(command[4], category))
+            : Is(command[3], "pattern") ? entry => ServerCommands.Matches(command[4], entry.Name)
+            : null;
+        if (isSelected is null || command[^1].Length > ServerCommands.MaxPatternBytes)
+        {
+            return client.Fail(isSelected is null ? DataErrors.Syntax : ServerCommands.LongPattern);
+        }
+
+        var found = RedisCommand.WithSubcommands.Where(isSelected).ToList();
+        client.Reply.WriteArrayHeader(found.Count);
+        found.ForEach(entry => client.Reply.WriteBulkString(entry.Name));
+        return default;
+    }
+
+    private static ValueTask DescribeAll(RedisClient client, RespCommand command)
+    {
+        client.Reply.WriteArrayHeader(RedisCommand.All.Count);
+        foreach (var entry in RedisCommand.All)
+        {
+            WriteInfo(client.Reply, entry);
+        }
+
+        return default;
+    }
+
+    private static ValueTask Describe(RedisClient client, RespCommand command)
+    {
+        if (command.Count == 2)
+        {
+            return DescribeAll(client, command);
+        }
+
+        client.Reply.WriteArrayHeader(command.Count - 2);
+        for (var i = 2; i < command.Count; i++)
+        {
+            WriteInfo(client.Reply, Find(command[i]));
+        }
+
+        return default;
+    }
+
+    private static ValueTask KeysOf(RedisClient client, RespCommand command)
+    {
+        var count = command.Count - 2;
+        if (RedisCommand.Find(command[2].Span) is not { } entry)
+        {
+            return client.Fail("ERR Invalid command specified");
+        }
+
+        entry = entry.FindSubcommand(command[3]) ?? entry;
+        if (entry is { FirstKey: 0, FindKeys: null })
+        {
+            return client.Fail("ERR The command has no key arguments");
+        }
+
+        if (!entry.Accepts(count))
+        {
+            return client.Fail("ERR Invalid number of arguments specified for command");
+        }
+
+        var indexes = Enumerable.Range(1, count - 1).Where(entry.KeysAmong(RespArguments.Of(command)[2..]).Contains).ToArray();
+        client.Reply.WriteArrayHeader(indexes.Length);
+        foreach (var index in indexes)
+        {
+            client.Reply.WriteBulkString(command[index + 2].Span);
+        }
+
+        return default;
+    }
+
+    /// <summary>The categories that Redis gives the command for access control.</summary>
+    private static IEnumerable<string> CategoriesOf(RedisCommand entry)
+    {
+        var group = entry.Name.Split('|')[0] switch
+        {
+            "client" when entry.Subcommands.Count > 0 => null,
+            "client" or "command" or "ping" or "echo" or "hello" or "auth" or "select" or "quit" or "reset" or "wait" or "asking"
+                or "readonly" or "readwrite" => "connection",
+            "multi" or "exec" or "discard" or "watch" or "unwatch" => "transaction",
+            "script" when entry.Subcommands.Count == 0 => "scripting",
+            var name => entry.Data?.Group ?? (entry.IsListing && name != "cluster" ? "keyspace" : null),
+        };
+        var (isAdmin, isFast) = (entry.Flags.Contains("admin"), entry.Flags.Contains("fast"));
+        (string Name, bool Applies)[] all =
+        [
+            ("keyspace", group == "keyspace"), ("read", entry.Flags.Contains("readonly")), ("write", entry.Flags.Contains("write")),
+            (group!, entry.Data is not null && group != "keyspace"), ("pubsub", entry.Flags.Contains("pubsub")), ("admin", isAdmin),
+            ("fast", isFast), ("slow", !isFast), ("dangerous", isAdmin || entry.Name is "keys" or "flushdb" or "flushall" or "info"),
+            ("connection", group == "connection"), ("transaction", group == "transaction"),
+            ("scripting", group == "scripting" && entry.Data is null),
+        ];
+        return all.Where(static one => one.Applies).Select(static one => one.Name);
+    }
+
+    private static void WriteInfo(RespWriter reply, RedisCommand? entry)
+    {
+        if (entry is null)
+        {
+            reply.WriteNull();
+            return;
+        }
+
+        reply.WriteArrayHeader(10);
+        reply.WriteBulkString(entry.Name);
+        reply.WriteInteger(entry.Arity);
+        WriteWords(entry.Flags);
+        reply.WriteInteger(entry.FirstKey);
+        reply.WriteInteger(entry.LastKey);
+        reply.WriteInteger(entry.KeyStep);
+        WriteWords([.. CategoriesOf(entry).Select(static category => $"@{category}")]);
+        WriteWords([]); // Hints.
+        WriteWords([]); // The indexes of keys once more.
+        reply.WriteArrayHeader(entry.Subcommands.Count);
+        foreach (var sub in entry.Subcommands)
+        {
+            WriteInfo(reply, sub);
+        }
+
+        void WriteWords(string[] words)
+        {
+            reply.WriteSetHeader(words.Length);
+            Array.ForEach(words, word => reply.WriteSimpleString(Encoding.ASCII.GetBytes(word)));
+        }
+    }
+}

@@ -1,0 +1,145 @@
+using System.Text;
+using Flotilla.Scripts;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Scripting;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>This node's cache of the <see cref="StoredScripts"/>. Thread-safe.</summary>
+/// <remarks>
+/// The cache is trusted for a short lease, and then its generation is compared with the stored one. <c>SCRIPT FLUSH</c> waits for one
+/// lease. While the stored scripts are unreachable, cached scripts and <c>EVAL</c> keep working.
+/// </remarks>
+internal sealed class KnownScripts(ScriptEngine engine)
+{
+    public const string NoScript = "NOSCRIPT No matching script. Please use EVAL.";
+
+    private const int LeaseMs = 250;
+    private const int OptionalTimeoutMs = 500;
+    private const int AfterFailureMs = 5000;
+    private const int MaxKnown = 10_000;
+
+    private readonly Lock _lock = new();
+    private readonly HashSet<string> _known = new(StringComparer.Ordinal);
+    private readonly long _began = Machine.Current.GetTimestamp();
+    private string _generation = "";
+    private double _leaseEndMs;
+    private double _retryAtMs;
+
+    private double NowMs => Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
+
+    /// <summary>The script with a SHA-1, or the error.</summary>
+    public async ValueTask<(Script? Script, string? Error)> FindAsync(RedisClient client, ReadOnlyMemory<byte> name)
+    {
+        if (name.Length != Script.ShaLength)
+        {
+            return (null, NoScript);
+        }
+
+        var sha = Encoding.Latin1.GetString(name.Span).ToLowerInvariant();
+        if (await RecallAsync(client, sha) is { } known)
+        {
+            return (known, null);
+        }
+
+        var (fields, error) = await RequestAsync(client, StoredScripts.Read(sha), isOptional: false);
+        var found = fields.FindLastIndex(text => !text.IsEmpty && Script.ShaOf(text.Span) == sha);
+        return found > 0 ? Remember(await CompileAsync(fields[found])) : (null, error ?? NoScript);
+    }
+
+    /// <summary>
+    /// Compiles and stores a script. A failure to store it is an error only if <c>isLoaded</c> is true, and so not for <c>EVAL</c>.
+    /// </summary>
+    public async ValueTask<(Script? Script, string? Error)> AddAsync(RedisClient client, ReadOnlyMemory<byte> text, bool isLoaded)
+    {
+        if (!isLoaded && await RecallAsync(client, Script.ShaOf(text.Span)) is { } known)
+        {
+            return (known, null);
+        }
+
+        var compiled = await CompileAsync(text);
+        if (compiled.Script is { } script && (isLoaded || NowMs >= _retryAtMs))
+        {
+            var write = StoredScripts.Write(script, isLoaded, $"{Machine.Current.Random.NextInt64():x}");
+            var (_, error) = await RequestAsync(client, write, isOptional: !isLoaded);
+            compiled = isLoaded && error is not null ? (null, error) : compiled;
+        }
+
+        return Remember(compiled);
+    }
+
+    /// <summary>Removes all scripts of the cluster, or returns the error.</summary>
+    public async ValueTask<string?> FlushAsync(RedisClient client)
+    {
+        var (_, error) = await RequestAsync(client, StoredScripts.Flush(), isOptional: false);
+        await Machine.Current.Delay(LeaseMs);
+        return error;
+    }
+
+    private async ValueTask<(Script? Script, string? Error)> CompileAsync(ReadOnlyMemory<byte> text)
+    {
+        await Task.Yield(); // Compiling may take too long for an event loop.
+        return engine.Compile(text.Span, out var error) is { } script ? (script, null) : (null, error);
+    }
+
+    private (Script? Script, string? Error) Remember((Script? Script, string? Error) compiled)
+    {
+        lock (_lock)
+        {
+            if (_known.Count >= MaxKnown)
+            {
+                _known.RemoveWhere(sha => !engine.Has(sha));
+            }
+
+            _ = compiled.Script is { } script && _known.Add(script.Sha);
+            return compiled;
+        }
+    }
+
+    private async ValueTask<Script?> RecallAsync(RedisClient client, string sha)
+    {
+        if (NowMs >= Math.Max(_leaseEndMs, _retryAtMs) && Knows(sha))
+        {
+            _ = await RequestAsync(client, StoredScripts.Read(null), isOptional: true);
+        }
+
+        return Knows(sha) ? engine.Find(sha) : null;
+    }
+
+    private bool Knows(string sha)
+    {
+        lock (_lock)
+        {
+            return _known.Contains(sha);
+        }
+    }
+
+    private async ValueTask<(List<ReadOnlyMemory<byte>> Fields, string? Error)> RequestAsync(
+        RedisClient client, Command request, bool isOptional)
+    {
+        var requestedMs = NowMs;
+        var options = isOptional ? client.State.Options with { TimeoutMs = OptionalTimeoutMs } : client.State.Options;
+        var answer = await client.Served.Gateway.ExecuteAsync(request, options);
+        if (answer.Result.Code != ResultCode.Ok)
+        {
+            _retryAtMs = NowMs + AfterFailureMs;
+            return ([], RedisErrors.Of(in answer));
+        }
+
+        // A flush that found nothing has no stored reply for its retry.
+        var fields = answer.Result.Value.IsEmpty ? [] : StoredScripts.FieldsOf(in request, answer.Result);
+        var generation = Encoding.ASCII.GetString(fields.FirstOrDefault().Span);
+        lock (_lock)
+        {
+            if (generation != _generation)
+            {
+                _known.Clear();
+            }
+
+            (_generation, _leaseEndMs, _retryAtMs) = (generation, requestedMs + LeaseMs, 0);
+        }
+
+        return (fields, null);
+    }
+}

@@ -1,0 +1,159 @@
+using Flotilla.Data;
+using Flotilla.Node;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>
+/// Lists the records that a client can see under a prefix, page by page in key order: the records of one database for which the client has
+/// permission. On the cluster port, only this node's slots are listed, because cluster clients query every master and combine the results.
+/// </summary>
+internal sealed class Listing
+{
+    /// <summary>The most records of a page.</summary>
+    public const int PageRecords = 1000;
+
+    /// <summary>The most bytes of a page.</summary>
+    public const int PageBytes = 1 << 20;
+
+    /// <summary>
+    /// The size of a page that starts after a database. It is small, because the next database often follows immediately.
+    /// </summary>
+    private const int RecordsBehindDatabase = 16;
+
+    private static readonly ScanAnswer NeedsUpgrade = new(
+        ResultCode.BadRequest, [], null, default, default, null,
+        "Redis databases need format level 8: finish the upgrade first, with flotilla upgrade finish");
+
+    private readonly RedisClient _client;
+    private readonly ReadOnlyMemory<byte> _database; // The database's key prefix; empty for the sharded database.
+    private readonly bool _isInDatabase; // Also true if a pattern in the sharded database spells out another database's prefix.
+    private readonly IReadOnlyList<ReadOnlyMemory<byte>> _prefixes; // Sorted; none is a prefix of another.
+
+    /// <summary>Lists what the client may read in its database.</summary>
+    public Listing(RedisClient client, ReadOnlyMemory<byte> prefix = default)
+        : this(client, client.State.Database, prefix, isWrite: false)
+    {
+    }
+
+    /// <summary>Lists what the client may read in a database, or with <paramref name="isWrite"/> what it may write.</summary>
+    public Listing(RedisClient client, RedisDatabase? database, ReadOnlyMemory<byte> prefix, bool isWrite)
+    {
+        (_client, _database) = (client, database?.Prefix ?? default);
+        prefix = RecordKeyOf(prefix);
+        _isInDatabase = RedisDatabase.PrefixLength(prefix.Span) > 0;
+        _prefixes = client.Served.Authorizer?.PrefixesFor(client.State.Caller!, isWrite, prefix) ?? [prefix];
+        IsForbidden = client.Served.Authorizer is { Mode: AuthMode.On }
+            && client.State.Caller!.User?.May(isWrite, _prefixes[0].Span) == false;
+        Slots = client.Ends.IsCluster ? client.Masters.Own : null;
+    }
+
+    /// <summary>True if the client has no permission for any of the records.</summary>
+    public bool IsForbidden { get; }
+
+    /// <summary>Only the records of these slots; null for all.</summary>
+    public SlotSet? Slots { get; init; }
+
+    private ScanRequest Nothing =>
+        _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = RedisDatabase.Behind(_database.Span) } : ScanRequest.Nothing;
+
+    /// <summary>A record's key as the client knows it.</summary>
+    public ReadOnlyMemory<byte> KeyOf(Record record) => record.Key[_database.Length..];
+
+    /// <summary>The key of the record that a client's key names.</summary>
+    public ReadOnlyMemory<byte> RecordKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(_database, key);
+
+    /// <summary>Reads a page. Values may be omitted, except for their type. A page may be empty although more pages follow.</summary>
+    public async ValueTask<ScanAnswer> ReadAsync(ReadOnlyMemory<byte> from, int count)
+    {
+        var at = 0;
+        while (at < _prefixes.Count - 1 && from.Span.SequenceCompareTo(_prefixes[at].Span) > 0 && !from.Span.StartsWith(_prefixes[at].Span))
+        {
+            at++;
+        }
+
+        await Task.Yield(); // Merging a page and matching its keys take too long for an event loop.
+        using var turn = await _client.Server.Options.Memory.BeginPageAsync();
+        if (turn is null)
+        {
+            return DataRequests.TooManyPages;
+        }
+
+        count = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~'
+            ? Math.Min(count, RecordsBehindDatabase) : count;
+        var page = await _client.Served.Gateway.ScanAsync(
+            new ScanRequest(from, _prefixes[at], count, PageBytes) { OmitsValues = true }, _client.State.Options with { Slots = Slots });
+
+        // Only now is the node sure to know the shards and their format level.
+        page = page.Code != ResultCode.Ok ? page
+            : !_client.State.HasDatabases ? (_database.IsEmpty ? page : NeedsUpgrade)
+            : _isInDatabase ? page
+            : WithoutDatabases(page);
+        return page is { Code: ResultCode.Ok, Next: null } && at + 1 < _prefixes.Count ? page with { Next = _prefixes[at + 1] } : page;
+    }
+
+    /// <summary>Asks the shards for their counts; null if only a listing can tell, as when the client sees only some keys.</summary>
+    public async ValueTask<ScanAnswer?> CountAsync()
+    {
+        var hasDatabases = _client.State.HasDatabases;
+        if (_prefixes is not [var only] || only.Length > _database.Length || (_isInDatabase && !hasDatabases))
+        {
+            return null;
+        }
+
+        var answer = await _client.Served.Gateway.ScanAsync(
+            Nothing with { Counts = true, CountsNoDatabases = hasDatabases }, _client.State.Options with { Slots = Slots });
+        return hasDatabases == _client.State.HasDatabases ? answer : null;
+    }
+
+    /// <summary>
+    /// Asks each shard for its current position (<c>ShardMoment</c>). Shards in a register mode, or of an earlier release, report none.
+    /// </summary>
+    public ValueTask<ScanAnswer> ReadMomentsAsync() =>
+        _client.Served.Gateway.ScanAsync(
+            new ScanRequest(Prefixes.Behind(_prefixes[0].Span) ?? HiddenRange.Behind.ToArray(), _prefixes[0], Limit: 1, MaxBytes: 1)
+            {
+                OmitsValues = true,
+                TellsMoment = true,
+            },
+            _client.State.Options with { Slots = Slots });
+
+    /// <summary>Reads all pages, or until <paramref name="isEnough"/>. Returns the first error.</summary>
+    public async ValueTask<string?> ForEachPageAsync(
+        Func<IReadOnlyList<Record>, ValueTask<string?>> take,
+        Func<bool>? isEnough = null,
+        ReadOnlyMemory<byte> first = default,
+        int pageRecords = PageRecords)
+    {
+        for (ReadOnlyMemory<byte>? next = first; next is { } from && isEnough?.Invoke() != true;)
+        {
+            var page = await ReadAsync(from, pageRecords);
+            if (page.Code != ResultCode.Ok)
+            {
+                return RedisErrors.Of(page);
+            }
+
+            if (page.Records.Count > 0 && await take(page.Records) is { } problem)
+            {
+                return problem;
+            }
+
+            next = page.Next;
+        }
+
+        return null;
+    }
+
+    /// <summary>Drops the records of databases. If the page ends within a database, the next one begins behind it.</summary>
+    private static ScanAnswer WithoutDatabases(ScanAnswer page) => page with
+    {
+        Records = [.. page.Records.Where(static record => RedisDatabase.PrefixLength(record.Key.Span) == 0)],
+        Next = page.Next is { } next && RedisDatabase.PrefixLength(next.Span) is > 0 and var end
+            ? RedisDatabase.Behind(next.Span[..end])
+            : page.Next,
+    };
+}

@@ -1,0 +1,206 @@
+using Flotilla.Data;
+using Flotilla.Redis;
+using Flotilla.Redis.Keys;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Shards.State.Records;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>
+/// Commands on all records of a <see cref="Listing"/>, or on those that match a pattern. Each shard is read at a different time.
+/// </summary>
+internal static class ListingCommands
+{
+    private const int UsualCount = 10;
+    private const int KeyOverhead = 32;
+
+    /// <summary>Shards have no count while a slot is moving or a record is due to expire. Retrying is cheaper than a listing.</summary>
+    private const int TriesOfCount = 3;
+
+    public static RedisCommand[] All { get; } =
+    [
+        new("scan", -2, ["readonly"], ScanAsync) { IsListing = true },
+        new("keys", 2, ["readonly"], KeysAsync) { IsListing = true },
+        new("dbsize", 1, ["readonly", "fast"], static (client, _) => CountAsync(client, new Listing(client))) { IsListing = true },
+        new("randomkey", 1, ["readonly"], RandomKey.RunAsync) { IsListing = true },
+        new("flushdb", -1, ["write"], DeleteAllAsync) { IsListing = true },
+        new("flushall", -1, ["write"], DeleteAllAsync) { IsListing = true },
+    ];
+
+    private static async ValueTask ScanAsync(RedisClient client, RespCommand command)
+    {
+        var reply = client.Reply;
+        if (ScanOptions.Read(RespArguments.Of(command), out var error) is not var (cursor, pattern, count, type))
+        {
+            reply.WriteError(error);
+            return;
+        }
+
+        if ((cursor == 0 ? [] : await client.Server.Cursors.FindAsync(cursor)) is not { } from)
+        {
+            reply.WriteError("ERR invalid cursor: it is too old, or this node was unreachable when it was created. Start again with 0");
+            return;
+        }
+
+        var listing = new Listing(client, Glob.PrefixOf(pattern));
+        var page = await listing.ReadAsync(from, (int)Math.Min(count ?? UsualCount, Listing.PageRecords));
+        if (page.Code != ResultCode.Ok)
+        {
+            reply.WriteError(RedisErrors.Of(page));
+            return;
+        }
+
+        var found = page.Records
+            .Where(record => Glob.Matches(pattern.Span, listing.KeyOf(record).Span) && (type is null || NameOf(record) == type))
+            .ToArray();
+        reply.WriteArrayHeader(2);
+        reply.WriteBulkString(page.Next is { } next ? $"{client.Server.Cursors.Add(next, cursor, client.Served.Broadcast)}" : "0");
+        reply.WriteArrayHeader(found.Length);
+        foreach (var record in found)
+        {
+            reply.WriteBulkString(listing.KeyOf(record).Span);
+        }
+    }
+
+    private static ValueTask KeysAsync(RedisClient client, RespCommand command) =>
+        KeysAsync(client, new Listing(client, Glob.PrefixOf(command[1])), command[1]);
+
+    /// <summary>Answers with the first keys that match a pattern.</summary>
+    public static async ValueTask KeysAsync(RedisClient client, Listing listing, ReadOnlyMemory<byte> pattern, long most = int.MaxValue)
+    {
+        var keys = new List<byte[]>();
+        var problem = await listing.ForEachPageAsync(Take, () => keys.Count >= most);
+        if (problem is not null)
+        {
+            client.Reply.WriteError(problem);
+            return;
+        }
+
+        client.Reply.WriteArrayHeader(keys.Count);
+        foreach (var key in keys)
+        {
+            client.Reply.WriteBulkString(key);
+            await client.FlushAsync(Listing.PageBytes);
+        }
+
+        ValueTask<string?> Take(IReadOnlyList<Record> records)
+        {
+            // Copies, because a key would keep its record in memory.
+            var found = records.Select(listing.KeyOf).Where(key => Glob.Matches(pattern.Span, key.Span))
+                .Take((int)Math.Min(most - keys.Count, records.Count)).Select(static key => key.ToArray()).ToList();
+            keys.AddRange(found);
+            return new(client.Memory.TryHold(found.Sum(static key => (long)key.Length + KeyOverhead)) ? null
+                : "OOM there are too many keys for one reply: use SCAN");
+        }
+    }
+
+    /// <summary>Answers with the number of records.</summary>
+    public static async ValueTask CountAsync(RedisClient client, Listing listing)
+    {
+        for (var tries = 0; tries < TriesOfCount && await listing.CountAsync() is { } counted; tries++)
+        {
+            if (counted is { Count: not null } or { Code: not ResultCode.Ok })
+            {
+                await (counted.Count is { } all ? client.ReplyWith(all) : client.Fail(RedisErrors.Of(counted)));
+                return;
+            }
+        }
+
+        var count = 0L;
+        var problem = await listing.ForEachPageAsync(records =>
+        {
+            count += records.Count;
+            return default;
+        });
+        await (problem is null ? client.ReplyWith(count) : client.Fail(problem));
+    }
+
+    private static async ValueTask DeleteAllAsync(RedisClient client, RespCommand command)
+    {
+        var isKnown = command.Count == 1
+            || (command.Count == 2 && (RespArguments.Is(command[1], "async") || RespArguments.Is(command[1], "sync")));
+        if (!isKnown)
+        {
+            client.Reply.WriteError(DataErrors.Syntax);
+            return;
+        }
+
+        // Read the shards' positions first, so that records written after them survive the flush.
+        var listings = ToFlush(client, isAll: RespArguments.Is(command[0], "flushall")).ToList();
+        var starts = await Task.WhenAll(listings.Select(static listing => listing.ReadMomentsAsync().AsTask()));
+        if (Array.Find(starts, static start => start.Code != ResultCode.Ok) is { } refused)
+        {
+            client.Reply.WriteError(RedisErrors.Of(refused));
+            return;
+        }
+
+        if (RespArguments.Is(command[0], "flushdb") && await TryFlushAtOnceAsync(client, command))
+        {
+            return;
+        }
+
+        var hasDeleted = false;
+        string? problem = null;
+        foreach (var (listing, start) in listings.Zip(starts))
+        {
+            var moments = start.Moments.Select(static moment => new ShardMoment(moment)).ToList();
+            problem ??= await listing.ForEachPageAsync(page => DeleteAsync([.. page.SelectMany(record => DeleteOf(record, moments))]));
+        }
+
+        await (problem is null ? client.ReplyOk()
+            : client.Fail(hasDeleted ? $"UNCERTAIN only some of the keys were deleted: {problem}" : problem));
+
+        async ValueTask<string?> DeleteAsync(Command[] deletes)
+        {
+            var answers = deletes.Length == 0 ? [] : await client.Served.Gateway.ExecuteManyAsync(deletes, client.State.Options);
+            hasDeleted |= Array.Exists(answers, static answer => answer.Result.Code.MayHaveWritten());
+            var failed = Array.Find(
+                answers, static answer => answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound or ResultCode.VersionMismatch));
+            return failed.Result.Code == ResultCode.Ok ? null : RedisErrors.Of(in failed);
+        }
+    }
+
+    // A record is deleted only in the version that was listed, and not at all if it is newer than the flush. Shards that report no position
+    // can't compare versions.
+    private static Command[] DeleteOf(Record record, List<ShardMoment> moments) => moments.Find(one => one.Has(record.Key.Span)) switch
+    {
+        null => [Command.Delete(record.Key)],
+        var start when start.Precedes(in record) => [],
+        _ => [Command.CompareAndDelete(record.Key, record.Version)],
+    };
+
+    /// <summary>False, and without effect, if the database is sharded or large, or if the client may write only a part of it.</summary>
+    private static async ValueTask<bool> TryFlushAtOnceAsync(RedisClient client, RespCommand command)
+    {
+        if (client.State.Database is null
+            || client.Served.Authorizer?.HasPermission(client.State.Caller, isWrite: true, client.State.Prefix.Span) == false)
+        {
+            return false;
+        }
+
+        var flush = RedisBatch.Of([[command[0]]], [], new BatchHead(BatchForm.Transaction, client.State.Prefix));
+        var answer = await DataRequests.ExecuteAsync(client.State, flush);
+        if (answer.Result.Code is ResultCode.BadRequest or ResultCode.UnsupportedInMode or ResultCode.NeedsUpgrade)
+        {
+            return false;
+        }
+
+        await (answer.Result.Code == ResultCode.Ok ? client.ReplyOk() : client.Fail(RedisErrors.Of(in answer)));
+        return true;
+    }
+
+    /// <summary>The client's database, and perhaps the others that it can select and write. Named ones belong to other clients.</summary>
+    private static IEnumerable<Listing> ToFlush(RedisClient client, bool isAll)
+    {
+        var own = new Listing(client, client.State.Database, default, isWrite: true);
+        var others = Enumerable.Range(0, isAll ? client.State.DatabaseCount : 0).Where(number => number != client.State.DatabaseNumber)
+            .Select(number => new Listing(client, client.State.DatabaseOf(number), default, isWrite: true));
+        return others.Where(other => !other.IsForbidden && client.State.HasDatabases).Prepend(own);
+    }
+
+    private static string NameOf(Record record) => RecordTypes.NameOf(RecordTypes.Of(record.Value.Span));
+}

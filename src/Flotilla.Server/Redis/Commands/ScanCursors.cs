@@ -1,0 +1,125 @@
+using System.Buffers.Binary;
+using Flotilla.Node;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>
+/// The cursors of scans in progress. A scan continues at a key, but Redis clients expect a number, so a node picks a number and tells all
+/// nodes which key it stands for. Nodes keep the newest cursors. An unknown cursor is an error, never the end of a scan. Thread-safe.
+/// </summary>
+internal sealed class ScanCursors
+{
+    /// <summary>How long to wait for a cursor from another node, because the client may arrive before the broadcast does.</summary>
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(1);
+
+    private const int HeadBytes = 2 * sizeof(long);
+
+    // The largest integer that JavaScript represents exactly.
+    private const long Highest = (1L << 53) - 1;
+
+    private readonly Lock _gate = new();
+
+    // A fast listing leaves many used cursors behind. They must not displace the cursor at which a slow listing waits.
+    private readonly CursorCache _waiting = new();
+    private readonly CursorCache _used = new();
+    private TaskCompletionSource? _news;
+
+    /// <summary>Makes a cursor for the key that the next page begins with.</summary>
+    /// <param name="key">The key.</param>
+    /// <param name="before">The cursor of the present page, or 0.</param>
+    /// <param name="others">Tells the other nodes; null if there are none.</param>
+    public long Add(ReadOnlyMemory<byte> key, long before, IBroadcast? others)
+    {
+        var cursor = Math.Max(1, (long)Machine.Current.UniqueNumber() & Highest);
+        var note = new byte[HeadBytes + key.Length];
+        BinaryPrimitives.WriteInt64LittleEndian(note, cursor);
+        BinaryPrimitives.WriteInt64LittleEndian(note.AsSpan(sizeof(long)), before);
+        key.CopyTo(note.AsMemory(HeadBytes));
+        Hear(note);
+        others?.Tell(note);
+        return cursor;
+    }
+
+    /// <summary>Keeps a cursor that <see cref="Add"/> has made, here or at another node.</summary>
+    public void Hear(ReadOnlyMemory<byte> note)
+    {
+        if (note.Length < HeadBytes)
+        {
+            return;
+        }
+
+        var cursor = BinaryPrimitives.ReadInt64LittleEndian(note.Span);
+        var before = BinaryPrimitives.ReadInt64LittleEndian(note.Span[sizeof(long)..]);
+        lock (_gate)
+        {
+            if (_waiting.Remove(before) is { } used)
+            {
+                _used.Add(before, used);
+            }
+
+            _waiting.Add(cursor, note[HeadBytes..].ToArray());
+            _news?.SetResult();
+            _news = null;
+        }
+    }
+
+    /// <summary>The key of a cursor; null if it is unknown.</summary>
+    public async ValueTask<byte[]?> FindAsync(long cursor)
+    {
+        for (Task? late = null; ;)
+        {
+            Task news;
+            lock (_gate)
+            {
+                if ((_waiting.Find(cursor) ?? _used.Find(cursor)) is { } key)
+                {
+                    return key;
+                }
+
+                news = (_news ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+            }
+
+            await Waits.Any(late ??= Machine.Current.Delay(Timeout), news);
+            if (late.IsCompleted)
+            {
+                return null;
+            }
+        }
+    }
+
+    /// <summary>The newest cursors: 30,000 with short keys, 1,000 with the longest.</summary>
+    private sealed class CursorCache
+    {
+        private const int MaxBytes = 4 << 20;
+        private const int Overhead = 120;
+
+        private readonly LinkedList<(long Cursor, byte[] Key)> _byAge = [];
+        private readonly Dictionary<long, LinkedListNode<(long Cursor, byte[] Key)>> _byCursor = [];
+        private long _bytes;
+
+        public byte[]? Find(long cursor) => _byCursor.GetValueOrDefault(cursor)?.Value.Key;
+
+        public void Add(long cursor, byte[] key)
+        {
+            _ = Remove(cursor);
+            _byCursor[cursor] = _byAge.AddLast((cursor, key));
+            _bytes += key.Length + Overhead;
+            while (_bytes > MaxBytes)
+            {
+                _ = Remove(_byAge.First!.Value.Cursor);
+            }
+        }
+
+        public byte[]? Remove(long cursor)
+        {
+            if (!_byCursor.Remove(cursor, out var node))
+            {
+                return null;
+            }
+
+            _byAge.Remove(node);
+            _bytes -= node.Value.Key.Length + Overhead;
+            return node.Value.Key;
+        }
+    }
+}

@@ -1,0 +1,437 @@
+using System.Collections;
+using System.Globalization;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Scripts;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Server.Redis.PubSub;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+using Flotilla.Wire.Resp;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>
+/// A client's commands between <c>MULTI</c> and <c>EXEC</c>, and the versions of the records that it watches. The data commands form one
+/// log entry, or one transaction: they run in order with nothing between them, and none runs if a watched record has changed.
+/// </summary>
+/// <remarks>
+/// A single Redis server never fails to watch or read a key, so libraries do not check those replies. Such an error therefore makes
+/// <c>EXEC</c> fail. Because <c>EXEC</c> ends the watch, it must then not return an error after which a library resends the transaction by
+/// itself.
+/// </remarks>
+internal sealed class Transaction
+{
+    /// <summary>The most commands that run at this node, where nothing else bounds their replies.</summary>
+    private const int MaxOthers = 1000;
+
+    /// <summary>The approximate memory overhead of a queued command, in addition to its bytes.</summary>
+    private const int KeptBytes = 128;
+
+    private static readonly byte[] Exists = "EXISTS"u8.ToArray();
+
+    private static readonly string TooLarge =
+        $"ERR a transaction has at most {LargeBatch.MaxCommands} commands, {MaxOthers} of them without keys, "
+        + $"and {LargeBatch.MaxBytes} bytes";
+
+    private static readonly string TooLargeForSlots = "ERR a transaction over several slots has at most "
+        + $"{RedisBatch.MaxTransactionCommands} commands, {RedisBatch.MaxArguments} arguments and {RedisBatch.MaxBytes} bytes"
+        + RedisErrors.CrossSlotRemedy;
+
+    private readonly List<Kept> _commands = [];
+    private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
+    private bool _isAborted; // A command was refused, so EXEC answers an error.
+    private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
+    private BitArray? _movedSlots; // Like _isUnguarded, but only for these slots. The client was redirected, but a slot can come back.
+    private string? _limit; // The error of a command that was refused because the transaction is too large.
+    private int _others;
+    private int _bytes;
+    private int _watchedBytes;
+
+    /// <summary>The commands of transactions.</summary>
+    public static RedisCommand[] All { get; } =
+    [
+        new("multi", 1, ["noscript", "loading", "stale", "fast"], Begin) { IsControl = true },
+        new("exec", 1, ["noscript", "loading", "stale"], ExecuteAsync) { IsControl = true },
+        new("discard", 1, ["noscript", "loading", "stale", "fast"], Discard) { IsControl = true },
+        new("watch", -2, ["noscript", "loading", "stale", "fast"], WatchAsync)
+        {
+            IsControl = true, FirstKey = 1, LastKey = -1, KeyStep = 1,
+        },
+        new("unwatch", 1, ["noscript", "loading", "stale", "fast"], Unwatch),
+    ];
+
+    /// <summary>True after <c>MULTI</c>, while commands are queued for <c>EXEC</c>.</summary>
+    public bool IsOpen { get; private set; }
+
+    /// <summary><c>EXEC</c> is carrying out its commands, so none may wait for long.</summary>
+    public bool IsRunning { get; private set; }
+
+    /// <summary>The number of queued commands.</summary>
+    public int Count => _commands.Count;
+
+    /// <summary>The memory of the queued commands and the watched keys.</summary>
+    public int Bytes => (_commands.Count == 0 ? 0 : _bytes + (_commands.Count * KeptBytes)) + _watchedBytes;
+
+    /// <summary>The number of queued commands that can return a record's value.</summary>
+    public int Values => _commands.Count(static one => one.Data is { } data && LongReplies.ReturnsValue(data, one.Command));
+
+    /// <summary>Whether any queued command may write.</summary>
+    public bool Writes => _commands.Exists(static one => one.Data is { IsWrite: true });
+
+    /// <summary>Queues a command. Returns the error if that is not possible.</summary>
+    public string? Add(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        var data = entry.Data ?? (client.State.Database is null ? null : DataCommand.Find(command[0].Span));
+        var isRefused = (entry.IsListing && data is null)
+            || (entry.Name == "select" && RespInteger.TryParse(command[1].Span, out var number) && number != client.State.DatabaseNumber);
+        _bytes = Math.Min(_bytes + command.Bytes, LargeBatch.MaxBytes + 1);
+        _others += data is null ? 1 : 0;
+        if (isRefused || _commands.Count == LargeBatch.MaxCommands || _others > MaxOthers || _bytes > LargeBatch.MaxBytes)
+        {
+            _commands.Clear();
+            _limit = isRefused ? _limit : TooLarge;
+            return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction" : TooLarge);
+        }
+
+        if (entry.Publishes && Publishing.SizeRefusal(client, command) is { } tooLong)
+        {
+            return Refuse(command, tooLong);
+        }
+
+        if (!_isAborted)
+        {
+            _commands.Add(new Kept(entry, data, command));
+        }
+
+        return null;
+    }
+
+    /// <summary>Records that a command was refused, so that <c>EXEC</c> will refuse the whole transaction. Returns the error.</summary>
+    public string Refuse(RespCommand command, string refusal)
+    {
+        _isAborted |= IsOpen;
+        if (!RespArguments.Is(command[0], "exec"))
+        {
+            return refusal;
+        }
+
+        End();
+        return Aborted(refusal);
+    }
+
+    /// <summary>
+    /// Records that a command has failed, which may invalidate the watch. <c>word</c> is the code at the start of the error.
+    /// </summary>
+    public void NoteError(CommandEntry? entry, string word, string error)
+    {
+        var isTransient = RedisErrors.IsTransient(word);
+        var breaksWatch = (!IsOpen && entry?.Name is "watch") || (_watched.Count > 0 && (isTransient || word is "NOPERM" or "NOAUTH"));
+        if (breaksWatch && !IsOpen && word is "MOVED" && entry?.Data is not { IsScript: true }) // A script can make up any error.
+        {
+            (_movedSlots ??= new BitArray(Slot.Count))[int.Parse(error.Split(' ')[1], CultureInfo.InvariantCulture)] = true;
+        }
+        else if (breaksWatch)
+        {
+            // Programs retry if a watched record has changed. With a permanent error they would retry forever, so EXEC fails instead.
+            _isUnguarded |= isTransient;
+            _isAborted |= !isTransient;
+        }
+    }
+
+    /// <summary>Frees the memory of the commands and watched keys. <c>EXEC</c> will fail.</summary>
+    public void Drop()
+    {
+        var wasOpen = IsOpen;
+        End();
+        (IsOpen, _isAborted) = (wasOpen, true);
+    }
+
+    /// <summary>Forgets everything.</summary>
+    public void End()
+    {
+        (IsOpen, _isAborted, _isUnguarded, _movedSlots, _others, _bytes, _watchedBytes) = (false, false, false, null, 0, 0, 0);
+        _limit = null;
+        _commands.Clear();
+        _watched.Clear();
+    }
+
+    private static ValueTask Begin(RedisClient client, RespCommand command)
+    {
+        if (client.Transaction.IsOpen)
+        {
+            client.Reply.WriteError("ERR MULTI calls can not be nested");
+        }
+        else
+        {
+            client.Transaction.IsOpen = true;
+            client.Reply.WriteSimpleString("OK"u8);
+        }
+
+        return default;
+    }
+
+    private static ValueTask Discard(RedisClient client, RespCommand command)
+    {
+        if (client.Transaction.IsOpen)
+        {
+            client.Transaction.End();
+            client.Reply.WriteSimpleString("OK"u8);
+        }
+        else
+        {
+            client.Reply.WriteError("ERR DISCARD without MULTI");
+        }
+
+        return default;
+    }
+
+    private static ValueTask Unwatch(RedisClient client, RespCommand command)
+    {
+        client.Transaction.End(); // After MULTI, UNWATCH runs only as part of EXEC.
+        client.Reply.WriteSimpleString("OK"u8);
+        return default;
+    }
+
+    private static async ValueTask WatchAsync(RedisClient client, RespCommand command)
+    {
+        if (client.Transaction.IsOpen)
+        {
+            client.Reply.WriteError("ERR WATCH inside MULTI is not allowed");
+            return;
+        }
+
+        if (client.Transaction._watched.Count + command.Count > RedisBatch.MaxCommands)
+        {
+            client.Reply.WriteError($"ERR at most {RedisBatch.MaxCommands} keys can be watched");
+            return;
+        }
+
+        client.Transaction._isUnguarded |= client.IsLoading; // The records that are being loaded count as changed.
+        var missing = Version.None;
+        if (client.State.Database is not null && !client.IsLoading)
+        {
+            // The version that a read returns marks the point in time since which a missing key must stay missing.
+            var read = RedisBatch.Of([[Exists, command[1]]], [], new BatchHead(BatchForm.SubBatch, client.State.Prefix));
+            var moment = await client.Served.Gateway.ExecuteAsync(read, client.State.Options);
+            if (moment.Result.Code != ResultCode.Ok)
+            {
+                client.Reply.WriteError(RedisErrors.OfRedisBatch(client.State, in moment));
+                return;
+            }
+
+            missing = moment.Result.Version;
+        }
+
+        for (var i = 1; i < command.Count && !client.IsLoading; i++)
+        {
+            var key = RedisDatabase.KeyOf(client.State.Prefix, command[i].ToArray());
+            var answer = await client.Served.Gateway.GetAsync(key, client.State.Options);
+            if (answer.Result.Code is not (ResultCode.Ok or ResultCode.NotFound))
+            {
+                client.Reply.WriteError(RedisErrors.Of(in answer));
+                return;
+            }
+
+            client.Transaction._watchedBytes += key.Length;
+            client.Transaction._watched.Add((key, answer.Result.Code == ResultCode.Ok ? answer.Result.Version : missing));
+        }
+
+        client.Reply.WriteSimpleString("OK"u8);
+    }
+
+    private static async ValueTask ExecuteAsync(RedisClient client, RespCommand command)
+    {
+        var transaction = client.Transaction;
+        if (!transaction.IsOpen)
+        {
+            client.Reply.WriteError("ERR EXEC without MULTI");
+            return;
+        }
+
+        var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
+        var (isAborted, isUnguarded, moved) = (transaction._isAborted, transaction._isUnguarded, transaction._movedSlots);
+        client.Trace.Limit = transaction._limit;
+        transaction.End();
+        if (isAborted)
+        {
+            // After the usual text, ioredis follows the MOVED or TRYAGAIN of the queued commands, and sends them again without WATCH.
+            client.Reply.WriteError(isUnguarded ? "EXECABORT Transaction discarded because of: a command has failed since WATCH"
+                : "EXECABORT Transaction discarded because of previous errors.");
+            return;
+        }
+
+        if (await AdmitScriptsAsync(client, commands) is { } refusal)
+        {
+            client.Reply.WriteError(Aborted(refusal));
+            return;
+        }
+
+        var data = Array.FindAll(commands, static one => one.Data is not null);
+        var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
+        if (data.Length > 0)
+        {
+            var main = data[Math.Max(0, Array.FindIndex(data, static one => one.Script is not null))];
+            client.Trace.Transaction = (new QueuedCommand(main.Entry, main.Command) { Script = main.Script }, commands.Length);
+        }
+
+        var slots = (keyed.Length > 0 ? keyed : data).Select(one => client.State.SlotOf(one.Data!, one.Command))
+            .Union(watched.Select(static one => (Slot?)Slot.Of(one.Key.Span))).ToArray();
+        if (isUnguarded || (moved is not null && Array.Exists(slots, slot => slot is { } one && moved[one.Value])))
+        {
+            client.Reply.WriteNullArray();
+            return;
+        }
+
+        var spans = slots is not ([] or [not null]);
+        if ((spans && !client.State.SpansSlots) || Array.Exists(watched, one => !one.Key.Span.StartsWith(client.State.Prefix.Span)))
+        {
+            client.Reply.WriteError(client.State.Database is null
+                ? RedisErrors.CrossSlotFor(client.State)
+                : "CROSSSLOT a watched key belongs to another database");
+            return;
+        }
+
+        if (spans && IsLarge(data))
+        {
+            client.Trace.Limit = TooLargeForSlots;
+            client.Reply.WriteError(Aborted(TooLargeForSlots));
+            return;
+        }
+
+        if ((slots is [var slot, ..] ? await TryRunAsync(client, spans ? null : slot, data, watched) : []) is not { } replies)
+        {
+            return;
+        }
+
+        client.Reply.WriteArrayHeader(commands.Length);
+        var next = 0;
+        transaction.IsRunning = true;
+        foreach (var (entry, ran, kept, script, error) in commands)
+        {
+            if (script is not null || error is not null)
+            {
+                await (error is null ? ScriptCommands.ReplyAsync(client, replies[next++]) : client.Fail(error));
+            }
+            else if (ran is not null)
+            {
+                client.Reply.WriteEncoded(replies[next++].Span);
+            }
+            else
+            {
+                await entry.Run(client, kept);
+            }
+
+            client.Meter.Count(entry);
+        }
+
+        transaction.IsRunning = false;
+    }
+
+    // As in Redis, a script that is unknown or wrong gets its error, and the other commands run without it. Returns the error of a
+    // script that Redis would have run, which refuses the transaction.
+    private static async ValueTask<string?> AdmitScriptsAsync(RedisClient client, Kept[] commands)
+    {
+        for (var i = 0; i < commands.Length; i++)
+        {
+            (Script? Script, string? Error) admitted = default;
+            if (commands[i].Data is { IsScript: true } form)
+            {
+                admitted = await ScriptCommands.AdmitAsync(client, form, commands[i].Command);
+                var (script, error) = admitted;
+                commands[i] = commands[i] with { Data = script is null ? null : form, Script = script, Error = error };
+            }
+            else if (commands[i].Entry.Name == "script|load")
+            {
+                // A later command in the transaction may use the script.
+                admitted = await client.Server.Scripts.AddAsync(client, commands[i].Command[2], isLoaded: false);
+            }
+
+            if (admitted.Error is { } refusal && (Script.NamesLimit(refusal) || RedisErrors.IsTransient(RedisErrors.WordOf(refusal))))
+            {
+                return refusal;
+            }
+        }
+
+        return null;
+    }
+
+    private static bool IsLarge(Kept[] data) =>
+        data.Length > RedisBatch.MaxTransactionCommands || data.Sum(static one => one.Command.Count) > RedisBatch.MaxArguments
+        || data.Sum(static one => one.Command.Bytes) > RedisBatch.MaxBytes;
+
+    private static string Aborted(string error) => RedisErrors.Discarded + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
+
+    // Shards at earlier format levels report a conflict if the replies of a multi-slot transaction exceed the requested space.
+    private static bool CanRequestSpace(RedisClient client, Kept[] data) =>
+        data.SelectMany(static one => one.Data!.KeysOf(RespArguments.Of(one.Command)))
+            .All(key => client.State.LevelOf(Slot.Of(key.Span)) >= FormatLevel.EntryLimits);
+
+    // Returns null if the commands have not run. In that case this method has written the reply to EXEC.
+    private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
+        RedisClient client, Slot? slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+    {
+        var hasScripts = Array.Exists(data, static one => one.Script is not null);
+        var isEarlier = !hasScripts && client.State.Database is null && data.Length <= RedisBatch.MaxCommands
+            && slot is { } only && client.State.LevelOf(only) < FormatLevel.RedisDatabases;
+        var head = client.State.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
+        head = hasScripts ? head with { Permissions = ScriptRequests.PermissionsOf(client.State) } : head;
+
+        // Something must run to find out whether the records have changed.
+        var commands = data.Length > 0 ? Array.ConvertAll(data, static one => RespArguments.Of(one.Command))
+            : [[Exists, watched[0].Key[head.Prefix.Length..]]];
+        var writes = Array.Exists(data, static one => one.Data!.IsWrite);
+        var values = data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command));
+        var valueBytes = LongReplies.BytesOf(client.Server.Options, values);
+        var space = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
+        var firstHead = writes && (slot is not null || CanRequestSpace(client, data)) ? head with { ReplyBytes = space } : head;
+        var batch = RedisBatch.Of(commands, watched, firstHead);
+        var answer = !writes || await client.Memory.TryReserveForWriteAsync(valueBytes)
+            ? await client.Served.Gateway.ExecuteAsync(batch, DataRequests.OptionsFor(client.State, in batch))
+            : DataRequests.NoMemory;
+        if (answer.Result.ReasonOfBatch is Reason.NotRun)
+        {
+            // The replies are larger than expected, or the leader does not know a script.
+            foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))
+            {
+                commands[i] = ScriptRequests.WithText(commands[i], first.Data!, first.Script);
+            }
+
+            answer = !writes || await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
+                ? await DataRequests.ExecuteAsync(client.State, RedisBatch.Of(commands, watched, head))
+                : DataRequests.NoMemory;
+        }
+
+        // Only a script can list a large database, so wrap those commands in scripts. A script that publishes nothing gives the same reply.
+        if (RedisBatch.ListsTooMuch(answer.Result) && slot is { } own && client.State.LevelOf(own) >= FormatLevel.ScriptGuards)
+        {
+            commands = [.. data.Zip(commands, static (one, arguments) => one.Data!.IsOfDatabase
+                ? ScriptRequests.Around(one.Data, arguments)
+                : ScriptRequests.WithText(arguments, one.Data, one.Script))];
+            answer = await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
+                ? await DataRequests.ExecuteAsync(
+                    client.State, RedisBatch.Of(commands, watched, head with { Permissions = ScriptRequests.PermissionsOf(client.State) }))
+                : DataRequests.NoMemory;
+        }
+
+        if (answer.Result.Code == ResultCode.VersionMismatch)
+        {
+            client.Reply.WriteNullArray();
+        }
+        else if (answer.Result.Code != ResultCode.Ok)
+        {
+            var error = RedisErrors.OfRedisBatch(client.State, in answer, isTransaction: true);
+            client.Trace.Limit = DataRequests.ExceedsLimit(answer.Result) ? error : null;
+            client.Reply.WriteError(watched.Length > 0 && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
+        }
+
+        return answer.Result.Code == ResultCode.Ok ? RedisBatch.RepliesOf(answer.Result) : null;
+    }
+
+    private readonly record struct Kept(
+        RedisCommand Entry, DataCommand? Data, RespCommand Command, Script? Script = null, string? Error = null);
+}

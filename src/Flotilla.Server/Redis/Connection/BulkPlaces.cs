@@ -1,0 +1,31 @@
+using Flotilla.Node.Replicas.Memory;
+
+namespace Flotilla.Server.Redis.Connection;
+
+/// <summary>
+/// Limits how many connections may accumulate long pipelines at once. A few such connections are enough to fill the log entries, and more
+/// would only delay short requests. A connection without a place commits after each read from its socket. Thread-safe.
+/// </summary>
+internal sealed class BulkPlaces(RequestMemory memory)
+{
+    /// <summary>The bytes of commands that a connection with a place gathers for one commit.</summary>
+    public const int Bytes = 512 << 10;
+
+    private const int MaxPlaces = 8;
+
+    private int _free = (int)Math.Clamp(memory.MaxBytes / 8 / Bytes, 1, MaxPlaces);
+
+    /// <summary>Takes a place, which the caller must return. False if none is free.</summary>
+    public bool TryTake()
+    {
+        if (Interlocked.Decrement(ref _free) >= 0)
+        {
+            return true;
+        }
+
+        Return();
+        return false;
+    }
+
+    public void Return() => Interlocked.Increment(ref _free);
+}

@@ -1,0 +1,413 @@
+using Flotilla.Machines.Connections;
+using Flotilla.Scripts;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Commands;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Connection;
+
+/// <summary>
+/// The task that serves one connection. It reads the client's commands, executes them in order, and sends the replies. Data commands that
+/// arrive together go into a pipeline (<see cref="PipelineDriver"/>). Every other command runs alone, after the pipeline has finished.
+/// </summary>
+internal sealed class CommandLoop(RedisClient client)
+{
+    /// <summary>The approximate number of copies of a blocking command that are in memory while it waits.</summary>
+    private const int CopiesOfBlockingCommand = 4;
+
+    private const int NodeTimeoutMs = 20_000;
+    private const int NodePollIntervalMs = 100;
+
+    private readonly RedisServer _server = client.Server;
+    private readonly ClientState _state = client.State;
+    private readonly ClientStream _stream = client.Stream;
+    private readonly ClientReplies _replies = client.Replies;
+    private readonly CommandArrival _arrival = client.Arrival;
+    private readonly Transaction _transaction = client.Transaction;
+    private readonly PipelineDriver _pipeline = new(client);
+    private string? _fatalError; // An error that closes the connection, after the replies to earlier commands.
+
+    private bool LacksTls => !_state.Security.IsTls && _server.Options.Credentials is { AlsoPlain: false };
+
+    private bool AwaitsPermissions => _server.IsLoading && _server.Options.Audit is not null;
+
+    private bool IsUntrusted => LacksTls || AwaitsPermissions || !_state.IsAuthenticated;
+
+    /// <summary>Serves the client until it disconnects.</summary>
+    /// <param name="connection">The client's entry among the open connections.</param>
+    /// <exception cref="IOException">The connection is broken.</exception>
+    public async Task ServeAsync(OpenConnection connection)
+    {
+        if (connection.IsExtra)
+        {
+            _server.Connections.NoteRefusal();
+            _replies.Push.WriteError(RedisErrors.TooManyClients);
+            await _replies.FlushAsync();
+            client.IsLeaving = true;
+        }
+
+        // As in Redis, an idle client keeps its connection indefinitely. Only an unauthenticated one may be replaced by a new one.
+        var isKept = !IsUntrusted && connection.TryBegin();
+        while (!client.IsLeaving)
+        {
+            if (client.Subscriptions.Count > 0)
+            {
+                await SendMessagesUntilCommandAsync();
+            }
+
+            _ = await _stream.WaitAsync();
+            if (!await _stream.ReceiveAsync() || (!isKept && !connection.TryBegin()))
+            {
+                return;
+            }
+
+            client.Memory.BeginRequest();
+            try
+            {
+                await RunAllAsync();
+                _ = await _pipeline.ReadLocallyAsync();
+                await _pipeline.FinishAsync(readsOn: !client.IsLeaving);
+                EndArrival();
+                await _replies.FlushAsync();
+                _stream.Release();
+            }
+            finally
+            {
+                client.Memory.EndRequest();
+            }
+
+            client.IsLeaving |= _server.IsStopping;
+            isKept = isKept || !IsUntrusted;
+            if (!isKept)
+            {
+                connection.End();
+            }
+        }
+
+        _transaction.End();
+        client.Subscriptions.End();
+        await _stream.EndAsync(dropsRest: _fatalError is not null);
+    }
+
+    /// <summary>As in Redis, the messages that were published before a command arrived are sent before its reply.</summary>
+    private async Task SendMessagesUntilCommandAsync()
+    {
+        for (var hasCommand = false; !hasCommand;)
+        {
+            await Waits.Any(_stream.Arrival, client.Subscriptions.Arrival);
+            hasCommand = _stream.Arrival.IsCompleted;
+            await client.Subscriptions.SendAsync();
+        }
+    }
+
+    /// <summary>Executes or queues all complete commands that have arrived.</summary>
+    private async ValueTask RunAllAsync()
+    {
+        BeginArrival();
+        while (!client.IsLeaving && _fatalError is null)
+        {
+            if (TryRead(out var command))
+            {
+                await RunAsync(command);
+                continue;
+            }
+
+            if (_stream.Commands is { IsTooLong: true, Limits: var limits })
+            {
+                var (value, all) = (_server.Options.MaxValueBytes, limits.MaxCommandBytes);
+                await DropCommandAsync($"ERR a value may have at most {value} bytes and a command at most {all}; nothing was written");
+                continue;
+            }
+
+            _stream.KeptBytes = _transaction.Bytes;
+            if (_pipeline.TryReceiveMore(_arrival.CommandCount))
+            {
+                _arrival.NoteMoreBytes();
+                continue;
+            }
+
+            // The remaining bytes are the beginning of a command.
+            if (!_stream.TryHold())
+            {
+                await FreeMemoryAsync();
+            }
+
+            break;
+        }
+    }
+
+    private void BeginArrival()
+    {
+        client.Meter.Begin();
+        client.Trace.Begin(client.Meter.Arrived);
+        _arrival.Begin(_server.IsLoading);
+        if (LacksTls)
+        {
+            client.NoteRefusal("Redis connection", "no TLS");
+            _fatalError = "ERR This port speaks TLS only. Use rediss:// and the CA of the cluster (ca.crt).";
+        }
+    }
+
+    private void EndArrival()
+    {
+        _arrival.End();
+        if (_fatalError is null && _stream.Commands.Error is { } error)
+        {
+            _fatalError = $"ERR {error}";
+            if (!_state.IsAuthenticated)
+            {
+                client.NoteRefusal("Redis connection", error);
+            }
+        }
+
+        if (_fatalError is not null)
+        {
+            _replies.Begin(null, isExecuted: false);
+            _replies.Push.WriteError(_fatalError);
+            client.IsLeaving = true;
+        }
+    }
+
+    private bool TryRead(out RespCommand command)
+    {
+        var (commands, isAuthenticated) = (_stream.Commands, _state.IsAuthenticated);
+        if (commands.Limits.IsAuthenticated != isAuthenticated)
+        {
+            commands.Limits = isAuthenticated ? _server.Options.CommandLimits : RespLimits.Unauthenticated;
+        }
+
+        return commands.TryRead(out command);
+    }
+
+    /// <summary>Checks one command, and then adds it to the pipeline or runs it alone.</summary>
+    private async ValueTask RunAsync(RespCommand command)
+    {
+        var isSkipped = _state.Silence == ReplySilence.Next;
+        var entry = RedisCommand.Find(command, out var refusal, isOfSentinel: _server.Sentinel is not null);
+        client.LastCommand = entry?.Name ?? "unknown";
+        _arrival.NoteCommand(entry);
+        if (entry is not null && NeedsNode(entry, command) && !await AwaitNodeAsync())
+        {
+            return;
+        }
+
+        Script? script = null;
+        refusal ??= CommandRefusals.Of(client, entry!, command);
+        if (refusal is null && !_transaction.IsOpen && entry!.Data is { IsScript: true } form)
+        {
+            (script, refusal) = await ScriptCommands.AdmitAsync(client, form, command);
+        }
+
+        if (refusal is null)
+        {
+            client.Trace.Count(entry!, command);
+        }
+
+        var isAlone = _transaction.IsOpen || refusal is not null;
+        if (!isAlone && _pipeline.WouldBeHeldUpBy(entry!, command))
+        {
+            await FinishPipelineAsync(nextMayWait: true);
+        }
+
+        var hasRun = !isAlone && entry!.Data is { MayBlock: true } && await TryRunBlockingAsync(entry, command);
+        if (!hasRun && (isAlone || !_pipeline.TryAdd(entry!, command, script)))
+        {
+            await FinishPipelineAsync();
+            await RunAloneAsync(entry, command, refusal);
+        }
+        else if (!_pipeline.TryMakeRoom())
+        {
+            await FinishPipelineAsync();
+        }
+
+        if (isSkipped)
+        {
+            await FinishPipelineAsync();
+            _state.Silence = ReplySilence.None;
+        }
+    }
+
+    /// <summary>Executes the queued commands, and sends the replies if there are many.</summary>
+    private async ValueTask FinishPipelineAsync(bool nextMayWait = false)
+    {
+        await _pipeline.FinishAsync(nextMayWait);
+        await _replies.FlushAsync(ClientReplies.FlushBytes);
+        client.Memory.Release();
+    }
+
+    /// <summary>Answers a command outside the pipeline: refuses it, executes it, or queues it in the open transaction.</summary>
+    private async ValueTask RunAloneAsync(RedisCommand? entry, RespCommand command, string? refusal)
+    {
+        var isQueued = refusal is null && _transaction.IsOpen && !entry!.IsControl;
+        _replies.Begin(entry, isExecuted: refusal is null && !isQueued);
+        if (refusal is not null)
+        {
+            client.Reply.WriteError(_transaction.Refuse(command, refusal));
+            if (RespArguments.Is(command[0], "post") || RespArguments.Is(command[0], "host:"))
+            {
+                client.NoteRefusal("HTTP", "A web page can make a browser send this. The connection was closed.");
+                client.IsLeaving = true;
+            }
+        }
+        else if (!isQueued)
+        {
+            if (entry!.QueriesShards || entry.Name == "pubsub")
+            {
+                await _replies.FlushAsync(); // Finished replies must not wait for a shard or another node.
+            }
+
+            if (entry.Name == "exec" && _transaction.Writes)
+            {
+                _replies.NoteWritingTransaction();
+            }
+
+            await (TryReserveReply(entry) ? entry.Run(client, command) : RunInTurnAsync(entry, command));
+            client.Trace.End(entry, command);
+        }
+        else if (_transaction.Add(client, entry!, command) is { } error)
+        {
+            client.Reply.WriteError(error);
+        }
+        else
+        {
+            client.Reply.WriteSimpleString("QUEUED"u8);
+        }
+
+        _replies.End();
+        client.Meter.End();
+        await _replies.FlushAsync(ClientReplies.FlushBytes);
+    }
+
+    /// <summary>
+    /// Reserves memory for the values that a read-only transaction returns. False if there is none. A transaction that writes reserves its
+    /// memory by itself.
+    /// </summary>
+    private bool TryReserveReply(RedisCommand entry)
+    {
+        var values = entry.Name == "exec" && !_transaction.Writes ? _transaction.Values : 0;
+        return values == 0 || client.Memory.TryReserve(LongReplies.BytesOf(_server.Options, values));
+    }
+
+    /// <summary>Executes a command whose reply has no reserved memory, once it gets one of the few turns for large reads.</summary>
+    private async ValueTask RunInTurnAsync(RedisCommand entry, RespCommand command)
+    {
+        using var turn = await _server.Options.Memory.BeginPageAsync();
+        await (turn is null ? client.Fail(_transaction.Refuse(command, $"OOM {RedisErrors.NoMemory}")) : entry.Run(client, command));
+    }
+
+    /// <summary>
+    /// Runs a command that waits for elements, such as <c>BLPOP</c>. False if the command does not wait, or is invalid: the caller then
+    /// handles it like any other command.
+    /// </summary>
+    private async ValueTask<bool> TryRunBlockingAsync(RedisCommand entry, RespCommand command)
+    {
+        var arguments = RespArguments.Of(command);
+        if (_state.SlotOf(entry, command) is null
+            || BlockingCommand.Of(entry.Data!, arguments, Machine.Current.GetUtcNow().ToUnixTimeMilliseconds()) is not { } blocking)
+        {
+            return false;
+        }
+
+        await FinishPipelineAsync();
+        await _replies.FlushAsync();
+        _stream.KeptBytes = _transaction.Bytes + (CopiesOfBlockingCommand * command.Bytes);
+        if (command.Bytes > WaitMessage.MaxCommandBytes)
+        {
+            await RunAloneAsync(entry, command, $"ERR a blocking command may have at most {WaitMessage.MaxCommandBytes} bytes");
+        }
+        else if (!_stream.TryHold())
+        {
+            await RunAloneAsync(entry, command, $"OOM {RedisErrors.NoMemory}");
+        }
+        else
+        {
+            await BlockAsync(entry, new BlockedCall(client, arguments, blocking.TimeoutMs));
+        }
+
+        return true;
+    }
+
+    private async ValueTask BlockAsync(RedisCommand entry, BlockedCall call)
+    {
+        _replies.Begin(entry);
+        _server.Intake.Pause();
+        try
+        {
+            client.Blocking.Begin(call);
+            await call.RunAsync();
+        }
+        finally
+        {
+            _server.Intake.Resume();
+        }
+
+        client.Meter.Begin(); // As in Redis, time spent blocked does not count as latency.
+        client.Trace.Begin(client.Meter.Arrived);
+        _replies.End();
+        client.Meter.End();
+        await _replies.FlushAsync(client.Subscriptions.Count > 0 ? 1 : ClientReplies.FlushBytes);
+        client.Blocking.End();
+        client.IsLeaving |= client.Blocking.IsClosing;
+    }
+
+    /// <summary>Refuses the partly received command, if its name is known. The rest of the command is read and dropped.</summary>
+    private async ValueTask DropCommandAsync(string error)
+    {
+        await FinishPipelineAsync();
+        if (_stream.Commands.TryDrop(out var name))
+        {
+            await RunAloneAsync(RedisCommand.Find(name[0].Span), name, error);
+            if (_state.Silence == ReplySilence.Next)
+            {
+                _state.Silence = ReplySilence.None;
+            }
+        }
+    }
+
+    /// <summary>Refuses the partly received command, and if necessary the open transaction, because there is no memory for them.</summary>
+    private async ValueTask FreeMemoryAsync()
+    {
+        if (_stream.Commands.Waiting > CommandArrival.PacketBytes)
+        {
+            await DropCommandAsync($"OOM {RedisErrors.NoMemory}");
+        }
+
+        if (_transaction.Bytes > 0 && !_stream.TryHold())
+        {
+            _transaction.Drop();
+            _stream.KeptBytes = 0;
+        }
+
+        _fatalError = _stream.TryHold() ? null : $"OOM {RedisErrors.NoMemory}";
+    }
+
+    /// <summary>
+    /// Whether a command that Redis serves while it loads must wait here: a message would not reach the other nodes, and the node does not
+    /// know its users yet. An error would be worse, because libraries give up after it.
+    /// </summary>
+    private bool NeedsNode(RedisCommand entry, RespCommand command) => _server.IsLoading
+        ? entry.Publishes || (AwaitsPermissions && entry.IsServedWhileLoading && entry.Name != "quit")
+        : entry.IsNoAuth && (entry.Name == "auth" || (entry.Name == "hello" && command.Count > 2)) && !_server.Options.KnowsUsers();
+
+    /// <summary>Waits until the node serves and knows its users. False after a timeout, which closes the connection.</summary>
+    private async ValueTask<bool> AwaitNodeAsync()
+    {
+        await FinishPipelineAsync();
+        await _replies.FlushAsync();
+        for (var waitedMs = 0; _server.IsLoading || !_server.Options.KnowsUsers(); waitedMs += NodePollIntervalMs)
+        {
+            if (waitedMs >= NodeTimeoutMs || client.HasEnded)
+            {
+                _fatalError = _server.IsLoading
+                    ? RedisErrors.Loading
+                    : "LOADING this node has not loaded the users and their permissions yet";
+                return false;
+            }
+
+            await Machine.Current.Delay(NodePollIntervalMs);
+        }
+
+        return true;
+    }
+}

@@ -1,0 +1,42 @@
+using Flotilla.Primitives;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.PubSub;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Connection;
+
+/// <summary>Refuses commands that must not be sent to a shard or to the other nodes.</summary>
+internal static class DataRefusals
+{
+    /// <summary>Why a command is refused; null if it is not.</summary>
+    public static string? Of(RedisClient client, RedisCommand entry, RespCommand command) =>
+        OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
+
+    // A node of an earlier release would show such a message to the subscribers of patterns.
+    private static string? OfShardedMessage(RedisClient client, RedisCommand entry) =>
+        entry.Name == "spublish" && !client.IsLoading && !client.Served.Gateway.Status.Shards.Any(Publishing.HasReservedChannels)
+            ? RedisErrors.NeedsLevel(entry.Name, FormatLevel.ReservedChannels)
+            : null;
+
+    // A leader of an earlier release would refuse all commands that travel with one that it does not know.
+    private static string? OfNewCommand(RedisClient client, RedisCommand entry, RespCommand command) =>
+        entry.Data is { Level: > FormatLevel.Collections and var level }
+        && client.State.SlotOf(entry, command) is { } slot
+        && client.State.LevelOf(slot) is >= FormatLevel.RedisDatabases and var present && present < level
+            ? RedisErrors.NeedsLevel(entry.Name, level)
+            : null;
+
+    private static string? OfCopy(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        for (var i = 4; entry.Name == "copy" && client.State.Database is not null && i < command.Count; i++)
+        {
+            if (RespArguments.Is(command[i - 1], "db")
+                && RespInteger.TryParse(command[i].Span, out var to) && to != client.State.DatabaseNumber)
+            {
+                return "ERR COPY stays within its database";
+            }
+        }
+
+        return null;
+    }
+}

@@ -1,0 +1,49 @@
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Connection;
+
+/// <summary>
+/// Bounds the time for matching <see cref="Glob"/> patterns. A match can take time proportional to the product of both lengths, and other
+/// clients wait meanwhile. Replicas count their own steps, but replicas of earlier releases do not, so no pattern may reach their logs.
+/// </summary>
+internal static class Patterns
+{
+    /// <summary>The most bytes of a pattern from its first special character on.</summary>
+    private const int MaxBytes = 512;
+
+    /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
+    public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
+    {
+        // Options come in pairs of a name and a value.
+        var (first, step) = entry.Data is { } data ? (data.MatchFrom + 1, data.MatchFrom > 0 ? 2 : 0) : entry.Name switch
+        {
+            "keys" or "psubscribe" => (1, 1),
+            "pubsub" when RespArguments.Is(command[1], "channels") || RespArguments.Is(command[1], "shardchannels") => (2, 1),
+            "scan" => (3, 2),
+            _ => default,
+        };
+        for (var i = first; step > 0 && i < command.Count; i += step)
+        {
+            if (step == 2 && !RespArguments.Is(command[i - 1], "match"))
+            {
+                continue;
+            }
+
+            if (entry.Data is not null && client is { Transaction.IsOpen: true, State.Database: null }
+                && client.State.LevelOf(client.State.SlotOf(entry, command)!.Value) < FormatLevel.Collections)
+            {
+                return "ERR HSCAN with MATCH is not allowed inside a transaction during an upgrade, or in mode quorum or async";
+            }
+
+            if (command[i].Length - Glob.PrefixOf(command[i]).Length > MaxBytes)
+            {
+                return $"ERR a pattern may have at most {MaxBytes} bytes from its first special character on";
+            }
+        }
+
+        return null;
+    }
+}

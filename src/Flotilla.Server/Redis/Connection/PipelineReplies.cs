@@ -1,0 +1,123 @@
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Commands;
+using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Shards.Requests;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Connection;
+
+/// <summary>
+/// Writes the replies of a <see cref="CommandPipeline"/> in the order of its commands. The replies to the parts of a command that was split
+/// are joined into one reply. Not thread-safe.
+/// </summary>
+internal sealed class PipelineReplies(RedisClient client, CommandPipeline pipeline)
+{
+    private const int FlushBytes = 32 << 10;
+    private const string Partly = "UNCERTAIN keys are changed one by one, and possibly only some of them were changed. The first error: ";
+
+    private int _written; // The number of commands whose replies have been written.
+
+    /// <summary>True if the replies to all commands of the pipeline have been written.</summary>
+    public bool AreAllWritten => _written == pipeline.Count;
+
+    /// <summary>Writes replies, up to the first command that has no answer yet.</summary>
+    public async ValueTask WriteAnsweredAsync()
+    {
+        client.Trace.End(pipeline.TakeAnswered());
+        while (_written < pipeline.AnsweredCount)
+        {
+            var end = _written + PartsOf(in pipeline.Commands[_written]);
+            if (end > pipeline.AnsweredCount)
+            {
+                return;
+            }
+
+            client.Replies.Begin(pipeline.Commands[_written].Entry);
+            var sendsEach = BeginReply(pipeline.Commands[_written..end]);
+            for (; _written < end; _written++)
+            {
+                var sent = sendsEach ? SendAsync(in pipeline.Commands[_written]) : default;
+                pipeline.Release(_written);
+                await sent;
+                await client.FlushAsync(FlushBytes);
+            }
+
+            client.Replies.End();
+        }
+    }
+
+    /// <summary>Starts again at the first command, after the pipeline has been cleared.</summary>
+    public void Reset() => _written = 0;
+
+    private static int PartsOf(in QueuedCommand first) => first.SplitAt == 0 ? 1 : (first.Command.Count - 1) / first.Entry.KeyStep;
+
+    // Writes the joined reply of a command, or its array header. True if the reply of each part must follow.
+    private bool BeginReply(ReadOnlySpan<QueuedCommand> parts)
+    {
+        if (parts is [{ SplitAt: 0, Error: null }])
+        {
+            return true;
+        }
+
+        var (sum, hasChanged, error, remark) = (0L, false, (string?)null, (string?)null);
+        foreach (ref readonly var part in parts)
+        {
+            var count = !part.IsValue && part.Reply.Span is [(byte)':', .. var digits, _, _] && RespInteger.TryParse(digits, out var n)
+                ? n
+                : 1;
+            sum += count;
+            hasChanged |= part.Data.IsWrite && count > 0 && part.Code.MayHaveWritten();
+            (error, remark) = part.Code == ResultCode.Ok ? (error, remark ?? part.Error) : (error ?? part.Error, remark);
+        }
+
+        if ((error ?? remark) is { } text)
+        {
+            // An error that says "nothing was written" would make clients repeat what was done.
+            client.Reply.WriteError(error is not null && hasChanged && parts.Length > 1 ? Partly + text : text);
+            return false;
+        }
+
+        switch (parts[0].Data.Joining)
+        {
+            case Joining.Values:
+                client.Reply.WriteArrayHeader(parts.Length);
+                return true;
+            case Joining.Sum:
+                client.Reply.WriteInteger(sum);
+                return false;
+            default:
+                client.Reply.WriteSimpleString("OK"u8);
+                return false;
+        }
+    }
+
+    private ValueTask SendAsync(in QueuedCommand command)
+    {
+        if (command.Data.IsScript)
+        {
+            return ScriptCommands.ReplyAsync(client, command.Reply);
+        }
+
+        if (!command.IsValue)
+        {
+            client.Reply.WriteEncoded(command.Reply.Span);
+            return default;
+        }
+
+        // Check the permission again, because a client can take any time to read large values.
+        var state = client.State;
+        return (command.SplitAt > 0 || command.Reply.Length > RequestMemory.Small)
+            && client.Served.Authorizer is { Mode: AuthMode.On } authorizer
+            && authorizer.Check(state.Caller, isWrite: false, RedisDatabase.KeyOf(state.Prefix, command[1]).Span, "get") is not null
+                ? EndConnectionAsync()
+                : client.Replies.SendValueAsync(command.Reply);
+    }
+
+    private async ValueTask EndConnectionAsync()
+    {
+        await client.FlushAsync(); // Earlier replies may be those of writes.
+        throw new IOException("The permissions of this client have expired or were revoked.");
+    }
+}

@@ -1,0 +1,51 @@
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Hosting;
+
+namespace Flotilla.Server.Redis.Pipeline;
+
+/// <summary>
+/// Finds the commands that a shard or the gateway may refuse. Such a command must not share a request with other commands.
+/// </summary>
+internal static class CommandChecks
+{
+    /// <summary>Whether all keys of a command are valid, and each other argument could be stored as the value of a string.</summary>
+    public static bool HasUsualSizes(this ClientState client, in QueuedCommand command)
+    {
+        var (options, prefix, count) = (client.Server.Limits, client.Prefix.Length, command.Count);
+        var longestKey = command.Data.MayAdd ? options.MaxKeyBytes : ReplicaOptions.LongestKeyBytes;
+        for (var (keys, i) = (command.Positions, 1); i < count; i++)
+        {
+            var argument = command[i];
+            if (keys.Contains(i)
+                ? prefix + argument.Length == 0 || prefix + argument.Length > longestKey
+                    || (prefix == 0 && Data.HiddenRange.Contains(argument.Span))
+                : argument.Length > options.MaxValueBytes || RecordTypes.Of(argument.Span) != RecordType.String)
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    /// <summary>Whether the client certainly has permission for a command. If not, the gateway decides, and writes the audit log.</summary>
+    public static bool HasPermissions(this ClientState client, in QueuedCommand command)
+    {
+        var (authorizer, caller, data) = (client.Served.Authorizer, client.Caller, command.Data);
+        if (authorizer is null || authorizer.HasPermission(caller, data.IsWrite, client.Prefix.Span))
+        {
+            return true;
+        }
+
+        for (var (keys, i) = (command.Positions, 0); i < keys.Count; i++)
+        {
+            if (!authorizer.HasPermission(caller, data.IsWrite, RedisDatabase.KeyOf(client.Prefix, command[keys[i]]).Span))
+            {
+                return false;
+            }
+        }
+
+        return command.Positions.Count > 0 && data.FindPrefixes is null;
+    }
+}

@@ -1,0 +1,289 @@
+using System.Runtime.InteropServices;
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Scripts;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Pipeline;
+
+/// <summary>
+/// Executes the data commands that a client has sent together, in rounds (<see cref="Round"/>). Commands for the same slot take effect in
+/// order (docs/internals/redis.md). The connection adds the commands, and writes their replies. Not thread-safe.
+/// </summary>
+internal sealed class CommandPipeline
+{
+    /// <summary>The number of commands that can always be queued. A connection that sends many writes may queue more.</summary>
+    public const int UsualCommands = 256;
+
+    /// <summary>The maximum number of keys of a command that is split.</summary>
+    private const int MaxKeys = 200_000;
+
+    /// <summary>The approximate memory for each key of a command that is split.</summary>
+    private const long KeyBytes = 512;
+
+    /// <summary>Longer answers are searched and copied in the thread pool, so that they do not block the event loop.</summary>
+    private const int MaxBytesOnLoop = 256 << 10;
+
+    private readonly ClientState _client;
+    private readonly ClientMemory _clientMemory;
+    private readonly KeyLookups _lookups;
+    private readonly PipelineMemory _memory;
+    private readonly Round _round;
+    private readonly List<QueuedCommand> _commands = [];
+    private ILocalReads? _reads; // Owns the memory of its replies until they are written.
+
+    public CommandPipeline(ClientState client, ClientMemory memory, KeyLookups lookups)
+    {
+        _client = client;
+        _clientMemory = memory;
+        _lookups = lookups;
+        _memory = new PipelineMemory(memory, client.Server.Limits.MaxValueBytes);
+        _round = new Round(client, _memory, lookups);
+    }
+
+    /// <summary>The queued commands, in the order of their arrival. The span is invalid after the next round.</summary>
+    public Span<QueuedCommand> Commands => CollectionsMarshal.AsSpan(_commands);
+
+    /// <summary>The number of queued commands. Each key of a command that was split counts as a command.</summary>
+    public int Count => _commands.Count;
+
+    /// <summary>The number of leading commands that <see cref="TakeAnswered"/> has returned.</summary>
+    public int AnsweredCount { get; private set; }
+
+    /// <summary>True if a queued command goes through a shard's log.</summary>
+    public bool HasWrites { get; private set; }
+
+    private Span<QueuedCommand> Remaining => Commands[AnsweredCount..];
+
+    /// <summary>Queues a data command. A command that no shard would accept gets its error at once.</summary>
+    public void Add(CommandEntry entry, RespCommand command, Script? script)
+    {
+        var slot = _client.SlotOf(entry, command);
+        var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
+        var isLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
+        queued.Dispatch = queued.Spans ? DispatchKind.Alone : DispatchOf(in queued);
+        if (isLong || (queued.Spans && !SpanningCommands.Fits(_client, in queued)))
+        {
+            var isTooLarge = isLong || !_client.HasUsualSizes(in queued);
+            queued.Fail(ResultCode.BadRequest, isTooLarge ? RedisErrors.TooLarge(_client) : RedisErrors.CrossSlotFor(_client));
+            queued.IsBeyondLimit = isLong && script is not null;
+        }
+        else if (queued.Spans && (command.Count - 1) % entry.KeyStep != 0)
+        {
+            queued.Fail(ResultCode.BadRequest, DataErrors.WrongCount(entry.Name));
+        }
+
+        HasWrites |= queued.Data.IsLogged;
+        _commands.Add(queued);
+        if (queued.IsAnswered || queued.Keys > ScanRequest.MaxKeys)
+        {
+            Split(_commands.Count - 1);
+        }
+    }
+
+    /// <summary>
+    /// If all commands are reads with short replies, runs them on the replicas of this node, without the gateway. Afterwards call
+    /// <see cref="TakeLocalReads"/>. A second call does nothing.
+    /// </summary>
+    public ValueTask<bool> ReadLocallyAsync()
+    {
+        if (_reads is not null || _commands.Count == 0 || _memory.ValueBytes > RequestMemory.Small)
+        {
+            return default;
+        }
+
+        foreach (ref readonly var command in Commands)
+        {
+            if (command.Data.IsLogged || command.Dispatch != DispatchKind.SubBatch || command.IsAnswered
+                || command.Count > RedisBatch.MaxArguments
+                || (_client.Served.Authorizer is not null && !_client.HasPermissions(in command)))
+            {
+                return default;
+            }
+        }
+
+        var bytesEach = Math.Max(PipelineMemory.CommandBytes + _memory.ValueBytes, RequestMemory.Small / _commands.Count);
+        if (_commands.Count > UsualCommands || !_memory.TryFit(bytesEach * _commands.Count))
+        {
+            return default;
+        }
+
+        _reads = _client.Served.Probes?.BeginReads();
+        if (_reads is null)
+        {
+            return default;
+        }
+
+        foreach (ref var command in Commands)
+        {
+            command.CopyTo(_reads.For(command.Slot, out var number).Add(command.Data, command.Slot, command.Count));
+            command.Request = number;
+        }
+
+        return _reads.RunAsync(_client.HeadOf(BatchForm.SubBatch, bytesEach));
+    }
+
+    /// <summary>
+    /// Gives the commands the replies of <see cref="ReadLocallyAsync"/>. Commands without a reply go into the first round.
+    /// </summary>
+    /// <returns>The part of the request timeout that is left for the first round, in milliseconds; 0 for the default timeout.</returns>
+    public int TakeLocalReads()
+    {
+        foreach (ref var command in _reads is null ? [] : Commands)
+        {
+            if (_reads!.TryTakeReply(command.Request, out var reply, out var found))
+            {
+                command.Answer(reply);
+                _lookups.Count(in command, found);
+                _memory.Note(in command);
+            }
+        }
+
+        _memory.EndRound();
+        return _reads?.LeftMs ?? 0;
+    }
+
+    /// <summary>Sends the next round and takes its answers. Call <see cref="TakeAnswered"/> between two rounds.</summary>
+    /// <param name="timeoutMs">The timeout of the round's requests; 0 for the default timeout.</param>
+    public ValueTask RunNextAsync(int timeoutMs)
+    {
+        var options = _client.Options with { TimeoutMs = timeoutMs };
+        return Remaining[0].RunsByItself ? RunByItselfAsync() : RunRoundAsync(options);
+    }
+
+    /// <summary>Returns the commands that have been answered since the last call, up to the first command without an answer.</summary>
+    public ReadOnlySpan<QueuedCommand> TakeAnswered()
+    {
+        var first = AnsweredCount;
+        while (AnsweredCount < _commands.Count && Commands[AnsweredCount].IsAnswered)
+        {
+            AnsweredCount++;
+        }
+
+        return Commands[first..AnsweredCount];
+    }
+
+    /// <summary>Frees the memory of a command whose reply has been written.</summary>
+    public void Release(int index)
+    {
+        _memory.Free(in Commands[index]);
+        Commands[index] = default;
+    }
+
+    /// <summary>Empties the pipeline, after all replies have been written.</summary>
+    public void Clear()
+    {
+        _reads?.Return();
+        _reads = null;
+        _memory.End();
+        _round.Trim();
+        _commands.Clear();
+        _commands.Capacity = Math.Min(_commands.Capacity, UsualCommands);
+        AnsweredCount = 0;
+        HasWrites = false;
+    }
+
+    private async ValueTask RunRoundAsync(CallOptions options)
+    {
+        _round.Plan(Remaining);
+        var spanning = _round.Spanning?.RunAsync(options);
+        if (_round.WithScripts is { } scripts)
+        {
+            options = DataRequests.OptionsFor(_client, in scripts);
+        }
+
+        if (_round.Requests.Count == 1 && spanning is null)
+        {
+            var answer = await _client.Served.Gateway.ExecuteAsync(_round.Requests[0], options);
+            _round.End(Remaining, [answer]);
+        }
+        else
+        {
+            var answers = _round.Requests.Count == 0 ? [] : await _client.Served.Gateway.ExecuteManyAsync(_round.Requests, options);
+            await (spanning ?? Task.CompletedTask);
+            if (answers.Sum(static answer => (long)answer.Result.Value.Length) > MaxBytesOnLoop)
+            {
+                await Task.Yield();
+            }
+
+            _round.End(Remaining, answers);
+        }
+    }
+
+    // A read gives up its turn before the reply is sent, because a client may read slowly. The reply then counts as the client's memory.
+    private async ValueTask RunByItselfAsync()
+    {
+        var command = Remaining[0];
+        var isWrite = command.Data.IsWrite;
+        var fits = isWrite
+            ? command.Dispatch == DispatchKind.Plain || await _memory.TryFitLongestAsync()
+            : _memory.TryFit(RedisBatch.MaxReplyBytes);
+        using var turn = fits || isWrite ? null : await _client.Server.Limits.Memory.BeginPageAsync();
+        if (!fits && turn is null)
+        {
+            Remaining[0].Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
+        }
+        else if (command.Dispatch == DispatchKind.Long)
+        {
+            _round.Plan(Remaining[..1]);
+            var answer = await DataRequests.ExecuteAsync(_client, _round.Requests[0]);
+            _round.End(Remaining[..1], [answer]);
+        }
+        else if (command.Spans && isWrite)
+        {
+            Split(AnsweredCount);
+        }
+        else
+        {
+            var ran = await PlainRequests.RunAsync(_client, _lookups, command);
+            Remaining[0] = ran;
+            if (SpanningCommands.AllowsSplit(ran.Code, isWrite))
+            {
+                Split(AnsweredCount);
+            }
+        }
+    }
+
+    private DispatchKind DispatchOf(in QueuedCommand command) =>
+        (_client.Database is null && PlainRequests.Knows(command.Data) && _client.LevelOf(command.Slot) < FormatLevel.RedisDatabases)
+        || command is { SplitAt: > 0, Data.Joining: Joining.Values } ? DispatchKind.Plain
+        : _client.HasUsualSizes(in command) && _client.HasPermissions(in command) ? DispatchKind.SubBatch
+        : DispatchKind.Alone;
+
+    /// <summary>Replaces a command by one command for each key, if it can be split. In a database, every command stays atomic.</summary>
+    private void Split(int index)
+    {
+        var whole = _commands[index];
+        var (entry, command) = (whole.Entry, whole.Command);
+        if (whole.Data.Joining == Joining.None || whole.Keys is < 2 or > MaxKeys || _client.Database is not null
+            || !_client.HasUsualSizes(in whole))
+        {
+            return;
+        }
+
+        if ((command.Count - 1) % entry.KeyStep != 0)
+        {
+            Commands[index].Fail(ResultCode.BadRequest, DataErrors.WrongCount(entry.Name));
+        }
+        else if (whole.Keys * KeyBytes > RequestMemory.Small && !_clientMemory.TryHold(whole.Keys * KeyBytes))
+        {
+            Commands[index].Fail(ResultCode.Overloaded, $"OOM {RedisErrors.NoMemory}");
+        }
+        else
+        {
+            CollectionsMarshal.SetCount(_commands, _commands.Count + whole.Keys - 1);
+            Commands[(index + 1)..^(whole.Keys - 1)].CopyTo(Commands[(index + whole.Keys)..]);
+            for (var at = 1; at < command.Count; at += entry.KeyStep)
+            {
+                var part = new QueuedCommand(entry, command) { SplitAt = at, Slot = Slot.Of(command[at].Span) };
+                _commands[index++] = part with { Dispatch = DispatchOf(in part) };
+            }
+        }
+    }
+}

@@ -1,0 +1,86 @@
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+
+namespace Flotilla.Server.Redis.Pipeline;
+
+/// <summary>
+/// Tracks the memory for the commands that a client's <see cref="CommandPipeline"/> executes together, and for their replies. Values are
+/// expected to be as large as in the previous round. When memory is short, rounds get smaller.
+/// </summary>
+internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes)
+{
+    /// <summary>The approximate bytes of a command that is under way, without its value.</summary>
+    public const int CommandBytes = 1024;
+
+    private const int MaxSpareBytes = 64 << 10;
+
+    private readonly int _maxValueBytes = maxValueBytes;
+    private long _reserved = RequestMemory.Small;
+    private long _held;
+    private int? _longest; // The size of the largest reply in this round.
+
+    /// <summary>The expected length of a value.</summary>
+    public int ValueBytes { get; private set; } = maxValueBytes;
+
+    /// <summary>The expected bytes of a command with its reply.</summary>
+    public int BytesOf(in QueuedCommand command) => CommandBytes + (Returns(in command) ? ValueBytes : 0);
+
+    /// <summary>Reserves memory for a round of the given size. False if there is none.</summary>
+    public bool TryFit(long bytes)
+    {
+        // Reserve some extra, so that the pipeline seldom has to ask the process's RequestMemory.
+        var more = _held + bytes - _reserved + Math.Min(bytes, MaxSpareBytes);
+        _reserved += _held + bytes > _reserved && client.TryReserve(more) ? more : 0;
+        return _held + bytes <= _reserved;
+    }
+
+    /// <summary>Waits for the memory for the longest reply to a write. False if that takes too long.</summary>
+    public async ValueTask<bool> TryFitLongestAsync()
+    {
+        const int longest = RedisBatch.MaxReplyBytes;
+        if (!await client.TryReserveForWriteAsync(longest))
+        {
+            return false;
+        }
+
+        _reserved = Math.Max(_reserved, longest);
+        return true;
+    }
+
+    /// <summary>Counts a reply until it is written. False if there is no memory for it.</summary>
+    public bool TryHold(ref QueuedCommand command)
+    {
+        var missing = _held + command.Reply.Length - _reserved;
+        if (missing > 0 && !client.TryHold(missing))
+        {
+            return false;
+        }
+
+        (command.HeldBytes, _held, _reserved) = (command.Reply.Length, _held + command.Reply.Length, _reserved + Math.Max(0, missing));
+        return true;
+    }
+
+    /// <summary>Frees the memory of a reply that has been written.</summary>
+    public void Free(in QueuedCommand command) => _held -= command.HeldBytes;
+
+    /// <summary>
+    /// Records the reply size of a command in this round. A missing reply may have been too large, so it counts as the maximum.
+    /// </summary>
+    public void Note(in QueuedCommand command)
+    {
+        if (Returns(in command))
+        {
+            var hasReply = command is { IsAnswered: true, Code: not ResultCode.Overloaded };
+            _longest = Math.Max(_longest ?? 0, hasReply ? command.Reply.Length : _maxValueBytes);
+        }
+    }
+
+    public void EndRound() => (ValueBytes, _longest) = (_longest ?? ValueBytes, null);
+
+    /// <summary>Resets the counters once all replies are written. The client releases the reserved memory itself.</summary>
+    public void End() => (_reserved, _held) = (RequestMemory.Small, 0);
+
+    private static bool Returns(in QueuedCommand command) => LongReplies.ReturnsValue(command.Data, command.Command);
+}

@@ -1,0 +1,178 @@
+using Flotilla.Node;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology.Descriptors;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Pipeline;
+
+/// <summary>
+/// Translates Redis commands into the plain requests that the other protocols use. Shards in a register mode, or below
+/// <see cref="FormatLevel.RedisDatabases"/>, accept no sub-batches, so reads fetch their records and run on this node. For other shards,
+/// only a single GET, SET or DEL is sent as a plain request, which has exactly the same meaning and copies no large value.
+/// </summary>
+internal static class PlainRequests
+{
+    private const long MsPerSecond = 1000;
+
+    private static readonly byte[] Ok = "+OK\r\n"u8.ToArray();
+    private static readonly byte[] Null = "_\r\n"u8.ToArray();
+    private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
+    private static readonly byte[] One = ":1\r\n"u8.ToArray();
+
+    /// <summary>Whether a command can be sent as a plain request, which requires that earlier releases support it.</summary>
+    public static bool Knows(DataCommand command) => command.Level == FormatLevel.RedisCommands;
+
+    /// <summary>The plain request for a command; null if the command must be sent in a sub-batch.</summary>
+    public static Command? Of(ClientState client, in QueuedCommand command)
+    {
+        var (isPlain, level) = (command.Dispatch == DispatchKind.Plain, client.LevelOf(command.Slot));
+        if (!isPlain && (level < FormatLevel.RedisDatabases || !Knows(command.Data)))
+        {
+            return null; // The replica says why it has no databases.
+        }
+
+        var key = RedisDatabase.KeyOf(client.Prefix, command[1]);
+        if (!command.Data.IsWrite)
+        {
+            return isPlain || command.Data.Name == "get" ? Command.Get(key) : null;
+        }
+
+        var hasUsualSizes = command.Dispatch == DispatchKind.SubBatch || client.HasUsualSizes(in command);
+        var write = hasUsualSizes ? WriteOf(in command, key, mayCount: level < FormatLevel.RedisCommands) : null;
+        return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
+    }
+
+    /// <summary>Converts the answer to a plain request into the command's Redis reply.</summary>
+    public static void Take(ClientState client, KeyLookups lookups, ref QueuedCommand command, CommandKind kind, in Answer answer)
+    {
+        var (code, value) = (answer.Result.Code, answer.Result.Value);
+        switch (kind, code)
+        {
+            case (CommandKind.Get, ResultCode.Ok or ResultCode.NotFound):
+                lookups.Count(in command, code == ResultCode.Ok ? 1 : 0);
+                TakeValue(ref command, in answer);
+                break;
+            case (CommandKind.Put or CommandKind.PutIfAbsent, ResultCode.Ok):
+                command.Answer(command.Data.Name == "setnx" ? One : Ok);
+                break;
+            case (CommandKind.PutIfAbsent, ResultCode.VersionMismatch):
+                command.Answer(command.Data.Name == "setnx" ? Zero : Null);
+                break;
+            case (CommandKind.Delete, ResultCode.Ok or ResultCode.NotFound) when answer.Mode is ShardMode.Quorum or ShardMode.Async:
+                command.Fail(
+                    ResultCode.Ok,
+                    $"ERR mode {ShardModes.NameOf(answer.Mode.Value)} cannot count deleted keys. The keys are deleted, if they existed");
+                break;
+            case (CommandKind.Delete, ResultCode.Ok or ResultCode.NotFound):
+                command.Answer(code == ResultCode.Ok ? One : Zero);
+                break;
+            case (CommandKind.Increment, ResultCode.Ok):
+                command.Answer((byte[])[.. ":"u8, .. value.Span, .. "\r\n"u8]);
+                break;
+            case (CommandKind.Increment, ResultCode.BadRequest):
+                command.Fail(code, DataErrors.NotInteger);
+                break;
+            case (CommandKind.RedisBatch, ResultCode.Ok):
+                command.Answer(RedisBatch.RepliesOf(answer.Result)[0]);
+                break;
+            default:
+                command.Fail(code, kind == CommandKind.RedisBatch ? RedisErrors.OfRedisBatch(client, answer) : RedisErrors.Of(in answer));
+                break;
+        }
+    }
+
+    /// <summary>Executes a plain command that <see cref="QueuedCommand.RunsByItself"/>, and returns the command with its answer.</summary>
+    public static async ValueTask<QueuedCommand> RunAsync(ClientState client, KeyLookups lookups, QueuedCommand command)
+    {
+        var (gateway, arguments) = (client.Served.Gateway, command.Arguments());
+        if (command.Data.IsWrite)
+        {
+            var answer = await gateway.ExecuteAsync(RedisBatch.Of([arguments], []), client.Options);
+            Take(client, lookups, ref command, CommandKind.RedisBatch, in answer);
+            return command;
+        }
+
+        await Task.Yield(); // Matching a pattern may take too long for an event loop.
+        var keys = command.Data.KeysOf(arguments).Select(key => RedisDatabase.KeyOf(client.Prefix, key));
+        var page = await gateway.GetManyAsync([.. keys], client.Options);
+        if (page.Code == ResultCode.Ok)
+        {
+            lookups.Count(in command, page.Records.Count);
+            Read(ref command, new FetchedRecords(page.Records, gateway.Clock.GetUtcNow().ToUnixTimeMilliseconds(), client.Prefix));
+        }
+        else
+        {
+            command.Fail(page.Code, RedisErrors.Of(page));
+        }
+
+        return command;
+    }
+
+    private static void TakeValue(ref QueuedCommand command, in Answer answer)
+    {
+        var (code, version, value) = answer.Result;
+        var isString = code == ResultCode.Ok && RecordTypes.Of(value.Span) == RecordType.String;
+        if (command is { SplitAt: > 0, Data.Joining: Joining.Values } || (command.Data.Name == "get" && (isString || value.IsEmpty)))
+        {
+            command.Answer(isString ? value : Null, isString);
+        }
+        else
+        {
+            Read(ref command, new FetchedRecords(code == ResultCode.Ok ? [new(command[1], value, version, ExpiresAtMs: 0)] : [], nowMs: 0));
+        }
+    }
+
+    private static void Read(ref QueuedCommand command, FetchedRecords records)
+    {
+        command.Answer(records.Read(command.Arguments()));
+        if (command.Reply.IsEmpty)
+        {
+            command.Fail(ResultCode.TooLarge, RedisErrors.LongReply);
+        }
+    }
+
+    // Null if the command has anything unusual. A plain increment can't report why it failed, so it is used only for shards whose logs
+    // can't hold Redis commands.
+    private static Command? WriteOf(in QueuedCommand command, ReadOnlyMemory<byte> key, bool mayCount) => command.Data.Name switch
+    {
+        "set" => PutOf(in command, key),
+        "mset" when command.Count == 3 => Command.Put(key, command[2]),
+        "setnx" => Command.PutIfAbsent(key, command[2]),
+        "setex" when TtlOf(command[2], MsPerSecond) is > 0 and var ttlMs => Command.Put(key, command[3], ttlMs),
+        "psetex" when TtlOf(command[2], 1) is > 0 and var ttlMs => Command.Put(key, command[3], ttlMs),
+        "del" or "unlink" when command.Count == 2 => Command.Delete(key),
+        "incr" or "decr" when mayCount => Command.Increment(key, command.Data.Name == "incr" ? 1 : -1),
+        "incrby" when mayCount && RespInteger.TryParse(command[2].Span, out var more) => Command.Increment(key, more),
+        "decrby" when mayCount && RespInteger.TryParse(command[2].Span, out var n) && n != long.MinValue => Command.Increment(key, -n),
+        _ => null,
+    };
+
+    private static Command? PutOf(in QueuedCommand command, ReadOnlyMemory<byte> key)
+    {
+        var (ttlMs, isNew) = (0L, false);
+        for (var i = 3; i < command.Count; i++)
+        {
+            var unitMs = RespArguments.Is(command[i], "ex") ? MsPerSecond : RespArguments.Is(command[i], "px") ? 1 : 0;
+            if (RespArguments.Is(command[i], "nx"))
+            {
+                isNew = true;
+            }
+            else if (ttlMs > 0 || unitMs == 0 || ++i == command.Count || (ttlMs = TtlOf(command[i], unitMs)) == 0)
+            {
+                return null;
+            }
+        }
+
+        return isNew ? Command.PutIfAbsent(key, command[2], ttlMs) : Command.Put(key, command[2], ttlMs);
+    }
+
+    // 0 if it is no valid time.
+    private static long TtlOf(ReadOnlyMemory<byte> text, long unitMs) =>
+        RespInteger.TryParse(text.Span, out var count) && count > 0 && count <= RecordRules.MaxTtlSeconds * MsPerSecond / unitMs
+            ? count * unitMs
+            : 0;
+}

@@ -1,0 +1,118 @@
+using Flotilla.Redis;
+using Flotilla.Scripts;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Pipeline;
+
+/// <summary>How a command is sent to its shard. After a refusal, the command may be retried with another kind.</summary>
+internal enum DispatchKind : byte
+{
+    /// <summary>In one sub-batch with the neighbouring commands for the same slot.</summary>
+    SubBatch,
+
+    /// <summary>In a sub-batch of its own, because the command may be refused.</summary>
+    Alone,
+
+    /// <summary>
+    /// While the client has nothing else in flight, with memory for the largest reply, and with the text of the script, if any.
+    /// </summary>
+    Long,
+
+    /// <summary>As one of the <see cref="PlainRequests"/>.</summary>
+    Plain,
+}
+
+/// <summary>A data command that waits in a <see cref="CommandPipeline"/>, or one key of a command that is split.</summary>
+internal struct QueuedCommand(CommandEntry entry, RespCommand command)
+{
+    public readonly CommandEntry Entry => entry;
+
+    public readonly RespCommand Command => command;
+
+    public readonly DataCommand Data => entry.Data!;
+
+    /// <summary>For a part of a split command, the argument index of the part's key; otherwise 0.</summary>
+    public int SplitAt { get; init; }
+
+    public Slot Slot { get; init; }
+
+    /// <summary>True if the command's keys are in several slots; see <see cref="SpanningCommands"/>.</summary>
+    public bool Spans { get; init; }
+
+    /// <summary>The script to run, if the command is <c>EVAL</c> or one of its variants.</summary>
+    public Script? Script { get; init; }
+
+    public DispatchKind Dispatch { get; set; }
+
+    /// <summary>The index of the command's request in the current round; negative for none.</summary>
+    public int Request { get; set; }
+
+    public bool IsAnswered { get; private set; }
+
+    /// <summary>The reply as RESP3, unless it <see cref="IsValue"/>.</summary>
+    public ReadOnlyMemory<byte> Reply { get; private set; }
+
+    /// <summary>The reply is the value of a string, which may lie in its record.</summary>
+    public bool IsValue { get; private set; }
+
+    /// <summary>The error with which the command's request failed; null if the command has run.</summary>
+    public string? Error { get; private set; }
+
+    /// <summary>True if the command failed because it exceeded a limit.</summary>
+    public bool IsBeyondLimit { get; set; }
+
+    /// <summary>The result code of the command's request.</summary>
+    public ResultCode Code { get; private set; }
+
+    /// <summary>The bytes that the <see cref="PipelineMemory"/> has counted for the command's reply.</summary>
+    public int HeldBytes { get; set; }
+
+    /// <summary>
+    /// True if the command can't share a round with other commands. Among the plain commands, these are the ones that fetch whole records:
+    /// commands with several keys or a pattern, and TTL commands, because a get in earlier releases returns no expiry.
+    /// </summary>
+    public readonly bool RunsByItself => Dispatch switch
+    {
+        DispatchKind.Long => true,
+        DispatchKind.Plain => Keys > 1 || Data is { MatchFrom: > 0 } or { Name: "ttl" or "pttl" or "expiretime" or "pexpiretime" },
+        _ => false,
+    };
+
+    /// <summary>The number of arguments, including the command's name.</summary>
+    public readonly int Count => SplitAt == 0 ? command.Count : 1 + entry.KeyStep;
+
+    /// <summary>The positions of the keys among the arguments.</summary>
+    public readonly KeyPositions Positions => SplitAt == 0 ? entry.KeysIn(command) : new(1, 1);
+
+    /// <summary>The number of the command's keys.</summary>
+    public readonly int Keys => entry.LastKey < 0 ? (Count - 1) / entry.KeyStep : entry.LastKey;
+
+    /// <summary>An upper bound on the size of the command's arguments in a batch.</summary>
+    public readonly int Bytes => sizeof(int)
+        + (SplitAt == 0 ? command.Bytes : this[0].Length + this[1].Length + this[Count - 1].Length + (Count * sizeof(int)));
+
+    /// <summary>An argument. The name is argument 0.</summary>
+    public readonly ReadOnlyMemory<byte> this[int at] => command[at == 0 || SplitAt == 0 ? at : SplitAt + at - 1];
+
+    public readonly ReadOnlyMemory<byte>[] Arguments()
+    {
+        var arguments = new ReadOnlyMemory<byte>[Count];
+        CopyTo(arguments);
+        return Dispatch == DispatchKind.Long ? ScriptRequests.WithText(arguments, Data, Script) : arguments;
+    }
+
+    public readonly void CopyTo(Span<ReadOnlyMemory<byte>> arguments)
+    {
+        for (var at = 0; at < arguments.Length; at++)
+        {
+            arguments[at] = this[at];
+        }
+    }
+
+    public void Answer(ReadOnlyMemory<byte> reply, bool isValue = false) => (IsAnswered, Reply, IsValue) = (true, reply, isValue);
+
+    public void Fail(ResultCode code, string error) => (IsAnswered, Reply, Code, Error) = (true, default, code, error);
+}

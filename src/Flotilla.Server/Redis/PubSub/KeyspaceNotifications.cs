@@ -1,0 +1,80 @@
+using System.Text;
+using Flotilla.Node;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Redis.Notifications;
+
+namespace Flotilla.Server.Redis.PubSub;
+
+/// <summary>
+/// Encodes keyspace notifications for transport from a leader to the subscribers' nodes. They travel as lists on one reserved channel,
+/// because each client has its own database numbers and its own permissions.
+/// </summary>
+/// <remarks><code>list = setting:varint  (name:bytes  key:bytes) …</code></remarks>
+internal static class KeyspaceNotifications
+{
+    /// <summary>The approximate maximum size of one list of notifications.</summary>
+    public const int ListBytes = 32 << 10;
+
+    /// <summary>The message that says that some notifications are missing.</summary>
+    public static ChannelMessage Missed => new(ChannelNames.Notifications, default);
+
+    /// <summary>The messages between nodes for some events.</summary>
+    public static IEnumerable<ChannelMessage> Encode(IReadOnlyList<KeyEvent> events, KeyEventKinds setting)
+    {
+        for (var next = 0; next < events.Count;)
+        {
+            var list = new EncodedWriter();
+            list.Varint((ulong)setting);
+            for (; next < events.Count && list.Length < ListBytes; next++)
+            {
+                list.Bytes(Encoding.ASCII.GetBytes(events[next].Name));
+                list.Bytes(events[next].Key.Span);
+            }
+
+            yield return new ChannelMessage(ChannelNames.Notifications, list.Written);
+        }
+    }
+
+    /// <summary>Decodes a list of notifications into the messages for clients, each with the clients that may see it.</summary>
+    public static List<(ChannelMessage Message, Audience Audience)> Decode(ReadOnlyMemory<byte> list)
+    {
+        var messages = new List<(ChannelMessage, Audience)>();
+        var reader = new EncodedReader<MalformedPayloadException>(list);
+        try
+        {
+            var setting = (KeyEventKinds)reader.Int32(0, int.MaxValue);
+            while (reader.Remaining > 0)
+            {
+                var one = new KeyEvent(KeyEventKinds.None, Encoding.ASCII.GetString(reader.Bytes().Span), reader.Bytes().ToArray());
+
+                // Any database may be a client's database 0.
+                foreach (var number in new[] { (int)RedisDatabase.NumberOf(one.Prefix.Span), 0 }.Distinct())
+                {
+                    var audience = new Audience(number, one.Key);
+                    messages.AddRange(
+                        one.MessagesFor(setting, number).Select(made => (new ChannelMessage(made.Channel, made.Payload), audience)));
+                }
+            }
+        }
+        catch (MalformedPayloadException)
+        {
+            // A client of an earlier release can publish anything on the reserved channel.
+        }
+
+        return messages;
+    }
+}
+
+/// <summary>The clients that may see a keyspace notification.</summary>
+/// <param name="Number">The number under which a client must know the key's database.</param>
+/// <param name="Key">The key that a client must have permission to read.</param>
+internal sealed record Audience(int Number, ReadOnlyMemory<byte> Key)
+{
+    /// <summary>Whether a client may see the notification. Call this only from the client's own task.</summary>
+    public bool Has(RedisClient client) =>
+        Number < client.State.DatabaseCount
+        && Key.Span[..RedisDatabase.PrefixLength(Key.Span)].SequenceEqual((client.State.DatabaseOf(Number)?.Prefix ?? default).Span)
+        && (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer
+            || authorizer.HasPermission(client.State.Caller, isWrite: false, Key.Span));
+}

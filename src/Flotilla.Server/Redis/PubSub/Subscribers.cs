@@ -1,0 +1,385 @@
+using System.Text;
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Redis;
+using Flotilla.Redis.Notifications;
+using Microsoft.Extensions.Logging;
+
+namespace Flotilla.Server.Redis.PubSub;
+
+/// <summary>
+/// Which clients have subscribed to which channels and patterns. Gives each message to their <see cref="Subscriptions"/>, in which it waits
+/// until the client's own task sends it. Thread-safe.
+/// </summary>
+/// <param name="maxWaitingBytes">The most bytes of messages that wait for all clients together. A message counts once.</param>
+/// <param name="log">Gets the reason when connections are closed.</param>
+internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : ISubscribers
+{
+    /// <summary>How soon a subscriber that gets no messages is disconnected after it loses its permissions.</summary>
+    private static readonly TimeSpan ReviewInterval = TimeSpan.FromSeconds(1);
+
+    private readonly Lock _gate = new(); // Event loops wait for this lock, so no pattern is matched while it is held.
+    private readonly Dictionary<string, SubscriberSet> _channels = new(StringComparer.Ordinal);
+    private readonly Dictionary<string, SubscriberSet> _patterns = new(StringComparer.Ordinal);
+    private readonly HashSet<Subscriptions> _clients = []; // Includes clients that have unsubscribed, until their messages are sent.
+    private SubscriberSet[]? _allPatterns; // A copy; null after a change.
+    private long _waitingBytes;
+    private long _lastNumber;
+    private bool _isReviewing;
+
+    /// <summary>The setting for keyspace notifications, as this node knows it.</summary>
+    public Func<KeyEventKinds> Notified { get; set; } = static () => KeyEventKinds.None;
+
+    /// <summary>The bytes of messages that wait for clients.</summary>
+    public long WaitingBytes => Interlocked.Read(ref _waitingBytes);
+
+    /// <summary>The memory of all subscriptions. It has its own limit, so that subscriptions leave memory for messages.</summary>
+    public RequestMemory Subscribed { get; } = new(maxWaitingBytes / 2);
+
+    /// <summary>How many patterns have subscribers.</summary>
+    public int PatternCount
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _patterns.Count;
+            }
+        }
+    }
+
+    /// <summary>
+    /// Whether a channel is the one to which every StackExchange.Redis connection subscribes, possibly with a prefix. Its messages only say
+    /// that a master has changed, so missing one is no reason to close a connection that also carries commands.
+    /// </summary>
+    public static bool IsForHints(ReadOnlyMemory<byte> name) => name.Span.EndsWith("__Booksleeve_MasterChanged"u8);
+
+    /// <summary>Converts arbitrary bytes to a string that can be a dictionary key, with one character per byte.</summary>
+    public static string NameOf(ReadOnlyMemory<byte> bytes) => Encoding.Latin1.GetString(bytes.Span);
+
+    /// <summary>The channels, with the sharded ones, or the patterns that have subscribers.</summary>
+    public ReadOnlyMemory<byte>[] Names(bool isPattern)
+    {
+        lock (_gate)
+        {
+            return [.. (isPattern ? _patterns : _channels).Values.Select(static set => set.Name)];
+        }
+    }
+
+    /// <summary>How many clients have subscribed to a channel, patterns aside.</summary>
+    public int CountOf(ReadOnlyMemory<byte> channel)
+    {
+        lock (_gate)
+        {
+            return _channels.TryGetValue(NameOf(channel), out var set) ? set.Clients.Count : 0;
+        }
+    }
+
+    /// <summary>How many times a message on a channel would be delivered, with patterns.</summary>
+    public int CountReached(ReadOnlyMemory<byte> channel)
+    {
+        var matching = PatternsOf(channel);
+        lock (_gate)
+        {
+            return CountOf(channel) + matching.Sum(static set => set.Clients.Count);
+        }
+    }
+
+    /// <summary>From now on a client gets the messages of a channel, or of all channels that a pattern matches.</summary>
+    public void Add(Subscriptions client, ReadOnlyMemory<byte> name, bool isPattern)
+    {
+        lock (_gate)
+        {
+            var all = isPattern ? _patterns : _channels;
+            var key = NameOf(name);
+            if (!all.TryGetValue(key, out var set))
+            {
+                all.Add(key, set = new SubscriberSet(name.ToArray()));
+                _allPatterns = isPattern ? null : _allPatterns;
+            }
+
+            set.Clients.Add(client);
+            _clients.Add(client);
+            if (!_isReviewing)
+            {
+                _isReviewing = true;
+                _ = ReviewPermissionsAsync();
+            }
+        }
+    }
+
+    /// <summary>Unsubscribes a client from a channel or pattern.</summary>
+    public void Remove(Subscriptions client, string name, bool isPattern)
+    {
+        lock (_gate)
+        {
+            var all = isPattern ? _patterns : _channels;
+            if (all.TryGetValue(name, out var set) && set.Clients.Remove(client) && set.Clients.Count == 0)
+            {
+                all.Remove(name);
+                _allPatterns = isPattern ? null : _allPatterns;
+            }
+        }
+    }
+
+    /// <summary>Removes a client that has no subscriptions and no pending messages.</summary>
+    public void Forget(Subscriptions client)
+    {
+        lock (_gate)
+        {
+            _clients.Remove(client);
+        }
+    }
+
+    /// <summary>Accounts for a message that is queued for one more client.</summary>
+    public void Hold(SharedMessage message) =>
+        Interlocked.Add(ref _waitingBytes, Delivery.OwnBytes + (message.CountReaders(1) == 1 ? message.Bytes : 0));
+
+    /// <summary>Accounts for a message that has left one client's queue.</summary>
+    public void Drop(SharedMessage message) =>
+        Interlocked.Add(ref _waitingBytes, -Delivery.OwnBytes - (message.CountReaders(-1) == 0 ? message.Bytes : 0));
+
+    /// <inheritdoc/>
+    public int Take(ChannelMessage message, Task<string?> release)
+    {
+        if (!message.Channel.Span.SequenceEqual(ChannelNames.Notifications.Span))
+        {
+            return Take(message, release, audience: null);
+        }
+
+        // The payload is empty if this node fell behind, or the sender had too many events. Subscribers must learn that they missed some.
+        if (message.Payload.IsEmpty)
+        {
+            Close(NotifiedClients(), "keyspace notifications came faster than the nodes could pass them on");
+            return 0;
+        }
+
+        return KeyspaceNotifications.Decode(message.Payload).Sum(one => Take(one.Message, release, one.Audience));
+    }
+
+    // The subscribers of all channels and patterns that could match a keyspace notification.
+    private HashSet<Subscriptions> NotifiedClients()
+    {
+        lock (_gate)
+        {
+            return [.. _channels.Values.Concat(_patterns.Values).Where(MayBeNotified).SelectMany(static set => set.Clients)];
+        }
+
+        static bool MayBeNotified(SubscriberSet set) =>
+            Glob.PrefixOf(set.Name) is var start && (start.Span.StartsWith("__key"u8) || "__key"u8.StartsWith(start.Span));
+    }
+
+    private SubscriberSet[] PatternsOf(ReadOnlyMemory<byte> channel) => ChannelNames.IsReserved(channel.Span)
+        ? []
+        : Array.FindAll(AllPatterns(), set => Glob.Matches(set.Name.Span, channel.Span));
+
+    private int Take(ChannelMessage message, Task<string?> release, Audience? audience)
+    {
+        var count = 0;
+        SharedMessage? shared = null;
+        List<Subscriptions>? slow = null;
+        var matching = PatternsOf(message.Channel);
+        lock (_gate)
+        {
+            if (_channels.TryGetValue(NameOf(message.Channel), out var direct))
+            {
+                Give(direct, null);
+            }
+
+            foreach (var set in matching)
+            {
+                Give(set, set.Name);
+            }
+        }
+
+        // Close outside the lock, because a client that closes removes itself from the lists.
+        slow?.ForEach(static client => client.Close());
+        if (WaitingBytes > maxWaitingBytes)
+        {
+            MakeRoom();
+        }
+
+        return count;
+
+        void Give(SubscriberSet set, ReadOnlyMemory<byte>? pattern)
+        {
+            var delivery = new Delivery(pattern, shared ??= new SharedMessage(message, release, ++_lastNumber) { Audience = audience });
+            foreach (var client in set.Clients)
+            {
+                if (client.TryAdd(delivery))
+                {
+                    count++;
+                }
+                else
+                {
+                    (slow ??= []).Add(client);
+                }
+            }
+        }
+    }
+
+    /// <inheritdoc/>
+    public ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question) => PubSubCommand.Answer(this, question);
+
+    /// <summary>Closes the connections of subscribers, so that clients which keep copies of records read them anew.</summary>
+    public void Miss(string reason, TimeSpan age = default)
+    {
+        HashSet<Subscriptions> all;
+        lock (_gate)
+        {
+            all = [.. _channels.Values.Concat(_patterns.Values)
+                .Where(static set => !IsForHints(set.Name)).SelectMany(static set => set.Clients)
+                .Concat(_clients.Where(static client => client.Oldest is not null))
+                .Where(client => Machine.Current.GetElapsedTime(client.Since) >= age)];
+        }
+
+        Close(all, reason);
+    }
+
+    private void Close(HashSet<Subscriptions> all, string reason)
+    {
+        if (all.Count > 0)
+        {
+            SubscribersAreClosed(log, all.Count, reason);
+        }
+
+        foreach (var client in all)
+        {
+            client.Close();
+        }
+    }
+
+    /// <inheritdoc/>
+    public void CloseMissed()
+    {
+        var reasons = AllClients().Select(static client => client.CloseIfMissed()).OfType<string>();
+        foreach (var (reason, count) in reasons.CountBy(static reason => reason))
+        {
+            SubscribersAreClosed(log, count, reason);
+        }
+    }
+
+    /// <summary>
+    /// Closes the clients that are furthest behind, until the messages of the others fit. Clients with <c>CLIENT NO-EVICT</c> are spared,
+    /// as long as they leave half of the memory to the others.
+    /// </summary>
+    private void MakeRoom()
+    {
+        var (count, spare) = (0, maxWaitingBytes / 2);
+        var behind = AllClients().Select(static client => (Client: client, client.Oldest)).Where(static one => one.Oldest is not null);
+        foreach (var (client, _) in behind.OrderBy(static one => one.Oldest).TakeWhile(_ => WaitingBytes > maxWaitingBytes))
+        {
+            if (client.IsSpared && client.WaitingBytes is var bytes && bytes <= spare)
+            {
+                spare -= bytes;
+                continue;
+            }
+
+            client.Close();
+            count++;
+        }
+
+        if (count > 0)
+        {
+            SlowSubscribersAreClosed(log, count, maxWaitingBytes >> 20);
+        }
+    }
+
+    /// <summary>Periodically has subscribers check their permissions. Runs as long as there are subscribers.</summary>
+    private async Task ReviewPermissionsAsync()
+    {
+        while (true)
+        {
+            await Task.Yield();
+            await Machine.Current.Delay(ReviewInterval);
+            Array.ForEach(AllClients(), static client => client.ReviewPermissions());
+            lock (_gate)
+            {
+                if (_clients.Count == 0)
+                {
+                    _isReviewing = false;
+                    return;
+                }
+            }
+        }
+    }
+
+    private Subscriptions[] AllClients()
+    {
+        lock (_gate)
+        {
+            return [.. _clients];
+        }
+    }
+
+    private SubscriberSet[] AllPatterns()
+    {
+        lock (_gate)
+        {
+            return _allPatterns ??= [.. _patterns.Values];
+        }
+    }
+
+    [LoggerMessage(
+        1031, LogLevel.Warning,
+        "The connections of {Count} Redis subscribers are closed, because {Reason}: published messages may be missing here. "
+        + "Clients connect and subscribe again by themselves.")]
+    private static partial void SubscribersAreClosed(ILogger logger, int count, string reason);
+
+    [LoggerMessage(
+        1039, LogLevel.Warning,
+        "The connections of {Count} Redis subscribers are closed, because they were furthest behind when unread messages reached "
+        + "{Limit} MiB. Make them read faster, or give the node more memory.")]
+    private static partial void SlowSubscribersAreClosed(ILogger logger, int count, long limit);
+
+    /// <summary>A channel or pattern, and who has subscribed to it.</summary>
+    private sealed record SubscriberSet(ReadOnlyMemory<byte> Name)
+    {
+        public HashSet<Subscriptions> Clients { get; } = [];
+    }
+}
+
+/// <summary>A message that waits for subscribers, who share its bytes. Thread-safe.</summary>
+internal sealed class SharedMessage(ChannelMessage content, Task<string?> release, long number)
+{
+    /// <summary>The approximate memory overhead of a message, in addition to its content.</summary>
+    public const long OwnBytes = 160;
+
+    private int _readers;
+
+    /// <summary>What was published.</summary>
+    public ChannelMessage Content => content;
+
+    /// <summary>The clients that may see the message, if it is a keyspace notification; otherwise null.</summary>
+    public Audience? Audience { get; init; }
+
+    /// <summary>Completes with null when subscribers may see the message, or with the reason why they miss it.</summary>
+    public Task<string?> Release => release;
+
+    /// <summary>Later messages have higher numbers.</summary>
+    public long Number => number;
+
+    /// <summary>The approximate memory that the message takes.</summary>
+    public long Bytes => content.Channel.Length + content.Payload.Length + OwnBytes;
+
+    /// <summary>Changes the number of clients for which the message is queued, and returns the new number.</summary>
+    public int CountReaders(int more) => Interlocked.Add(ref _readers, more);
+}
+
+/// <summary>A message for one subscriber.</summary>
+/// <param name="Pattern">The pattern that matched the channel; null if the client has subscribed to the channel.</param>
+/// <param name="Message">The message.</param>
+internal readonly record struct Delivery(ReadOnlyMemory<byte>? Pattern, SharedMessage Message)
+{
+    /// <summary>The approximate memory of a delivery's entry in a queue.</summary>
+    public const long OwnBytes = 64;
+
+    /// <summary>Why the subscriber must be disconnected; null if the message has not been missed so far, or is only a hint.</summary>
+    public string? Missed =>
+        Message.Release is { IsCompleted: true, Result: { } reason } && !Subscribers.IsForHints(Pattern ?? Message.Content.Channel)
+            ? reason
+            : null;
+
+    /// <summary>The bytes that the delivery counts towards its client's limit.</summary>
+    public long Cost => Message.Content.Channel.Length + Message.Content.Payload.Length + OwnBytes;
+}

@@ -1,0 +1,438 @@
+using Flotilla.Node;
+using Flotilla.Node.Access;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.PubSub;
+
+/// <summary>
+/// A client's subscriptions and pending messages. Any thread may add a message and wake the client's own task. Only that task writes to the
+/// connection, between two replies. Members must be called from that task, unless they say otherwise.
+/// </summary>
+internal sealed class Subscriptions(RedisClient client)
+{
+    /// <summary>The most bytes of messages that wait for one client, as in Redis. Its connection is closed if there are more.</summary>
+    public const long MaxWaitingBytes = 32 << 20;
+
+    private const int FlushBytes = 8 << 10;
+
+    private static readonly string[] Usual = ["pubsub", "noscript", "loading", "stale"];
+
+    private readonly Lock _gate = new();
+    private readonly HashSet<string> _channels = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _patterns = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _sharded = new(StringComparer.Ordinal); // Keyed by the names that nodes use internally.
+    private readonly Queue<Delivery> _waiting = new();
+    private TaskCompletionSource _arrival = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private volatile Caller? _checked; // The caller whose permissions were checked last.
+    private long _waitingBytes;
+    private long _subscribedBytes;
+    private bool _isClosed;
+
+    /// <summary>The commands of publishers and subscribers.</summary>
+    public static RedisCommand[] All { get; } =
+    [
+        new("subscribe", -2, Usual, SubscribeAsync) { IsControl = true },
+        new("psubscribe", -2, Usual, SubscribeAsync) { IsControl = true },
+        new("ssubscribe", -2, Usual, SubscribeAsync) { IsControl = true, FirstKey = 1, LastKey = -1, KeyStep = 1 },
+        new("unsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
+        new("punsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
+        new("sunsubscribe", -1, Usual, UnsubscribeAsync) { IsControl = true },
+        new("publish", 3, ["pubsub", "loading", "stale", "fast"], Publishing.RunAsync),
+        new("spublish", 3, ["pubsub", "loading", "stale", "fast"], Publishing.RunAsync) { FirstKey = 1, LastKey = 1, KeyStep = 1 },
+        new("pubsub", -2, ["pubsub", "loading", "stale"], PubSubCommand.RunAsync),
+    ];
+
+    /// <summary>The total number of the client's subscriptions to channels and patterns.</summary>
+    public int Count => _channels.Count + _patterns.Count + _sharded.Count;
+
+    /// <summary>The numbers of channels, patterns and sharded channels. Any thread may read them.</summary>
+    public (int Channels, int Patterns, int Sharded) Counts => (_channels.Count, _patterns.Count, _sharded.Count);
+
+    /// <summary>The timestamp of the first subscription. Any thread that has found this client among the subscribers may read it.</summary>
+    public long Since { get; private set; }
+
+    /// <summary>The number of the oldest message that waits; null if none does. Any thread.</summary>
+    public long? Oldest
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _waiting.TryPeek(out var first) ? first.Message.Number : null;
+            }
+        }
+    }
+
+    /// <summary>The memory of the messages that wait, as if no other client shared them. Any thread.</summary>
+    public long WaitingBytes
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _waitingBytes + (_waiting.Count * SharedMessage.OwnBytes);
+            }
+        }
+    }
+
+    /// <summary>The client has asked not to be disconnected for others. Any thread.</summary>
+    public bool IsSpared => client.Switches.NoEvict;
+
+    /// <summary>Completes when <see cref="SendAsync"/> has something to do.</summary>
+    public Task Arrival
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _arrival.Task;
+            }
+        }
+    }
+
+    /// <summary>Why a command is refused while subscribed; null if it is not. In RESP2, a message could be mistaken for a reply.</summary>
+    public string? Refusal(RedisCommand entry) =>
+        Count == 0 || client.State.Protocol == 3 || entry.Name is "ping" or "quit" or "reset"
+            or "subscribe" or "psubscribe" or "ssubscribe" or "unsubscribe" or "punsubscribe" or "sunsubscribe" ? null
+        : $"ERR Can't execute '{entry.Name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+
+    /// <summary>Adds a message to those that wait. False if there are too many, or the connection is closed. Any thread.</summary>
+    public bool TryAdd(in Delivery delivery)
+    {
+        lock (_gate)
+        {
+            _isClosed |= _waitingBytes + delivery.Cost > MaxWaitingBytes;
+            if (_isClosed)
+            {
+                return false;
+            }
+
+            client.Server.Subscribers.Hold(delivery.Message);
+            _waitingBytes += delivery.Cost;
+            _waiting.Enqueue(delivery);
+            _arrival.TrySetResult();
+            return true;
+        }
+    }
+
+    /// <summary>Sends the messages that wait now, each once it is released. Later ones wait, so that commands get their turn.</summary>
+    /// <exception cref="IOException">The connection is broken, the client has missed a message, or it has lost its permissions.</exception>
+    public async ValueTask SendAsync()
+    {
+        int left;
+        lock (_gate)
+        {
+            left = _waiting.Count;
+            _arrival = _arrival.Task.IsCompleted ? new(TaskCreationOptions.RunContinuationsAsynchronously) : _arrival;
+        }
+
+        if (Count > 0)
+        {
+            CheckPermissions();
+        }
+
+        for (; left > 0; left--)
+        {
+            var release = First().Message.Release;
+            if (!release.IsCompleted)
+            {
+                await client.FlushAsync();
+            }
+
+            if (await release is null)
+            {
+                CheckPermissions();
+                await WriteAsync(First());
+            }
+            else if (First().Missed is not null)
+            {
+                client.Server.Subscribers.CloseMissed(); // Close all affected clients at once, so that the log gets only one line.
+                throw new IOException("This subscriber has missed messages.");
+            }
+
+            Drop(1);
+        }
+
+        await client.FlushAsync();
+    }
+
+    /// <summary>Makes the client's task check its permissions, if they may have changed. Any thread.</summary>
+    public void ReviewPermissions()
+    {
+        if (client.Served.Authorizer is { Mode: AuthMode.On } authorizer && (_checked is not { } known || authorizer.Renew(known) != known))
+        {
+            lock (_gate)
+            {
+                _arrival.TrySetResult();
+            }
+        }
+    }
+
+    /// <summary>Closes the client's connection, and frees the memory of its messages at once. Any thread.</summary>
+    public void Close()
+    {
+        lock (_gate)
+        {
+            _isClosed = true;
+        }
+
+        client.AbortAfterPop();
+        Drop(int.MaxValue);
+    }
+
+    /// <summary>Closes the connection if a message that waits is missed. Returns why, but only once. Any thread.</summary>
+    public string? CloseIfMissed()
+    {
+        string? reason;
+        lock (_gate)
+        {
+            reason = _isClosed ? null : _waiting.Select(static one => one.Missed).FirstOrDefault(static missed => missed is not null);
+            _isClosed |= reason is not null;
+        }
+
+        if (reason is not null)
+        {
+            Close();
+        }
+
+        return reason;
+    }
+
+    /// <summary>Ends all subscriptions, and drops the messages that wait.</summary>
+    public void End()
+    {
+        Leave(_channels, isPattern: false);
+        Leave(_sharded, isPattern: false);
+        Leave(_patterns, isPattern: true);
+        client.Server.Subscribers.Forget(this);
+        Return(_subscribedBytes);
+        Drop(int.MaxValue);
+
+        void Leave(HashSet<string> names, bool isPattern)
+        {
+            foreach (var name in names)
+            {
+                client.Server.Subscribers.Remove(this, name, isPattern);
+            }
+
+            names.Clear();
+        }
+    }
+
+    private Delivery First()
+    {
+        lock (_gate)
+        {
+            return _isClosed ? throw new IOException("This subscriber has missed messages.") : _waiting.Peek();
+        }
+    }
+
+    private void Drop(int count)
+    {
+        lock (_gate)
+        {
+            for (; count > 0 && _waiting.TryDequeue(out var first); count--)
+            {
+                _waitingBytes -= first.Cost;
+                client.Server.Subscribers.Drop(first.Message);
+            }
+        }
+    }
+
+    private void CheckPermissions()
+    {
+        const string What = "receive messages";
+        if (client.Served.Authorizer is not { Mode: AuthMode.On } authorizer)
+        {
+            return;
+        }
+
+        var caller = client.State.Caller!;
+        var hasLostChannel = caller != _checked && caller.User?.Channels is not null
+            && !Enum.GetValues<Kind>().All(AreAllowed);
+        if (hasLostChannel
+            ? authorizer.RefusesBeyondLimit(caller, What, channel: null)
+            : authorizer.Check(caller, permission: null, What) is not null)
+        {
+            throw new IOException("The permissions of this subscriber have expired or were revoked.");
+        }
+
+        _checked = caller;
+    }
+
+    private bool AreAllowed(Kind kind) => Names(kind).All(name => UserLimits.Allow(client.State, Shown(name), kind == Kind.Pattern));
+
+    private ValueTask WriteAsync(in Delivery delivery)
+    {
+        if (delivery.Message.Audience?.Has(client) == false)
+        {
+            return default;
+        }
+
+        var to = client.Replies.Push;
+        var (channel, payload) = delivery.Message.Content;
+        to.WritePushHeader(delivery.Pattern is null ? 3 : 4);
+        to.WriteBulkString(delivery.Pattern is not null ? "pmessage"u8 : ChannelNames.IsSharded(channel.Span) ? "smessage"u8 : "message"u8);
+        if (delivery.Pattern is { } pattern)
+        {
+            to.WriteBulkString(pattern.Span);
+        }
+
+        to.WriteBulkString(ChannelNames.Shown(channel).Span);
+        if (payload.Length > RequestMemory.Small && client.State.Silence == ReplySilence.None)
+        {
+            return client.Replies.SendValueAsync(payload); // No subscriber needs a copy.
+        }
+
+        to.WriteBulkString(payload.Span);
+        return client.FlushAsync(FlushBytes);
+    }
+
+    /// <summary>
+    /// Reserves memory for a subscription. Clients with many subscriptions must leave a quarter of it to clients with few.
+    /// </summary>
+    private bool TryReserve(long bytes)
+    {
+        var memory = client.Server.Subscribers.Subscribed;
+        var fits = (_subscribedBytes + bytes <= RequestMemory.Small || memory.Held + bytes <= memory.MaxBytes / 4 * 3)
+            && memory.TryTake(bytes);
+        _subscribedBytes += fits ? bytes : 0;
+        return fits;
+    }
+
+    private void Return(long bytes)
+    {
+        client.Server.Subscribers.Subscribed.Return(bytes);
+        _subscribedBytes -= bytes;
+    }
+
+    private static Kind KindOf(RespCommand command) => command[0].Span[0] is (byte)'p' or (byte)'P' ? Kind.Pattern
+        : RespArguments.Is(command[0], "ssubscribe") || RespArguments.Is(command[0], "sunsubscribe") ? Kind.Sharded
+        : Kind.Channel;
+
+    // Converts an argument to the channel name that nodes use internally.
+    private static ReadOnlyMemory<byte> NameOf(ReadOnlyMemory<byte> argument, Kind kind) =>
+        kind == Kind.Sharded ? ChannelNames.OfSharded(argument.Span) : argument;
+
+    private static ReadOnlyMemory<byte> Shown(string name) => ChannelNames.Shown(System.Text.Encoding.Latin1.GetBytes(name));
+
+    // A name is kept as two strings and as bytes, in three tables.
+    private static long CostOf(string name) => (5L * name.Length) + 400;
+
+    private HashSet<string> Names(Kind kind) => kind switch
+    {
+        Kind.Pattern => _patterns,
+        Kind.Sharded => _sharded,
+        _ => _channels,
+    };
+
+    private static ValueTask SubscribeAsync(RedisClient client, RespCommand command)
+    {
+        if (client.RefuseIfForbidden("subscribe", permission: null) || IsInTransaction(client, command))
+        {
+            return default;
+        }
+
+        if (RespArguments.Of(command).Any(static name => ChannelNames.IsReserved(name.Span)))
+        {
+            return client.Fail(Publishing.Reserved);
+        }
+
+        var own = client.Subscriptions;
+        var kind = KindOf(command);
+        for (var i = 1; i < command.Count; i++)
+        {
+            var name = Subscribers.NameOf(NameOf(command[i], kind));
+            if (!own.Names(kind).Contains(name))
+            {
+                if (!own.TryReserve(CostOf(name)))
+                {
+                    return client.Fail("OOM this node has no memory for more subscriptions; confirmed subscriptions stay active");
+                }
+
+                own.Since = own.Count == 0 ? Machine.Current.GetTimestamp() : own.Since;
+                own.Names(kind).Add(name);
+                client.Server.Subscribers.Add(own, NameOf(command[i], kind), kind == Kind.Pattern);
+            }
+
+            own.Confirm(kind, "subscribe", command[i]);
+        }
+
+        return default;
+    }
+
+    private static async ValueTask UnsubscribeAsync(RedisClient client, RespCommand command)
+    {
+        if (IsInTransaction(client, command))
+        {
+            return;
+        }
+
+        var own = client.Subscriptions;
+        var kind = KindOf(command);
+        var names = own.Names(kind);
+        string[] leaving = command.Count == 1
+            ? [.. names]
+            : [.. Enumerable.Range(1, command.Count - 1).Select(i => Subscribers.NameOf(NameOf(command[i], kind)))];
+        foreach (var name in leaving.Where(names.Contains))
+        {
+            client.Server.Subscribers.Remove(own, name, kind == Kind.Pattern);
+        }
+
+        await own.SendAsync(); // No message may be sent after the confirmation.
+        foreach (var name in leaving)
+        {
+            own.Return(names.Remove(name) ? CostOf(name) : 0);
+            own.Confirm(kind, "unsubscribe", Shown(name));
+        }
+
+        if (leaving.Length == 0)
+        {
+            own.Confirm(kind, "unsubscribe", null);
+        }
+
+        if (own.Count == 0)
+        {
+            own.End();
+        }
+    }
+
+    // As in Redis, sharded channels are counted separately.
+    private void Confirm(Kind kind, string what, ReadOnlyMemory<byte>? name)
+    {
+        client.Replies.Push.WritePushHeader(3);
+        client.Replies.Push.WriteBulkString(kind switch { Kind.Pattern => "p", Kind.Sharded => "s", _ => "" } + what);
+        if (name is { } text)
+        {
+            client.Replies.Push.WriteBulkString(text.Span);
+        }
+        else
+        {
+            client.Replies.Push.WriteNull();
+        }
+
+        client.Replies.Push.WriteInteger(kind == Kind.Sharded ? _sharded.Count : Count - _sharded.Count);
+    }
+
+    /// <summary>Refuses a command after <c>MULTI</c>, because its confirmations can't be part of the reply to <c>EXEC</c>.</summary>
+    private static bool IsInTransaction(RedisClient client, RespCommand command)
+    {
+        if (client.Transaction.IsOpen)
+        {
+            var refusal = $"ERR {Subscribers.NameOf(command[0]).ToUpperInvariant()} inside MULTI is not allowed";
+            client.Reply.WriteError(client.Transaction.Refuse(command, refusal));
+        }
+
+        return client.Transaction.IsOpen;
+    }
+
+    private enum Kind
+    {
+        Channel,
+        Pattern,
+        Sharded,
+    }
+}

@@ -1,0 +1,127 @@
+using System.Text;
+using Flotilla.Contracts.Http;
+using Flotilla.Redis;
+using Flotilla.Scripts;
+using Flotilla.Server.Insight;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Server.Redis.Statistics;
+
+/// <summary>
+/// Reports one client's commands to the process's <see cref="Traffic"/>. A command's duration starts when the commands before it are
+/// answered, so only commands that run together share a duration. A command that a limit refuses counts as slow. Not thread-safe.
+/// </summary>
+internal sealed class CommandTrace(RedisClient client)
+{
+    private const int TitleBytes = 256;
+
+    private long _began;
+    private uint _keys;
+
+    /// <summary>The command that stands for the running transaction in the slow log, and the number of all its commands.</summary>
+    public (QueuedCommand Main, int Count) Transaction { get; set; }
+
+    /// <summary>The error with which a limit has refused the running transaction; null if none has.</summary>
+    public string? Limit { get; set; }
+
+    private Traffic Traffic => client.Served.Traffic;
+
+    private ClientDocument Client => Shown.Client("redis", client.Ends.From.Address, client.State.Caller, client.Name, forwardedFor: null);
+
+    /// <summary>Restarts the timer, when commands have arrived or a wait that the client requested has ended.</summary>
+    public void Begin(long now) => _began = now;
+
+    /// <summary>Samples the keys of an accepted command.</summary>
+    public void Count(RedisCommand entry, RespCommand command)
+    {
+        var (samples, keys) = (Traffic.Samples, entry.KeysIn(command));
+        for (var (i, count) = (0, keys.Count); i == 0 || i < count; i++)
+        {
+            if (samples.Wants(_began, ++_keys, out var lot))
+            {
+                samples.Add(_began, new Sample(Shown.Cut(KeyOf(command, keys, i)), entry.Class == CommandClass.Write, Client, lot));
+            }
+        }
+    }
+
+    /// <summary>Ends data commands that were answered together, and logs the slow or refused ones.</summary>
+    public void End(ReadOnlySpan<QueuedCommand> commands)
+    {
+        if (commands.IsEmpty)
+        {
+            return;
+        }
+
+        var isSlow = EndsSlowly(out var micros);
+        for (var i = 0; i < commands.Length; i++)
+        {
+            var refusal = LimitRefusals.ErrorOf(in commands[i]);
+            if (refusal is not null || (isSlow && (i == 0 || !AreAlike(in commands[i], in commands[i - 1]))))
+            {
+                Log(commands[i].Entry.Name, in commands[i], commands.Length, micros, refusal);
+            }
+        }
+    }
+
+    /// <summary>
+    /// Ends a command that is not a pipelined data command, or several equal ones, and logs it if it was slow or refused.
+    /// </summary>
+    public void End(RedisCommand entry, RespCommand command, int count = 1)
+    {
+        if ((EndsSlowly(out var micros) && entry.Name != "wait") || Limit is not null)
+        {
+            var (main, batch) = Transaction.Count > 0 ? Transaction : (new QueuedCommand(entry, command), count);
+            Log(entry.Name, in main, batch, micros, Limit);
+        }
+
+        Transaction = default;
+        Limit = null;
+    }
+
+    private static bool AreAlike(in QueuedCommand one, in QueuedCommand other) =>
+        ReferenceEquals(one.Entry, other.Entry) && one.Script == other.Script;
+
+    // The title is only the script's leading comment, because programs may embed values in the code.
+    private static string? TitleOf(Script script)
+    {
+        var text = Encoding.UTF8.GetString(script.Text.Span[..Math.Min(script.Text.Length, TitleBytes)]);
+        text = text[(text.StartsWith('#') ? text.IndexOf('\n', StringComparison.Ordinal) + 1 : 0)..].TrimStart();
+        var comment = text.StartsWith("--[[", StringComparison.Ordinal) ? text[4..].TrimStart()
+            : text.StartsWith("--", StringComparison.Ordinal) ? text[2..]
+            : "";
+        return Shown.Name(comment.Split('\n', '\r', ']')[0].Trim());
+    }
+
+    private bool EndsSlowly(out long micros)
+    {
+        var now = Machine.Current.GetTimestamp();
+        (micros, _began) = ((now - _began) / 1000, now);
+        return Traffic.Slow.IsSlow(micros);
+    }
+
+    private void Log(string name, in QueuedCommand command, int batch, long micros, string? refusal)
+    {
+        if (refusal is null && !Traffic.Slow.Wants(name, command.Script?.Sha, micros))
+        {
+            return;
+        }
+
+        var request = new SlowRequest(name, micros, Client, client.Ends.From.Port)
+        {
+            Batch = batch,
+            Script = command.Script?.Sha,
+            ScriptTitle = command.Script is { } script ? TitleOf(script) : null,
+            Limit = refusal is null ? null : LimitRefusals.LimitOf(refusal),
+        };
+        Traffic.Slow.Add(request, KeyOf(command.Command, command.Entry.KeysIn(command.Command), 0));
+        if (refusal is not null)
+        {
+            client.Server.Metrics.Refusals.Add(request);
+        }
+    }
+
+    private ReadOnlySpan<byte> KeyOf(RespCommand command, KeyPositions keys, int number) =>
+        number < keys.Count ? RedisDatabase.KeyOf(client.State.Prefix, command[keys[number]]).Span : [];
+}

@@ -13,11 +13,11 @@ public interface IShardProbes
     /// <summary>Whether a node answers this one, and is not shutting down. Much cheaper than building the cluster status.</summary>
     bool TakesClients(NodeId node);
 
-    /// <summary>The key's shard lacks a leader or a majority, and does not answer. So a request may wait for long.</summary>
+    /// <summary>Whether a request for a key may wait for long, because its shard has no leader or majority and does not answer.</summary>
     bool MayWait(ReadOnlySpan<byte> key);
 
-    /// <summary>The format level of the log that has a slot, as far as this node knows; 0 in a register mode.</summary>
-    int LevelOf(Slot slot);
+    /// <summary>The format level and the replication of a slot's shard, as far as this node knows.</summary>
+    ShardCapabilities CapabilitiesOf(Slot slot);
 
     /// <summary>Begins reads at the local replicas; null while a shard does not answer. The caller must check permissions.</summary>
     ILocalReads? BeginReads();

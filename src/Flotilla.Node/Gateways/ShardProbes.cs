@@ -50,9 +50,16 @@ internal sealed class ShardProbes : IShardProbes
     public bool TakesClients(NodeId node) => _cluster.IsAlive(node) && !_cluster.IsShuttingDown(node);
 
     /// <inheritdoc/>
-    public int LevelOf(Slot slot) => _cluster.Table.Of(slot) is not { } route ? FormatLevel.RedisCommands
-        : route.Facts is { IsOpen: true } or { Mode: ShardMode.Quorum or ShardMode.Async } ? 0
-        : route.Members.Level;
+    public ShardCapabilities CapabilitiesOf(Slot slot)
+    {
+        if (_cluster.Table.Of(slot) is not { } route)
+        {
+            return new ShardCapabilities(FormatLevel.RedisCommands, ShardReplication.Log); // The slot's owner is not known yet.
+        }
+
+        var usesRegisters = route.Facts is { IsOpen: true } or { Mode: ShardMode.Quorum or ShardMode.Async };
+        return new ShardCapabilities(route.Members.Level, usesRegisters ? ShardReplication.Registers : ShardReplication.Log);
+    }
 
     /// <inheritdoc/>
     public ILocalReads? BeginReads() => Outages.Any ? null : Reads.Begin();

@@ -72,11 +72,11 @@ public abstract class RedisTest : IAsyncDisposable
     {
         public bool CanServe { get; set; } = true;
 
-        public int Level { get; set; }
+        public ShardCapabilities Capabilities { get; set; } = ShardCapabilities.Minimal;
 
         public bool TakesClients(Flotilla.Raft.NodeId node) => true;
 
-        public int LevelOf(Slot slot) => Level;
+        public ShardCapabilities CapabilitiesOf(Slot slot) => Capabilities;
 
         public ILocalReads? BeginReads() => null;
 

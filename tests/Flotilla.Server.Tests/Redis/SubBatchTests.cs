@@ -1,3 +1,4 @@
+using Flotilla.Node;
 using Flotilla.Primitives;
 using Flotilla.Server.Tests.Fakes;
 using Flotilla.Shards.Requests;
@@ -48,7 +49,7 @@ public sealed class SubBatchTests : RedisTest
     // Every reply is 1.
     private void Answer(Func<string, ResultCode?> refusal, int most = int.MaxValue)
     {
-        Probes.Level = FormatLevel.RedisDatabases;
+        Probes.Capabilities = new ShardCapabilities(FormatLevel.RedisDatabases, ShardReplication.Log);
         Store.OnExecute = (command, _) =>
         {
             var commands = RedisBatch.Decode(in command).Commands;

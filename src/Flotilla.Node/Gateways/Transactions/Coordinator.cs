@@ -231,7 +231,8 @@ internal sealed class Coordinator(ClusterState cluster, SessionBook book, CallRu
 
         // An existing result can be recalled from the anchor alone. And an anchor below the required format level could not even abort.
         var (attempt, holders) = (Begin(shards[0], run.Born, run.TimeoutMs), shards[1..]);
-        if (holders.Count > 0 && (run.IsInDoubt || probes.LevelOf(Slot.Of(run.Request.Key.Span)) < FormatLevel.Transactions)
+        if (holders.Count > 0
+            && (run.IsInDoubt || !probes.CapabilitiesOf(Slot.Of(run.Request.Key.Span)).LogSupports(FormatLevel.Transactions))
             && await DecideAsync(run, plan, StepKind.Recall, attempt, []) is { } known)
         {
             return known;

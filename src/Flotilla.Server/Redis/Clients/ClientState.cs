@@ -120,9 +120,6 @@ internal sealed class ClientState(ServerContext server, ClientEnds ends, Connect
         return slot;
     }
 
-    /// <inheritdoc cref="IShardProbes.LevelOf"/>
-    public int LevelOf(Slot slot) => Served.Probes?.LevelOf(slot) ?? 0;
-
     /// <summary>Authenticates with a token. Returns the reason for the audit log if the token is refused, and otherwise null.</summary>
     /// <param name="authorizer">Knows the tokens.</param>
     /// <param name="user">The user to whom the token must belong; null for any user.</param>

@@ -1,11 +1,13 @@
+using Flotilla.Node;
 using Flotilla.Redis;
+using Flotilla.Topology;
 
 namespace Flotilla.Server.Redis.Clients;
 
 /// <summary>The services and settings that all clients of one Redis server share. Thread-safe.</summary>
 /// <param name="limits">The limits on requests.</param>
 /// <param name="served">The services of the process while it loads its data.</param>
-internal sealed class ServerContext(RequestLimits limits, Served served)
+internal sealed class ServerContext(RequestLimits limits, Served served) : IShardDirectory
 {
     private volatile Served _served = served;
 
@@ -27,4 +29,7 @@ internal sealed class ServerContext(RequestLimits limits, Served served)
 
     /// <summary>The longest time for which a script may run.</summary>
     public double ScriptTimeLimitMs { get; init; }
+
+    /// <inheritdoc/>
+    public ShardCapabilities CapabilitiesOf(Slot slot) => Served.Probes?.CapabilitiesOf(slot) ?? ShardCapabilities.Minimal;
 }

@@ -369,7 +369,7 @@ internal sealed class Transaction
     // Shards at earlier format levels report a conflict if the replies of a multi-slot transaction exceed the requested space.
     private static bool CanRequestSpace(RedisClient client, Kept[] data) =>
         data.SelectMany(static one => one.Data!.KeysOf(RespArguments.Of(one.Command)))
-            .All(key => client.State.LevelOf(Slot.Of(key.Span)) >= FormatLevel.EntryLimits);
+            .All(key => client.Server.Context.CapabilitiesOf(Slot.Of(key.Span)).LogSupports(FormatLevel.EntryLimits));
 
     // Returns null if the commands have not run. In that case this method has written the reply to EXEC.
     private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
@@ -377,7 +377,7 @@ internal sealed class Transaction
     {
         var hasScripts = Array.Exists(data, static one => one.Script is not null);
         var isEarlier = !hasScripts && client.State.Database is null && data.Length <= RedisBatch.MaxCommands
-            && slot is { } only && client.State.LevelOf(only) < FormatLevel.RedisDatabases;
+            && slot is { } only && !client.Server.Context.CapabilitiesOf(only).AcceptsSubBatches;
         var head = client.State.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
         head = hasScripts ? head with { Permissions = ScriptRequests.PermissionsOf(client.State) } : head;
 
@@ -407,7 +407,8 @@ internal sealed class Transaction
         }
 
         // Only a script can list a large database, so wrap those commands in scripts. A script that publishes nothing gives the same reply.
-        if (RedisBatch.ListsTooMuch(answer.Result) && slot is { } own && client.State.LevelOf(own) >= FormatLevel.ScriptGuards)
+        if (RedisBatch.ListsTooMuch(answer.Result) && slot is { } own
+            && client.Server.Context.CapabilitiesOf(own).LogSupports(FormatLevel.ScriptGuards))
         {
             commands = [.. data.Zip(commands, static (one, arguments) => one.Data!.IsOfDatabase
                 ? ScriptRequests.Around(one.Data, arguments)

@@ -22,7 +22,7 @@ internal static class DataRefusals
     private static string? OfNewCommand(RedisClient client, RedisCommand entry, RespCommand command) =>
         entry.Data is { Level: > FormatLevel.Collections and var level }
         && client.State.SlotOf(entry, command) is { } slot
-        && client.State.LevelOf(slot) is >= FormatLevel.RedisDatabases and var present && present < level
+        && client.Server.Context.CapabilitiesOf(slot) is { AcceptsSubBatches: true } shard && shard.Level < level
             ? RedisErrors.NeedsLevel(entry.Name, level)
             : null;
 

@@ -33,7 +33,7 @@ internal static class Patterns
             }
 
             if (entry.Data is not null && client is { Transaction.IsOpen: true, State.Database: null }
-                && client.State.LevelOf(client.State.SlotOf(entry, command)!.Value) < FormatLevel.Collections)
+                && !client.Server.Context.CapabilitiesOf(client.State.SlotOf(entry, command)!.Value).LogSupports(FormatLevel.Collections))
             {
                 return "ERR HSCAN with MATCH is not allowed inside a transaction during an upgrade, or in mode quorum or async";
             }

@@ -1,7 +1,6 @@
 using System.Runtime.InteropServices;
 using Flotilla.Node;
 using Flotilla.Node.Replicas.Memory;
-using Flotilla.Primitives;
 using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Server.Redis.Clients;
@@ -13,8 +12,9 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
-/// Executes the data commands that a client has sent together, in rounds (<see cref="Round"/>). Commands for the same slot take effect in
-/// order (docs/internals/redis.md). The connection adds the commands, and writes their replies. Not thread-safe.
+/// Executes the data commands that a client has sent together. Commands for the same slot take effect in order (docs/internals/redis.md).
+/// In each round, the <see cref="RoundPlanner"/> chooses the requests, the gateway sends them, and <see cref="RoundAnswers"/> gives the
+/// commands their replies. The connection adds the commands, and writes the replies. Not thread-safe.
 /// </summary>
 internal sealed class CommandPipeline
 {
@@ -34,7 +34,8 @@ internal sealed class CommandPipeline
     private readonly ClientMemory _clientMemory;
     private readonly KeyLookups _lookups;
     private readonly PipelineMemory _memory;
-    private readonly Round _round;
+    private readonly RoundPlanner _planner;
+    private readonly RoundAnswers _answers;
     private readonly List<QueuedCommand> _commands = [];
     private ILocalReads? _reads; // Owns the memory of its replies until they are written.
 
@@ -44,7 +45,8 @@ internal sealed class CommandPipeline
         _clientMemory = memory;
         _lookups = lookups;
         _memory = new PipelineMemory(memory, client.Server.Limits.MaxValueBytes);
-        _round = new Round(client, _memory, lookups);
+        _planner = new RoundPlanner(client, client.Server, _memory);
+        _answers = new RoundAnswers(client, _planner, _memory, lookups);
     }
 
     /// <summary>The queued commands, in the order of their arrival. The span is invalid after the next round.</summary>
@@ -67,8 +69,8 @@ internal sealed class CommandPipeline
         var slot = _client.SlotOf(entry, command);
         var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
         var isLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
-        queued.Dispatch = queued.Spans ? DispatchKind.Alone : DispatchOf(in queued);
-        if (isLong || (queued.Spans && !SpanningCommands.Fits(_client, in queued)))
+        queued.Dispatch = _planner.FirstDispatchOf(in queued);
+        if (isLong || (queued.Spans && !SpanningPlan.Allows(_client, in queued)))
         {
             var isTooLarge = isLong || !_client.HasUsualSizes(in queued);
             queued.Fail(ResultCode.BadRequest, isTooLarge ? RedisErrors.TooLarge(_client) : RedisErrors.CrossSlotFor(_client));
@@ -123,7 +125,7 @@ internal sealed class CommandPipeline
         foreach (ref var command in Commands)
         {
             command.CopyTo(_reads.For(command.Slot, out var number).Add(command.Data, command.Slot, command.Count));
-            command.Request = number;
+            command.LocalRead = number;
         }
 
         return _reads.RunAsync(_client.HeadOf(BatchForm.SubBatch, bytesEach));
@@ -137,7 +139,7 @@ internal sealed class CommandPipeline
     {
         foreach (ref var command in _reads is null ? [] : Commands)
         {
-            if (_reads!.TryTakeReply(command.Request, out var reply, out var found))
+            if (_reads!.TryTakeReply(command.LocalRead, out var reply, out var found))
             {
                 command.Answer(reply);
                 _lookups.Count(in command, found);
@@ -182,7 +184,7 @@ internal sealed class CommandPipeline
         _reads?.Return();
         _reads = null;
         _memory.End();
-        _round.Trim();
+        _planner.EndPipeline();
         _commands.Clear();
         _commands.Capacity = Math.Min(_commands.Capacity, UsualCommands);
         AnsweredCount = 0;
@@ -191,28 +193,29 @@ internal sealed class CommandPipeline
 
     private async ValueTask RunRoundAsync(CallOptions options)
     {
-        _round.Plan(Remaining);
-        var spanning = _round.Spanning?.RunAsync(options);
-        if (_round.WithScripts is { } scripts)
+        var plan = _planner.Plan(Remaining);
+        var spanning = plan.Spanning is null ? null : new SpanningRequests(plan.Spanning, _client, _memory, _lookups);
+        var spanningDone = spanning?.RunAsync(options) ?? Task.CompletedTask;
+        if (plan.LargestWithScripts is { } scripts)
         {
             options = DataRequests.OptionsFor(_client, in scripts);
         }
 
-        if (_round.Requests.Count == 1 && spanning is null)
+        if (plan.Requests.Count == 1 && spanning is null)
         {
-            var answer = await _client.Served.Gateway.ExecuteAsync(_round.Requests[0], options);
-            _round.End(Remaining, [answer]);
+            var answer = await _client.Served.Gateway.ExecuteAsync(plan.Requests[0], options);
+            _answers.Take(plan, Remaining, [answer]);
         }
         else
         {
-            var answers = _round.Requests.Count == 0 ? [] : await _client.Served.Gateway.ExecuteManyAsync(_round.Requests, options);
-            await (spanning ?? Task.CompletedTask);
+            var answers = plan.Requests.Count == 0 ? [] : await _client.Served.Gateway.ExecuteManyAsync(plan.Requests, options);
+            await spanningDone;
             if (answers.Sum(static answer => (long)answer.Result.Value.Length) > MaxBytesOnLoop)
             {
                 await Task.Yield();
             }
 
-            _round.End(Remaining, answers);
+            _answers.Take(plan, Remaining, answers, spanning);
         }
     }
 
@@ -231,9 +234,9 @@ internal sealed class CommandPipeline
         }
         else if (command.Dispatch == DispatchKind.Long)
         {
-            _round.Plan(Remaining[..1]);
-            var answer = await DataRequests.ExecuteAsync(_client, _round.Requests[0]);
-            _round.End(Remaining[..1], [answer]);
+            var plan = _planner.Plan(Remaining[..1]);
+            var answer = await DataRequests.ExecuteAsync(_client, plan.Requests[0]);
+            _answers.Take(plan, Remaining[..1], [answer]);
         }
         else if (command.Spans && isWrite)
         {
@@ -243,18 +246,12 @@ internal sealed class CommandPipeline
         {
             var ran = await PlainRequests.RunAsync(_client, _lookups, command);
             Remaining[0] = ran;
-            if (SpanningCommands.AllowsSplit(ran.Code, isWrite))
+            if (SpanningRequests.AllowsSplit(ran.Code, isWrite))
             {
                 Split(AnsweredCount);
             }
         }
     }
-
-    private DispatchKind DispatchOf(in QueuedCommand command) =>
-        (_client.Database is null && PlainRequests.Knows(command.Data) && _client.LevelOf(command.Slot) < FormatLevel.RedisDatabases)
-        || command is { SplitAt: > 0, Data.Joining: Joining.Values } ? DispatchKind.Plain
-        : _client.HasUsualSizes(in command) && _client.HasPermissions(in command) ? DispatchKind.SubBatch
-        : DispatchKind.Alone;
 
     /// <summary>Replaces a command by one command for each key, if it can be split. In a database, every command stays atomic.</summary>
     private void Split(int index)
@@ -282,7 +279,7 @@ internal sealed class CommandPipeline
             for (var at = 1; at < command.Count; at += entry.KeyStep)
             {
                 var part = new QueuedCommand(entry, command) { SplitAt = at, Slot = Slot.Of(command[at].Span) };
-                _commands[index++] = part with { Dispatch = DispatchOf(in part) };
+                _commands[index++] = part with { Dispatch = _planner.FirstDispatchOf(in part) };
             }
         }
     }

@@ -9,7 +9,7 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// Tracks the memory for the commands that a client's <see cref="CommandPipeline"/> executes together, and for their replies. Values are
 /// expected to be as large as in the previous round. When memory is short, rounds get smaller.
 /// </summary>
-internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes)
+internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : IMemoryBudget
 {
     /// <summary>The approximate bytes of a command that is under way, without its value.</summary>
     public const int CommandBytes = 1024;
@@ -24,10 +24,10 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes)
     /// <summary>The expected length of a value.</summary>
     public int ValueBytes { get; private set; } = maxValueBytes;
 
-    /// <summary>The expected bytes of a command with its reply.</summary>
+    /// <inheritdoc/>
     public int BytesOf(in QueuedCommand command) => CommandBytes + (Returns(in command) ? ValueBytes : 0);
 
-    /// <summary>Reserves memory for a round of the given size. False if there is none.</summary>
+    /// <inheritdoc/>
     public bool TryFit(long bytes)
     {
         // Reserve some extra, so that the pipeline seldom has to ask the process's RequestMemory.

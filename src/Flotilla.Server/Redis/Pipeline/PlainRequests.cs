@@ -23,16 +23,19 @@ internal static class PlainRequests
     private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
     private static readonly byte[] One = ":1\r\n"u8.ToArray();
 
-    /// <summary>Whether a command can be sent as a plain request, which requires that earlier releases support it.</summary>
-    public static bool Knows(DataCommand command) => command.Level == FormatLevel.RedisCommands;
+    /// <summary>
+    /// Whether a command can be sent as a plain request even to a shard that accepts no sub-batches. Such shards have no databases, and
+    /// support only the commands of the first release with a Redis port.
+    /// </summary>
+    public static bool CanExpress(ClientState client, DataCommand command) => client.Database is null && IsOfFirstRelease(command);
 
-    /// <summary>The plain request for a command; null if the command must be sent in a sub-batch.</summary>
-    public static Command? Of(ClientState client, in QueuedCommand command)
+    /// <summary>The plain request for a command that has a request of its own; null if the command must be sent as a sub-batch.</summary>
+    public static Command? Of(ClientState client, ShardCapabilities shard, in QueuedCommand command)
     {
-        var (isPlain, level) = (command.Dispatch == DispatchKind.Plain, client.LevelOf(command.Slot));
-        if (!isPlain && (level < FormatLevel.RedisDatabases || !Knows(command.Data)))
+        var isPlain = command.Dispatch == DispatchKind.Plain;
+        if (!isPlain && (!shard.AcceptsSubBatches || !IsOfFirstRelease(command.Data)))
         {
-            return null; // The replica says why it has no databases.
+            return null; // A shard that accepts no sub-batches refuses the request, and its refusal explains why.
         }
 
         var key = RedisDatabase.KeyOf(client.Prefix, command[1]);
@@ -42,7 +45,7 @@ internal static class PlainRequests
         }
 
         var hasUsualSizes = command.Dispatch == DispatchKind.SubBatch || client.HasUsualSizes(in command);
-        var write = hasUsualSizes ? WriteOf(in command, key, mayCount: level < FormatLevel.RedisCommands) : null;
+        var write = hasUsualSizes ? WriteOf(in command, key, mayCount: !shard.LogSupports(FormatLevel.RedisCommands)) : null;
         return write is null && isPlain ? RedisBatch.Of([command.Arguments()], []) : write;
     }
 
@@ -111,6 +114,8 @@ internal static class PlainRequests
 
         return command;
     }
+
+    private static bool IsOfFirstRelease(DataCommand command) => command.Level == FormatLevel.RedisCommands;
 
     private static void TakeValue(ref QueuedCommand command, in Answer answer)
     {

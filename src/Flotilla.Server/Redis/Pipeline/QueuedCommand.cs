@@ -39,7 +39,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
 
     public Slot Slot { get; init; }
 
-    /// <summary>True if the command's keys are in several slots; see <see cref="SpanningCommands"/>.</summary>
+    /// <summary>True if the command's keys are in several slots; see <see cref="SpanningPlan"/>.</summary>
     public bool Spans { get; init; }
 
     /// <summary>The script to run, if the command is <c>EVAL</c> or one of its variants.</summary>
@@ -47,8 +47,8 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
 
     public DispatchKind Dispatch { get; set; }
 
-    /// <summary>The index of the command's request in the current round; negative for none.</summary>
-    public int Request { get; set; }
+    /// <summary>The number under which <see cref="Node.ILocalReads"/> has the reply, if the command was read on this node.</summary>
+    public int LocalRead { get; set; }
 
     public bool IsAnswered { get; private set; }
 

@@ -3,58 +3,17 @@ using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
 using Flotilla.Shards.Requests;
 using Flotilla.Shards.Requests.Batches;
-using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Server.Redis.Pipeline;
 
-/// <summary>
-/// The commands of a <see cref="Round"/> whose keys are in several slots. Each write is a transaction, and all reads see the same point in
-/// time. Reads that hit a limit, and commands for shards without transactions, fall back to <see cref="DispatchKind.Plain"/>.
-/// </summary>
-internal sealed class SpanningCommands(ClientState client, PipelineMemory memory, KeyLookups lookups)
+/// <summary>Sends the requests of a <see cref="SpanningPlan"/>, and gives their answers to the commands. Used for one round.</summary>
+internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, PipelineMemory memory, KeyLookups lookups)
 {
-    private static readonly byte[] SetMany = "MSET"u8.ToArray();
     private static readonly byte[] Zero = ":0\r\n"u8.ToArray();
     private static readonly byte[] One = ":1\r\n"u8.ToArray();
 
-    private readonly List<(int Index, Command Request)> _writes = [];
-    private readonly List<int> _reads = [];
-    private readonly List<ReadOnlyMemory<byte>> _keys = []; // The keys of the reads.
-    private int _writtenKeys;
-    private Answer[] _answers = [];
-    private ScanAnswer? _page;
-
-    public bool HasReads => _reads.Count > 0;
-
-    /// <summary>
-    /// Whether a command can run across slots. Mode and format level are left to the shards to check, because this node's information may
-    /// be stale.
-    /// </summary>
-    public static bool Fits(ClientState client, in QueuedCommand command) =>
-        command.Data.MaySpanSlots && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
-
-    /// <summary>Adds a command. False if the round already has too many keys.</summary>
-    public bool TryAdd(int index, in QueuedCommand command)
-    {
-        if (_keys.Count + _writtenKeys + command.Keys > ScanRequest.MaxKeys)
-        {
-            return false;
-        }
-
-        var (arguments, isIfAbsent) = (command.Arguments(), command.Data.Name == "msetnx");
-        if (!command.Data.IsWrite)
-        {
-            _reads.Add(index);
-            _keys.AddRange(command.Data.KeysOf(arguments));
-            return true;
-        }
-
-        var absent = isIfAbsent ? command.Data.KeysOf(arguments).Select(static key => (key, Version.None)).ToArray() : [];
-        arguments[0] = isIfAbsent ? SetMany : arguments[0];
-        _writes.Add((index, RedisBatch.Of([arguments], absent, client.HeadOf(BatchForm.Transaction))));
-        _writtenKeys += command.Keys;
-        return true;
-    }
+    private Answer[] _answers = []; // The answers to the writes.
+    private ScanAnswer? _page; // The records of all reads; null if there are no reads.
 
     /// <summary>
     /// Sends all requests at once. After its first await this method does not use the client, so the sub-batches may run meanwhile.
@@ -62,17 +21,17 @@ internal sealed class SpanningCommands(ClientState client, PipelineMemory memory
     public async Task RunAsync(CallOptions options)
     {
         var gateway = client.Served.Gateway;
-        var writes = Task.WhenAll(_writes.Select(write => gateway.ExecuteAsync(write.Request, options).AsTask()));
-        _page = HasReads ? await gateway.GetManyAsync(_keys, options) : null;
+        var writes = Task.WhenAll(plan.Writes.Select(write => gateway.ExecuteAsync(write.Request, options).AsTask()));
+        _page = plan.HasReads ? await gateway.GetManyAsync(plan.ReadKeys, options) : null;
         _answers = await writes;
     }
 
-    /// <summary>Gives the commands their replies or errors, or a different dispatch kind.</summary>
-    public void End(Span<QueuedCommand> commands)
+    /// <summary>Gives the commands their replies or errors. A command that is to be sent again stays unanswered.</summary>
+    public void TakeAnswers(Span<QueuedCommand> commands)
     {
-        for (var i = 0; i < _writes.Count; i++)
+        for (var i = 0; i < plan.Writes.Count; i++)
         {
-            TakeWrite(ref commands[_writes[i].Index], in _answers[i]);
+            TakeWrite(ref commands[plan.Writes[i].Index], in _answers[i]);
         }
 
         if (_page is null)
@@ -81,8 +40,8 @@ internal sealed class SpanningCommands(ClientState client, PipelineMemory memory
         }
 
         var records = new FetchedRecords(_page.Records, nowMs: 0);
-        var (isRefused, bytes) = (AllowsSplit(_page.Code, isWrite: false) || (_page.Code != ResultCode.Ok && _reads.Count > 1), 0);
-        foreach (var index in _reads)
+        var (isRefused, bytes) = (AllowsSplit(_page.Code, isWrite: false) || (_page.Code != ResultCode.Ok && plan.Reads.Count > 1), 0);
+        foreach (var index in plan.Reads)
         {
             ref var command = ref commands[index];
             var reply = _page.Code == ResultCode.Ok && !isRefused ? records.Read(command.Arguments()) : default;

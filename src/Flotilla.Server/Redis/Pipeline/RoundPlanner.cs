@@ -1,0 +1,267 @@
+using System.Runtime.InteropServices;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Redis;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+
+namespace Flotilla.Server.Redis.Pipeline;
+
+/// <summary>
+/// Decides which commands of a pipeline are sent in the next round, and builds their requests: one sub-batch for each slot. The planner
+/// sends nothing, and does not change the commands. Not thread-safe.
+/// </summary>
+/// <remarks>
+/// <list type="number">
+/// <item>A sub-batch holds the first unanswered commands of its slot. Later commands wait for a later round.</item>
+/// <item>A sub-batch is one request with one write ID, so it runs once and in order, whichever leader or shard has the slot by then.</item>
+/// <item>A command moves to another round only if neither it nor any later command of its sub-batch can have run.</item>
+/// <item>A command with keys in several slots uses those slots exclusively. Only multi-slot reads can share slots with each other.</item>
+/// </list>
+/// A slot has several requests only for the keys of one <c>MGET</c>, or if its shard accepts no sub-batches.
+/// </remarks>
+/// <param name="client">The database, protocol and permissions that the requests carry.</param>
+/// <param name="shards">The format level and the replication of each slot's shard.</param>
+/// <param name="memory">Limits the size of a round.</param>
+internal sealed class RoundPlanner(ClientState client, IShardDirectory shards, IMemoryBudget memory)
+{
+    /// <summary>The maximum size of a sub-batch, which is large enough for everything that a pipeline accumulates.</summary>
+    private const int MaxSubBatchBytes = 640 << 10;
+
+    private readonly RoundPlan _plan = new();
+    private readonly Dictionary<Slot, SlotState> _slots = [];
+    private int _maxSubBatchCommands = RedisBatch.MaxCommands;
+    private long _plannedBytes;
+
+    /// <summary>What the commands that are planned so far allow later commands for the same slot to do.</summary>
+    private enum SlotUse : byte
+    {
+        /// <summary>No command uses the slot yet.</summary>
+        Free,
+
+        /// <summary>The slot has a request, which later commands may join.</summary>
+        Request,
+
+        /// <summary>Multi-slot reads use the slot, and only other multi-slot reads may follow.</summary>
+        SpanningReads,
+
+        /// <summary>All later commands for the slot must wait for another round.</summary>
+        Closed,
+    }
+
+    /// <summary>Chooses how a new command is sent at its first attempt.</summary>
+    public DispatchKind FirstDispatchOf(in QueuedCommand command)
+    {
+        if (command.Spans)
+        {
+            return DispatchKind.Alone;
+        }
+
+        var isKeyOfSplitRead = command is { SplitAt: > 0, Data.Joining: Joining.Values };
+        if (isKeyOfSplitRead || (PlainRequests.CanExpress(client, command.Data) && !shards.CapabilitiesOf(command.Slot).AcceptsSubBatches))
+        {
+            return DispatchKind.Plain;
+        }
+
+        return client.HasUsualSizes(in command) && client.HasPermissions(in command) ? DispatchKind.SubBatch : DispatchKind.Alone;
+    }
+
+    /// <summary>Plans the next round. The result is valid until the next call.</summary>
+    /// <param name="commands">
+    /// The pipeline from its first unanswered command on. If that command <see cref="QueuedCommand.RunsByItself"/>, pass only that command.
+    /// </param>
+    public RoundPlan Plan(ReadOnlySpan<QueuedCommand> commands)
+    {
+        _plan.Clear();
+        _slots.Clear();
+        _plannedBytes = 0;
+        for (var index = 0; index < Math.Min(commands.Length, RedisBatch.MaxCommands); index++)
+        {
+            ref readonly var command = ref commands[index];
+            if (command is { Spans: true, IsAnswered: false })
+            {
+                PlaceSpanning(in command, index);
+                continue;
+            }
+
+            // The first command is sent even without memory, so that every round makes progress.
+            var bytes = command.IsAnswered ? 0 : memory.BytesOf(in command);
+            var fits = memory.TryFit(_plannedBytes + bytes);
+            if (!fits && index > 0)
+            {
+                break;
+            }
+
+            if (!command.IsAnswered && TryChooseRequest(commands, index, out var request))
+            {
+                Assign(commands, index, request, replyBytes: fits ? bytes : RequestMemory.Small);
+                _plannedBytes += bytes;
+            }
+        }
+
+        BuildRequests(commands);
+        return _plan;
+    }
+
+    /// <summary>Limits the number of commands in the sub-batches of later rounds, until <see cref="EndPipeline"/>.</summary>
+    public void LimitSubBatches(int maxCommands) => _maxSubBatchCommands = Math.Min(_maxSubBatchCommands, maxCommands);
+
+    /// <summary>Lifts the limit of <see cref="LimitSubBatches"/>, and frees the memory that a long pipeline has needed.</summary>
+    public void EndPipeline()
+    {
+        _maxSubBatchCommands = RedisBatch.MaxCommands;
+        if (_plan.Trim())
+        {
+            _slots.Clear();
+            _slots.TrimExcess();
+        }
+    }
+
+    // Finds or starts the request for a command. False if the command must wait, which also holds back the later commands of its slot.
+    private bool TryChooseRequest(ReadOnlySpan<QueuedCommand> commands, int index, out int request)
+    {
+        ref readonly var command = ref commands[index];
+        ref var slot = ref CollectionsMarshal.GetValueRefOrAddDefault(_slots, command.Slot, out _);
+        if (slot.Use is SlotUse.Closed or SlotUse.SpanningReads || (index > 0 && command.RunsByItself))
+        {
+            slot.Use = SlotUse.Closed;
+        }
+        else if (slot.Use == SlotUse.Free || MayRunConcurrently(in commands[_plan.SubBatchOf(slot.Request).First], in command))
+        {
+            slot = new SlotState(SlotUse.Request, _plan.SubBatches.Count);
+            _plan.SubBatches.Add(new SubBatch { First = index });
+        }
+        else if (!MayJoin(commands, in _plan.SubBatchOf(slot.Request), in command))
+        {
+            slot.Use = SlotUse.Closed;
+        }
+
+        request = slot.Request;
+        return slot.Use == SlotUse.Request;
+    }
+
+    // Whether a command may be sent in a second request for its slot, although the two requests may be executed in any order.
+    private bool MayRunConcurrently(in QueuedCommand earlier, in QueuedCommand command)
+    {
+        if (earlier.Dispatch != DispatchKind.Plain || command.Dispatch != DispatchKind.Plain
+            || earlier.Data.IsWrite != command.Data.IsWrite)
+        {
+            return false;
+        }
+
+        var arePartsOfOneRead = !command.Data.IsWrite && earlier[0].Equals(command[0]); // This compares the buffers, not their bytes.
+        return arePartsOfOneRead || !shards.CapabilitiesOf(command.Slot).AcceptsSubBatches;
+    }
+
+    private bool MayJoin(ReadOnlySpan<QueuedCommand> commands, in SubBatch subBatch, in QueuedCommand command) =>
+        command.Dispatch == DispatchKind.SubBatch
+        && commands[subBatch.First].Dispatch == DispatchKind.SubBatch
+        && subBatch.Bytes + command.Bytes <= MaxSubBatchBytes
+        && subBatch.ArgumentCount + command.Count <= RedisBatch.MaxArguments
+        && subBatch.Count < _maxSubBatchCommands;
+
+    private void Assign(ReadOnlySpan<QueuedCommand> commands, int index, int request, int replyBytes)
+    {
+        ref readonly var command = ref commands[index];
+        ref var subBatch = ref _plan.SubBatchOf(request);
+        if (subBatch.Count > 0)
+        {
+            subBatch.Commands ??= [commands[subBatch.First].Arguments()];
+            subBatch.Commands.Add(command.Arguments());
+        }
+
+        subBatch.Count++;
+        subBatch.Bytes += command.Bytes;
+        subBatch.ArgumentCount += command.Count;
+        subBatch.Flags |= command.Data.Flags;
+        subBatch.HasScripts |= command.Data.IsScript;
+        subBatch.ReplyBytes = command.Dispatch == DispatchKind.Long
+            ? RedisBatch.MaxReplyBytes
+            : Math.Min(subBatch.ReplyBytes + replyBytes, RedisBatch.MaxReplyBytes);
+        _plan.Assignments.Add(new Assignment(index, request));
+    }
+
+    private void PlaceSpanning(in QueuedCommand command, int index)
+    {
+        var slots = command.Data.KeysOf(command.Arguments()).Select(static key => Slot.Of(key.Span)).ToArray();
+        var isRead = !command.Data.IsWrite;
+        var bytes = BytesOfSpanning(in command);
+        var isPlaced = command.Dispatch != DispatchKind.Plain
+            && AreAvailable(slots, isRead)
+            && (bytes == 0 || memory.TryFit(_plannedBytes + bytes) || (!isRead && index == 0))
+            && (_plan.Spanning ??= new SpanningPlan()).TryAdd(client, index, in command);
+        foreach (var slot in slots)
+        {
+            _slots[slot] = new SlotState { Use = isPlaced && isRead ? SlotUse.SpanningReads : SlotUse.Closed };
+        }
+
+        if (isPlaced)
+        {
+            _plannedBytes += bytes;
+        }
+        else if (index == 0)
+        {
+            _plan.FirstLacksMemory = true;
+        }
+    }
+
+    private int BytesOfSpanning(in QueuedCommand command)
+    {
+        // All multi-slot reads of a round share one request, so only the first of them needs memory for the reply.
+        if (!command.Data.IsWrite && _plan.Spanning is not { HasReads: true })
+        {
+            return RedisBatch.MaxReplyBytes;
+        }
+
+        // RENAME and COPY pass their value through this node.
+        return command.Data.LastKey == 2 ? 3 * client.Server.Limits.MaxValueBytes : 0;
+    }
+
+    private bool AreAvailable(Slot[] slots, bool isRead)
+    {
+        foreach (var slot in slots)
+        {
+            var use = _slots.GetValueOrDefault(slot).Use;
+            if (use != SlotUse.Free && !(isRead && use == SlotUse.SpanningReads))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    private void BuildRequests(ReadOnlySpan<QueuedCommand> commands)
+    {
+        foreach (ref readonly var subBatch in CollectionsMarshal.AsSpan(_plan.SubBatches))
+        {
+            var request = RequestOf(in subBatch, in commands[subBatch.First]);
+            _plan.Requests.Add(request);
+            if (subBatch.HasScripts && request.Value.Length > (_plan.LargestWithScripts?.Value.Length ?? 0))
+            {
+                _plan.LargestWithScripts = request;
+            }
+        }
+    }
+
+    private Command RequestOf(in SubBatch subBatch, in QueuedCommand first)
+    {
+        if (subBatch.Count == 1 && PlainRequests.Of(client, shards.CapabilitiesOf(first.Slot), in first) is { } plain)
+        {
+            return plain;
+        }
+
+        var replyBytes = Math.Max(subBatch.ReplyBytes, RequestMemory.Small / _plan.SubBatches.Count);
+        var head = client.HeadOf(BatchForm.SubBatch, replyBytes) with
+        {
+            Permissions = subBatch.HasScripts ? ScriptRequests.PermissionsOf(client) : default,
+        };
+        return RedisBatch.Of(subBatch.Commands ?? [first.Arguments()], [], head);
+    }
+
+    /// <summary>The state of one slot while a round is planned.</summary>
+    /// <param name="Use">What later commands for the slot may do.</param>
+    /// <param name="Request">The index of the slot's latest request. Valid only for <see cref="SlotUse.Request"/>.</param>
+    private record struct SlotState(SlotUse Use, int Request);
+}

@@ -1,0 +1,65 @@
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Server.Redis.Pipeline;
+
+/// <summary>
+/// The commands of a round whose keys are in several slots. Each write becomes a transaction. All reads share one request, and so see the
+/// same point in time.
+/// </summary>
+internal sealed class SpanningPlan
+{
+    private static readonly byte[] SetMany = "MSET"u8.ToArray();
+
+    private int _writtenKeys;
+
+    /// <summary>The index of each write among the planned commands, and its transaction.</summary>
+    public List<(int Index, Command Request)> Writes { get; } = [];
+
+    /// <summary>The index of each read among the planned commands.</summary>
+    public List<int> Reads { get; } = [];
+
+    /// <summary>The keys of all reads.</summary>
+    public List<ReadOnlyMemory<byte>> ReadKeys { get; } = [];
+
+    /// <summary>True if the plan has at least one read.</summary>
+    public bool HasReads => Reads.Count > 0;
+
+    /// <summary>
+    /// Whether a command can run across slots. Mode and format level are left to the shards to check, because this node's information may
+    /// be stale.
+    /// </summary>
+    public static bool Allows(ClientState client, in QueuedCommand command) =>
+        command.Data.MaySpanSlots && command.Keys <= ScanRequest.MaxKeys && client.SpansSlots && client.HasUsualSizes(in command);
+
+    /// <summary>Adds a command. False if the round already has too many keys.</summary>
+    public bool TryAdd(ClientState client, int index, in QueuedCommand command)
+    {
+        if (ReadKeys.Count + _writtenKeys + command.Keys > ScanRequest.MaxKeys)
+        {
+            return false;
+        }
+
+        var arguments = command.Arguments();
+        if (!command.Data.IsWrite)
+        {
+            Reads.Add(index);
+            ReadKeys.AddRange(command.Data.KeysOf(arguments));
+            return true;
+        }
+
+        // MSETNX is sent as an MSET with the condition that all its keys are absent.
+        (ReadOnlyMemory<byte>, Version)[] absent = [];
+        if (command.Data.Name == "msetnx")
+        {
+            absent = [.. command.Data.KeysOf(arguments).Select(static key => (key, Version.None))];
+            arguments[0] = SetMany;
+        }
+
+        Writes.Add((index, RedisBatch.Of([arguments], absent, client.HeadOf(BatchForm.Transaction))));
+        _writtenKeys += command.Keys;
+        return true;
+    }
+}

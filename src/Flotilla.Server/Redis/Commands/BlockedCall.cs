@@ -187,14 +187,14 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         var (options, valueBytes) = (client.State.Options with { TimeoutMs = RequestMs }, client.Server.Options.MaxValueBytes);
         var space = RequestMemory.Small + (client.Memory.TryReserve(valueBytes) ? valueBytes : 0);
         var answer = await client.Served.Gateway.ExecuteAsync(PopWith(space), options);
-        if (answer.Result.ReasonOfBatch is not Reason.NotRun)
+        if (RetryPolicy.After(RetryPolicy.RefusalOf(answer.Result), new RefusedRequest(SentAs.Pop)) != NextStep.SendWithLargestReply)
         {
             return answer;
         }
 
         return await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes) && !client.HasEnded
-            ? await DataRequests.ExecuteAsync(client.State, PopWith(RedisBatch.MaxReplyBytes))
-            : DataRequests.NoMemory;
+            ? await BatchSender.SendWithLargestReplyAsync(client.State, PopWith(RedisBatch.MaxReplyBytes))
+            : BatchSender.NoMemory;
     }
 
     private Command PopWith(int space) =>

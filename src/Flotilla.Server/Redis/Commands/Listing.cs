@@ -2,7 +2,6 @@ using Flotilla.Data;
 using Flotilla.Node;
 using Flotilla.Redis;
 using Flotilla.Server.Redis.Clients;
-using Flotilla.Server.Redis.Pipeline;
 using Flotilla.Shards.Requests;
 using Flotilla.Topology;
 
@@ -52,6 +51,9 @@ internal sealed class Listing
         Slots = client.Ends.IsCluster ? client.Masters.Own : null;
     }
 
+    /// <summary>The answer when a page of records has waited too long for its turn.</summary>
+    public static ScanAnswer TooManyPages { get; } = new(ResultCode.Overloaded, [], null, default, default, null, RedisErrors.NoMemory);
+
     /// <summary>True if the client has no permission for any of the records.</summary>
     public bool IsForbidden { get; }
 
@@ -80,7 +82,7 @@ internal sealed class Listing
         using var turn = await _client.Server.Options.Memory.BeginPageAsync();
         if (turn is null)
         {
-            return DataRequests.TooManyPages;
+            return TooManyPages;
         }
 
         count = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~'

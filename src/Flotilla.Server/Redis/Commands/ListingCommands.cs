@@ -183,7 +183,7 @@ internal static class ListingCommands
         }
 
         var flush = RedisBatch.Of([[command[0]]], [], new BatchHead(BatchForm.Transaction, client.State.Prefix));
-        var answer = await DataRequests.ExecuteAsync(client.State, flush);
+        var answer = await BatchSender.SendWithLargestReplyAsync(client.State, flush);
         if (answer.Result.Code is ResultCode.BadRequest or ResultCode.UnsupportedInMode or ResultCode.NeedsUpgrade)
         {
             return false;

@@ -1,7 +1,6 @@
 using System.Collections;
 using System.Globalization;
-using Flotilla.Node.Replicas.Memory;
-using Flotilla.Primitives;
+using Flotilla.Node;
 using Flotilla.Redis;
 using Flotilla.Scripts;
 using Flotilla.Server.Redis.Clients;
@@ -42,7 +41,7 @@ internal sealed class Transaction
         + $"{RedisBatch.MaxTransactionCommands} commands, {RedisBatch.MaxArguments} arguments and {RedisBatch.MaxBytes} bytes"
         + RedisErrors.CrossSlotRemedy;
 
-    private readonly List<Kept> _commands = [];
+    private readonly List<TransactionCommand> _commands = [];
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isAborted; // A command was refused, so EXEC answers an error.
     private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
@@ -105,7 +104,7 @@ internal sealed class Transaction
 
         if (!_isAborted)
         {
-            _commands.Add(new Kept(entry, data, command));
+            _commands.Add(new TransactionCommand(entry, data, command));
         }
 
         return null;
@@ -303,9 +302,17 @@ internal sealed class Transaction
             return;
         }
 
-        if ((slots is [var slot, ..] ? await TryRunAsync(client, spans ? null : slot, data, watched) : []) is not { } replies)
+        IReadOnlyList<ReadOnlyMemory<byte>> replies = [];
+        if (slots.Length > 0)
         {
-            return;
+            var answer = await new ExecBatch(client, spans ? null : slots[0], data, watched).ExecuteAsync();
+            if (answer.Result.Code != ResultCode.Ok)
+            {
+                ReplyWithRefusal(client, in answer, hasWatched: watched.Length > 0);
+                return;
+            }
+
+            replies = RedisBatch.RepliesOf(answer.Result);
         }
 
         client.Reply.WriteArrayHeader(commands.Length);
@@ -334,7 +341,7 @@ internal sealed class Transaction
 
     // As in Redis, a script that is unknown or wrong gets its error, and the other commands run without it. Returns the error of a
     // script that Redis would have run, which refuses the transaction.
-    private static async ValueTask<string?> AdmitScriptsAsync(RedisClient client, Kept[] commands)
+    private static async ValueTask<string?> AdmitScriptsAsync(RedisClient client, TransactionCommand[] commands)
     {
         for (var i = 0; i < commands.Length; i++)
         {
@@ -360,79 +367,32 @@ internal sealed class Transaction
         return null;
     }
 
-    private static bool IsLarge(Kept[] data) =>
+    private static bool IsLarge(TransactionCommand[] data) =>
         data.Length > RedisBatch.MaxTransactionCommands || data.Sum(static one => one.Command.Count) > RedisBatch.MaxArguments
         || data.Sum(static one => one.Command.Bytes) > RedisBatch.MaxBytes;
 
     private static string Aborted(string error) => RedisErrors.Discarded + error[(error.IndexOf(' ', StringComparison.Ordinal) + 1)..];
 
-    // Shards at earlier format levels report a conflict if the replies of a multi-slot transaction exceed the requested space.
-    private static bool CanRequestSpace(RedisClient client, Kept[] data) =>
-        data.SelectMany(static one => one.Data!.KeysOf(RespArguments.Of(one.Command)))
-            .All(key => client.Server.Context.CapabilitiesOf(Slot.Of(key.Span)).LogSupports(FormatLevel.EntryLimits));
-
-    // Returns null if the commands have not run. In that case this method has written the reply to EXEC.
-    private static async ValueTask<IReadOnlyList<ReadOnlyMemory<byte>>?> TryRunAsync(
-        RedisClient client, Slot? slot, Kept[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+    // Writes the reply to an EXEC whose commands have not run, or may not have.
+    private static void ReplyWithRefusal(RedisClient client, in Answer answer, bool hasWatched)
     {
-        var hasScripts = Array.Exists(data, static one => one.Script is not null);
-        var isEarlier = !hasScripts && client.State.Database is null && data.Length <= RedisBatch.MaxCommands
-            && slot is { } only && !client.Server.Context.CapabilitiesOf(only).AcceptsSubBatches;
-        var head = client.State.HeadOf(isEarlier ? BatchForm.Earlier : BatchForm.Transaction);
-        head = hasScripts ? head with { Permissions = ScriptRequests.PermissionsOf(client.State) } : head;
-
-        // Something must run to find out whether the records have changed.
-        var commands = data.Length > 0 ? Array.ConvertAll(data, static one => RespArguments.Of(one.Command))
-            : [[Exists, watched[0].Key[head.Prefix.Length..]]];
-        var writes = Array.Exists(data, static one => one.Data!.IsWrite);
-        var values = data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command));
-        var valueBytes = LongReplies.BytesOf(client.Server.Options, values);
-        var space = Math.Min(valueBytes + RequestMemory.Small + (data.Length * KeptBytes), RedisBatch.MaxReplyBytes);
-        var firstHead = writes && (slot is not null || CanRequestSpace(client, data)) ? head with { ReplyBytes = space } : head;
-        var batch = RedisBatch.Of(commands, watched, firstHead);
-        var answer = !writes || await client.Memory.TryReserveForWriteAsync(valueBytes)
-            ? await client.Served.Gateway.ExecuteAsync(batch, DataRequests.OptionsFor(client.State, in batch))
-            : DataRequests.NoMemory;
-        if (answer.Result.ReasonOfBatch is Reason.NotRun)
-        {
-            // The replies are larger than expected, or the leader does not know a script.
-            foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))
-            {
-                commands[i] = ScriptRequests.WithText(commands[i], first.Data!, first.Script);
-            }
-
-            answer = !writes || await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
-                ? await DataRequests.ExecuteAsync(client.State, RedisBatch.Of(commands, watched, head))
-                : DataRequests.NoMemory;
-        }
-
-        // Only a script can list a large database, so wrap those commands in scripts. A script that publishes nothing gives the same reply.
-        if (RedisBatch.ListsTooMuch(answer.Result) && slot is { } own
-            && client.Server.Context.CapabilitiesOf(own).LogSupports(FormatLevel.ScriptGuards))
-        {
-            commands = [.. data.Zip(commands, static (one, arguments) => one.Data!.IsOfDatabase
-                ? ScriptRequests.Around(one.Data, arguments)
-                : ScriptRequests.WithText(arguments, one.Data, one.Script))];
-            answer = await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
-                ? await DataRequests.ExecuteAsync(
-                    client.State, RedisBatch.Of(commands, watched, head with { Permissions = ScriptRequests.PermissionsOf(client.State) }))
-                : DataRequests.NoMemory;
-        }
-
         if (answer.Result.Code == ResultCode.VersionMismatch)
         {
             client.Reply.WriteNullArray();
-        }
-        else if (answer.Result.Code != ResultCode.Ok)
-        {
-            var error = RedisErrors.OfRedisBatch(client.State, in answer, isTransaction: true);
-            client.Trace.Limit = DataRequests.ExceedsLimit(answer.Result) ? error : null;
-            client.Reply.WriteError(watched.Length > 0 && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
+            return;
         }
 
-        return answer.Result.Code == ResultCode.Ok ? RedisBatch.RepliesOf(answer.Result) : null;
+        var error = RedisErrors.OfRedisBatch(client.State, in answer, isTransaction: true);
+        client.Trace.Limit = RetryPolicy.RefusalOf(answer.Result).IsDueToLimit() ? error : null;
+        client.Reply.WriteError(hasWatched && RedisErrors.RepeatsPipeline(RedisErrors.WordOf(error)) ? Aborted(error) : error);
     }
-
-    private readonly record struct Kept(
-        RedisCommand Entry, DataCommand? Data, RespCommand Command, Script? Script = null, string? Error = null);
 }
+
+/// <summary>A command that is queued between <c>MULTI</c> and <c>EXEC</c>.</summary>
+/// <param name="Entry">The command's entry in the table of commands.</param>
+/// <param name="Data">The implementation that runs on the replicas; null if this node answers the command itself.</param>
+/// <param name="Command">The command as the client sent it.</param>
+/// <param name="Script">The script that the command runs. It is looked up at <c>EXEC</c>.</param>
+/// <param name="Error">The command's reply if its script is unknown or invalid; otherwise null.</param>
+internal readonly record struct TransactionCommand(
+    RedisCommand Entry, DataCommand? Data, RespCommand Command, Script? Script = null, string? Error = null);

@@ -16,6 +16,7 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// In each round, the <see cref="RoundPlanner"/> chooses the requests, the gateway sends them, and <see cref="RoundAnswers"/> gives the
 /// commands their replies. The connection adds the commands, and writes the replies. Not thread-safe.
 /// </summary>
+/// <remarks><see cref="RetryPolicy"/> says what happens when a shard's leader changes, or a shard refuses a request.</remarks>
 internal sealed class CommandPipeline
 {
     /// <summary>The number of commands that can always be queued. A connection that sends many writes may queue more.</summary>
@@ -69,7 +70,7 @@ internal sealed class CommandPipeline
         var slot = _client.SlotOf(entry, command);
         var queued = new QueuedCommand(entry, command) { Slot = slot.GetValueOrDefault(), Spans = slot is null, Script = script };
         var isLong = queued.Bytes > (script is null ? RedisBatch.MaxBytes : LargeBatch.MaxBytes);
-        queued.Dispatch = _planner.FirstDispatchOf(in queued);
+        queued = queued with { Dispatch = _planner.FirstDispatchOf(in queued) };
         if (isLong || (queued.Spans && !SpanningPlan.Allows(_client, in queued)))
         {
             var isTooLarge = isLong || !_client.HasUsualSizes(in queued);
@@ -198,7 +199,7 @@ internal sealed class CommandPipeline
         var spanningDone = spanning?.RunAsync(options) ?? Task.CompletedTask;
         if (plan.LargestWithScripts is { } scripts)
         {
-            options = DataRequests.OptionsFor(_client, in scripts);
+            options = BatchSender.OptionsFor(_client, in scripts);
         }
 
         if (plan.Requests.Count == 1 && spanning is null)
@@ -235,18 +236,19 @@ internal sealed class CommandPipeline
         else if (command.Dispatch == DispatchKind.Long)
         {
             var plan = _planner.Plan(Remaining[..1]);
-            var answer = await DataRequests.ExecuteAsync(_client, plan.Requests[0]);
+            var answer = await BatchSender.SendWithLargestReplyAsync(_client, plan.Requests[0]);
             _answers.Take(plan, Remaining[..1], [answer]);
         }
         else if (command.Spans && isWrite)
         {
-            Split(AnsweredCount);
+            Split(AnsweredCount); // A shard without transactions gets one plain request for each key.
         }
         else
         {
             var ran = await PlainRequests.RunAsync(_client, _lookups, command);
             Remaining[0] = ran;
-            if (SpanningRequests.AllowsSplit(ran.Code, isWrite))
+            var request = new RefusedRequest(SentAs.Plain) { IsWrite = isWrite };
+            if (RetryPolicy.After(RetryPolicy.RefusalOf(ran.Code), in request) == NextStep.SplitByKey)
             {
                 Split(AnsweredCount);
             }

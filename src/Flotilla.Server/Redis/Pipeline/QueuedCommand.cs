@@ -7,7 +7,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis.Pipeline;
 
-/// <summary>How a command is sent to its shard. After a refusal, the command may be retried with another kind.</summary>
+/// <summary>How a command is sent to its shard. The planner chooses the first kind, and the retry policy any later one.</summary>
 internal enum DispatchKind : byte
 {
     /// <summary>In one sub-batch with the neighbouring commands for the same slot.</summary>
@@ -17,7 +17,7 @@ internal enum DispatchKind : byte
     Alone,
 
     /// <summary>
-    /// While the client has nothing else in flight, with memory for the largest reply, and with the text of the script, if any.
+    /// In a round of its own, with memory for the largest reply, and with the text of the script, if any.
     /// </summary>
     Long,
 
@@ -28,15 +28,21 @@ internal enum DispatchKind : byte
 /// <summary>A data command that waits in a <see cref="CommandPipeline"/>, or one key of a command that is split.</summary>
 internal struct QueuedCommand(CommandEntry entry, RespCommand command)
 {
+    private DispatchKind _dispatch;
+
+    /// <summary>The description of the command in the table of commands.</summary>
     public readonly CommandEntry Entry => entry;
 
+    /// <summary>The whole command as the client sent it.</summary>
     public readonly RespCommand Command => command;
 
+    /// <summary>The implementation that runs on the replicas.</summary>
     public readonly DataCommand Data => entry.Data!;
 
     /// <summary>For a part of a split command, the argument index of the part's key; otherwise 0.</summary>
     public int SplitAt { get; init; }
 
+    /// <summary>The slot of the command's keys. It has no meaning if the command <see cref="Spans"/> slots.</summary>
     public Slot Slot { get; init; }
 
     /// <summary>True if the command's keys are in several slots; see <see cref="SpanningPlan"/>.</summary>
@@ -45,17 +51,23 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     /// <summary>The script to run, if the command is <c>EVAL</c> or one of its variants.</summary>
     public Script? Script { get; init; }
 
-    public DispatchKind Dispatch { get; set; }
+    /// <summary>How the command is sent at its next attempt. Only <see cref="Retry"/> changes it.</summary>
+    public DispatchKind Dispatch
+    {
+        readonly get => _dispatch;
+        init => _dispatch = value;
+    }
 
     /// <summary>The number under which <see cref="Node.ILocalReads"/> has the reply, if the command was read on this node.</summary>
     public int LocalRead { get; set; }
 
+    /// <summary>True once the command has its reply or its error.</summary>
     public bool IsAnswered { get; private set; }
 
     /// <summary>The reply as RESP3, unless it <see cref="IsValue"/>.</summary>
     public ReadOnlyMemory<byte> Reply { get; private set; }
 
-    /// <summary>The reply is the value of a string, which may lie in its record.</summary>
+    /// <summary>True if <see cref="Reply"/> is the unencoded value of a string. Its bytes may still belong to the record.</summary>
     public bool IsValue { get; private set; }
 
     /// <summary>The error with which the command's request failed; null if the command has run.</summary>
@@ -97,6 +109,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
     /// <summary>An argument. The name is argument 0.</summary>
     public readonly ReadOnlyMemory<byte> this[int at] => command[at == 0 || SplitAt == 0 ? at : SplitAt + at - 1];
 
+    /// <summary>The arguments to send. For <see cref="DispatchKind.Long"/>, they include the text of the script.</summary>
     public readonly ReadOnlyMemory<byte>[] Arguments()
     {
         var arguments = new ReadOnlyMemory<byte>[Count];
@@ -104,6 +117,7 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
         return Dispatch == DispatchKind.Long ? ScriptRequests.WithText(arguments, Data, Script) : arguments;
     }
 
+    /// <summary>Fills a span of <see cref="Count"/> elements with the arguments.</summary>
     public readonly void CopyTo(Span<ReadOnlyMemory<byte>> arguments)
     {
         for (var at = 0; at < arguments.Length; at++)
@@ -112,7 +126,19 @@ internal struct QueuedCommand(CommandEntry entry, RespCommand command)
         }
     }
 
+    /// <summary>Prepares the command for its next attempt, as the <see cref="RetryPolicy"/> has decided.</summary>
+    public void Retry(NextStep step) => _dispatch = step switch
+    {
+        NextStep.SendAgain => _dispatch,
+        NextStep.SendAlone => DispatchKind.Alone,
+        NextStep.SendWithLargestReply => DispatchKind.Long,
+        NextStep.SendPlain => DispatchKind.Plain,
+        _ => throw new ArgumentOutOfRangeException(nameof(step), step, "This step does not resend a single command."),
+    };
+
+    /// <summary>Gives the command its reply, which is either encoded as RESP3 or the value of a string.</summary>
     public void Answer(ReadOnlyMemory<byte> reply, bool isValue = false) => (IsAnswered, Reply, IsValue) = (true, reply, isValue);
 
+    /// <summary>Gives the command an error as its reply.</summary>
     public void Fail(ResultCode code, string error) => (IsAnswered, Reply, Code, Error) = (true, default, code, error);
 }

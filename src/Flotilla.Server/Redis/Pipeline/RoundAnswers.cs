@@ -9,9 +9,13 @@ namespace Flotilla.Server.Redis.Pipeline;
 
 /// <summary>
 /// Distributes the answers to the requests of a round. Each command gets its reply or its error, or stays unanswered for a later round.
+/// The <see cref="RetryPolicy"/> decides between the last two, for example after a leader change.
 /// </summary>
 internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, PipelineMemory memory, KeyLookups lookups)
 {
+    /// <summary>The flags that say what a command demands of its shard.</summary>
+    private const DataFlags Demands = DataFlags.Write | DataFlags.Grows;
+
     /// <summary>Ends a round, and clears its plan.</summary>
     /// <param name="plan">The plan of the round.</param>
     /// <param name="commands">The commands that were planned.</param>
@@ -21,7 +25,7 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
     {
         if (plan.FirstLacksMemory)
         {
-            commands[0].Dispatch = DispatchKind.Plain;
+            commands[0].Retry(RetryPolicy.After(RefusalKind.NotRun, new RefusedRequest(SentAs.Spanning)));
         }
 
         var requests = CollectionsMarshal.AsSpan(plan.Requests);
@@ -48,18 +52,14 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
         {
             PlainRequests.Take(client, lookups, ref command, kind, in answer);
         }
-        else if (answer.Result.Code != ResultCode.Ok)
-        {
-            Refuse(ref command, in subBatch, in answer);
-        }
-        else if (RedisBatch.TryTakeReply(ref subBatch.UntakenReplies, out var reply, out var found))
+        else if (answer.Result.Code == ResultCode.Ok && RedisBatch.TryTakeReply(ref subBatch.UntakenReplies, out var reply, out var found))
         {
             command.Answer(reply);
             lookups.Count(in command, found);
         }
-        else if (isFirst)
+        else
         {
-            command.Dispatch = DispatchKind.Long;
+            RetryOrFail(ref command, in subBatch, in answer, isFirst);
         }
 
         // A plain get has no limit on its reply. Only a get may be refused this late, because the error says that nothing was written.
@@ -70,39 +70,37 @@ internal sealed class RoundAnswers(ClientState client, RoundPlanner planner, Pip
         }
     }
 
-    private void Refuse(ref QueuedCommand command, in SubBatch subBatch, in Answer answer)
+    // Handles a command without a reply: its sub-batch has failed, or the shard has stopped before the command.
+    private void RetryOrFail(ref QueuedCommand command, in SubBatch subBatch, in Answer answer, bool isFirst)
     {
-        var (code, mayBePlain) = (answer.Result.Code, PlainRequests.CanExpress(client, command.Data));
-        var isUnfit = code is ResultCode.TooLarge or ResultCode.BadRequest or ResultCode.Forbidden
-            || answer.Result.Reason is Reason.TooManyRecords;
-        if (subBatch.Count > 1 && answer.Result.Reason is Reason.TooManyRecords)
+        var code = answer.Result.Code;
+        var refusal = code == ResultCode.Ok ? RefusalKind.NotRun : RetryPolicy.RefusalOf(answer.Result);
+        var request = new RefusedRequest(subBatch.Count > 1 ? SentAs.SharedSubBatch : SentAs.OwnSubBatch)
         {
-            planner.LimitSubBatches(subBatch.Count / 2);
-        }
-        else if (subBatch.Count > 1 && (isUnfit || MayPassAlone(in command, answer.Result)))
+            IsWrite = command.Data.IsWrite,
+            IsFirstInRound = isFirst,
+            HasPlainForm = PlainRequests.CanExpress(client, command.Data),
+            NeedsLessThanSubBatch = (command.Data.Flags & Demands) != (subBatch.Flags & Demands),
+            MayNeedNoSpace = refusal == RefusalKind.NoSpace && subBatch.Count > 1 && MayNeedNoSpace(in command),
+        };
+        switch (RetryPolicy.After(refusal, in request))
         {
-            command.Dispatch = DispatchKind.Alone;
-        }
-        else if (mayBePlain && (code is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
-            || (isUnfit && code != ResultCode.Forbidden && !command.Data.IsWrite)))
-        {
-            command.Dispatch = DispatchKind.Plain;
-        }
-        else if (code is not (ResultCode.Overloaded or ResultCode.ReplicaUnavailable)
-            || NeedOf(command.Data.Flags) == NeedOf(subBatch.Flags))
-        {
-            command.Fail(code, !command.Data.IsWrite && code.MayHaveWritten()
-                ? RedisErrors.Of(ResultCode.NoQuorum, "this command was batched with writes that got no response")
-                : RedisErrors.OfRedisBatch(client, in answer));
-            command.IsBeyondLimit = DataRequests.ExceedsLimit(answer.Result);
+            case NextStep.Report:
+                var error = !command.Data.IsWrite && code.MayHaveWritten()
+                    ? RedisErrors.Of(ResultCode.NoQuorum, "this command was batched with writes that got no response")
+                    : RedisErrors.OfRedisBatch(client, in answer);
+                command.Fail(code, error);
+                command.IsBeyondLimit = refusal.IsDueToLimit();
+                break;
+            case NextStep.HalveSubBatch:
+                planner.LimitSubBatches(subBatch.Count / 2);
+                break;
+            case var step:
+                command.Retry(step);
+                break;
         }
     }
 
-    // Only the leader can tell whether a script or an increment needs more space, and which keys a quota covers.
-    private static bool MayPassAlone(in QueuedCommand command, in CommandResult refusal) => refusal.Reason is Reason.OverQuota
-        || (refusal.Code == ResultCode.Overloaded && refusal.Reason is not Reason.Busy && command.Data.Flags.HasFlag(DataFlags.Grows)
-            && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true));
-
-    // A shard that refuses to grow may still delete, and one that refuses all writes may still read.
-    private static DataFlags NeedOf(DataFlags flags) => flags & (DataFlags.Write | DataFlags.Grows);
+    private static bool MayNeedNoSpace(in QueuedCommand command) =>
+        command.Data.Flags.HasFlag(DataFlags.Grows) && !Growth.IsPossible(command.Data, command.Arguments(), exists: static _ => true);
 }

@@ -34,44 +34,15 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
             TakeWrite(ref commands[plan.Writes[i].Index], in _answers[i]);
         }
 
-        if (_page is null)
+        if (_page is { Code: ResultCode.Ok })
         {
-            return;
+            TakeReads(commands, _page);
         }
-
-        var records = new FetchedRecords(_page.Records, nowMs: 0);
-        var (isRefused, bytes) = (AllowsSplit(_page.Code, isWrite: false) || (_page.Code != ResultCode.Ok && plan.Reads.Count > 1), 0);
-        foreach (var index in plan.Reads)
+        else if (_page is not null)
         {
-            ref var command = ref commands[index];
-            var reply = _page.Code == ResultCode.Ok && !isRefused ? records.Read(command.Arguments()) : default;
-
-            // A key may be named many times, so replies can be large. Once a read falls back, later reads must not overtake it.
-            isRefused |= _page.Code == ResultCode.Ok && (reply.IsEmpty || (bytes += reply.Length) > RedisBatch.MaxReplyBytes / 2);
-            if (isRefused)
-            {
-                command.Dispatch = DispatchKind.Plain;
-            }
-            else if (_page.Code != ResultCode.Ok)
-            {
-                command.Fail(_page.Code, RedisErrors.Of(_page));
-            }
-            else
-            {
-                command.Answer(reply);
-                lookups.Count(in command, records.Found);
-                _ = memory.TryHold(ref command); // The round has already reserved this memory.
-            }
+            RefuseReads(commands, _page);
         }
     }
-
-    /// <summary>
-    /// Whether a refused command may be retried key by key. On shards that support transactions, a write within the documented size limits
-    /// is either atomic or refused.
-    /// </summary>
-    public static bool AllowsSplit(ResultCode refusal, bool isWrite) =>
-        refusal is ResultCode.NeedsUpgrade or ResultCode.UnsupportedInMode
-        || (!isWrite && refusal is ResultCode.TooLarge or ResultCode.BadRequest);
 
     private void TakeWrite(ref QueuedCommand command, in Answer answer)
     {
@@ -79,14 +50,65 @@ internal sealed class SpanningRequests(SpanningPlan plan, ClientState client, Pi
         if (code is ResultCode.Ok or ResultCode.VersionMismatch)
         {
             command.Answer(code != ResultCode.Ok ? Zero : command.Data.Name == "msetnx" ? One : RedisBatch.RepliesOf(answer.Result)[0]);
+            return;
         }
-        else if (command.Data.Joining != Joining.None && AllowsSplit(code, isWrite: true))
-        {
-            command.Dispatch = DispatchKind.Plain;
-        }
-        else
+
+        var request = new RefusedRequest(SentAs.Spanning) { IsWrite = true, HasPlainForm = command.Data.Joining != Joining.None };
+        var step = RetryPolicy.After(RetryPolicy.RefusalOf(code), in request);
+        if (step == NextStep.Report)
         {
             command.Fail(code, RedisErrors.OfRedisBatch(client, in answer));
         }
+        else
+        {
+            command.Retry(step);
+        }
+    }
+
+    private void TakeReads(Span<QueuedCommand> commands, ScanAnswer page)
+    {
+        var records = new FetchedRecords(page.Records, nowMs: 0);
+        var bytes = 0;
+        var fits = true;
+        foreach (var index in plan.Reads)
+        {
+            // A key may be named many times, so replies can be large. Once a reply does not fit, later reads must not overtake it.
+            ref var command = ref commands[index];
+            var reply = fits ? records.Read(command.Arguments()) : default;
+            bytes += reply.Length;
+            fits = !reply.IsEmpty && bytes <= RedisBatch.MaxReplyBytes / 2;
+            if (fits)
+            {
+                command.Answer(reply);
+                lookups.Count(in command, records.Found);
+                _ = memory.TryHold(ref command); // The round has already reserved this memory.
+            }
+            else
+            {
+                command.Retry(StepOfReads(RefusalKind.NotRun));
+            }
+        }
+    }
+
+    private void RefuseReads(Span<QueuedCommand> commands, ScanAnswer page)
+    {
+        var step = StepOfReads(RetryPolicy.RefusalOf(page.Code));
+        foreach (var index in plan.Reads)
+        {
+            if (step == NextStep.Report)
+            {
+                commands[index].Fail(page.Code, RedisErrors.Of(page));
+            }
+            else
+            {
+                commands[index].Retry(step);
+            }
+        }
+    }
+
+    private NextStep StepOfReads(RefusalKind refusal)
+    {
+        var request = new RefusedRequest(plan.Reads.Count > 1 ? SentAs.SharedSpanningRead : SentAs.Spanning) { HasPlainForm = true };
+        return RetryPolicy.After(refusal, in request);
     }
 }

@@ -1,0 +1,122 @@
+using Flotilla.Node;
+using Flotilla.Node.Replicas.Memory;
+using Flotilla.Primitives;
+using Flotilla.Server.Redis.Clients;
+using Flotilla.Server.Redis.Pipeline;
+using Flotilla.Shards.Requests;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Server.Redis.Commands;
+
+/// <summary>Sends the data commands of one <c>EXEC</c> as a batch, and sends it again if the <see cref="RetryPolicy"/> says so.</summary>
+/// <param name="client">The client that sent <c>EXEC</c>.</param>
+/// <param name="slot">The slot of all keys; null if the keys are in several slots.</param>
+/// <param name="data">The transaction's data commands. There may be none if it watches keys.</param>
+/// <param name="watched">The versions that the watched records must still have.</param>
+internal readonly struct ExecBatch(
+    RedisClient client, Slot? slot, TransactionCommand[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+{
+    /// <summary>The approximate size of the reply to a command that returns no value.</summary>
+    private const int ShortReplyBytes = 128;
+
+    private static readonly byte[] Exists = "EXISTS"u8.ToArray();
+
+    /// <summary>Returns the answer to the last attempt.</summary>
+    public async ValueTask<Answer> ExecuteAsync()
+    {
+        var head = Head();
+
+        // Even without data commands, something must run to find out whether the watched records have changed.
+        var commands = data.Length > 0
+            ? Array.ConvertAll(data, static one => RespArguments.Of(one.Command))
+            : [[Exists, watched[0].Key[head.Prefix.Length..]]];
+        var writes = Array.Exists(data, static one => one.Data!.IsWrite);
+        var values = data.Count(static one => LongReplies.ReturnsValue(one.Data!, one.Command));
+        var valueBytes = LongReplies.BytesOf(client.Server.Options, values);
+        var replyBytes = Math.Min(valueBytes + RequestMemory.Small + (data.Length * ShortReplyBytes), RedisBatch.MaxReplyBytes);
+        var firstHead = writes && CanLimitReplies() ? head with { ReplyBytes = replyBytes } : head;
+        var batch = RedisBatch.Of(commands, watched, firstHead);
+        var answer = !writes || await client.Memory.TryReserveForWriteAsync(valueBytes)
+            ? await client.Served.Gateway.ExecuteAsync(batch, BatchSender.OptionsFor(client.State, in batch))
+            : BatchSender.NoMemory;
+
+        if (StepAfter(in answer) == NextStep.SendWithLargestReply)
+        {
+            AddScriptTexts(commands);
+            answer = !writes || await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
+                ? await BatchSender.SendWithLargestReplyAsync(client.State, RedisBatch.Of(commands, watched, head))
+                : BatchSender.NoMemory;
+        }
+
+        if (StepAfter(in answer) == NextStep.WrapInScripts)
+        {
+            answer = await client.Memory.TryReserveForWriteAsync(RedisBatch.MaxReplyBytes)
+                ? await BatchSender.SendWithLargestReplyAsync(client.State, WithListingsInScripts(commands, head))
+                : BatchSender.NoMemory;
+        }
+
+        return answer;
+    }
+
+    private NextStep StepAfter(in Answer answer)
+    {
+        var request = new RefusedRequest(SentAs.Transaction)
+        {
+            CanListInScripts = slot is { } only && CapabilitiesOf(only).LogSupports(FormatLevel.ScriptGuards),
+        };
+        return RetryPolicy.After(RetryPolicy.RefusalOf(answer.Result), in request);
+    }
+
+    private ShardCapabilities CapabilitiesOf(Slot of) => client.Server.Context.CapabilitiesOf(of);
+
+    private BatchHead Head()
+    {
+        if (Array.Exists(data, static one => one.Script is not null))
+        {
+            return client.State.HeadOf(BatchForm.Transaction) with { Permissions = ScriptRequests.PermissionsOf(client.State) };
+        }
+
+        var needsEarlierForm = client.State.Database is null && data.Length <= RedisBatch.MaxCommands
+            && slot is { } only && !CapabilitiesOf(only).AcceptsSubBatches;
+        return client.State.HeadOf(needsEarlierForm ? BatchForm.Earlier : BatchForm.Transaction);
+    }
+
+    // Shards at earlier format levels report a conflict if the replies of a multi-slot transaction exceed the requested size.
+    private bool CanLimitReplies()
+    {
+        if (slot is not null)
+        {
+            return true;
+        }
+
+        foreach (var key in data.SelectMany(static one => one.Data!.KeysOf(RespArguments.Of(one.Command))))
+        {
+            if (!CapabilitiesOf(Slot.Of(key.Span)).LogSupports(FormatLevel.EntryLimits))
+            {
+                return false;
+            }
+        }
+
+        return true;
+    }
+
+    // The leader may not know a script. Its text is needed only in the first command that runs it.
+    private void AddScriptTexts(ReadOnlyMemory<byte>[][] commands)
+    {
+        foreach (var (i, first) in data.Index().DistinctBy(static one => one.Item.Script))
+        {
+            commands[i] = ScriptRequests.WithText(commands[i], first.Data!, first.Script);
+        }
+    }
+
+    // Only a script can list a large database. A script that publishes nothing gives the same reply as the command that it wraps.
+    private Command WithListingsInScripts(ReadOnlyMemory<byte>[][] commands, BatchHead head)
+    {
+        var wrapped = data.Zip(commands, static (one, arguments) => one.Data!.IsOfDatabase
+            ? ScriptRequests.Around(one.Data, arguments)
+            : ScriptRequests.WithText(arguments, one.Data, one.Script));
+        return RedisBatch.Of([.. wrapped], watched, head with { Permissions = ScriptRequests.PermissionsOf(client.State) });
+    }
+}

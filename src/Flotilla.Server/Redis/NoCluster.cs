@@ -3,7 +3,9 @@ using Flotilla.Shards.Requests;
 
 namespace Flotilla.Server.Redis;
 
-/// <summary>The gateway of a node that still loads its data. It knows no shards, and the commands that are served then ask none.</summary>
+/// <summary>
+/// A placeholder for the gateway while the node loads its data. The commands that are served during that time send no requests.
+/// </summary>
 internal sealed class NoCluster : IGateway
 {
     /// <inheritdoc/>

@@ -100,10 +100,10 @@ public sealed partial class RedisServer : IAsyncDisposable
 
     internal KnownScripts Scripts { get; }
 
-    /// <summary>The requests under way, and their memory.</summary>
+    /// <summary>Counts the requests in flight, and their memory.</summary>
     internal Intake Intake { get; }
 
-    /// <summary>The connected clients, by their numbers.</summary>
+    /// <summary>The connected clients, by their ids.</summary>
     internal ConcurrentDictionary<long, RedisClient> Clients { get; } = new();
 
     /// <summary>The clients that get published messages.</summary>

@@ -10,7 +10,7 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis;
 
 /// <summary>
-/// Settings of the listeners for Redis clients. A name means all its addresses, and port 0 any free port. Immutable.
+/// Settings of the listeners for Redis clients. A host name stands for all its addresses, and port 0 for any free port. Immutable.
 /// </summary>
 /// <param name="limits">The limits on requests.</param>
 public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(limits)
@@ -39,7 +39,7 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>The timeout of an ordinary request.</summary>
     public TimeSpan RequestTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
-    /// <summary>If another process uses a port, do without it instead of failing.</summary>
+    /// <summary>If true, the node starts without a port that another process uses, instead of failing.</summary>
     public bool IfFree { get; init; }
 
     /// <summary>The loops that serve the clients. Null, the default, for the shared ones.</summary>
@@ -48,7 +48,7 @@ public sealed record RedisServerOptions(RequestLimits limits) : RequestLimits(li
     /// <summary>The listeners' certificate and trusted CAs; null, the default, for no TLS.</summary>
     public Credentials? Credentials { get; init; }
 
-    /// <summary>Gets the refusals; null, the default, if access control is off.</summary>
+    /// <summary>The audit log for refused commands; null, the default, if access control is off.</summary>
     public AuditLog? Audit { get; init; }
 
     /// <summary>False while access control is on and the node has not learned its users yet.</summary>

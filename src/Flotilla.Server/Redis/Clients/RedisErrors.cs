@@ -95,11 +95,11 @@ internal static class RedisErrors
         return $"{kind.Redis} {detail ?? kind.Detail}";
     }
 
-    /// <summary>The code with which an error begins.</summary>
+    /// <summary>The error code, which is the first word of an error.</summary>
     public static string WordOf(string error) => error.IndexOf(' ', StringComparison.Ordinal) is > 0 and var end ? error[..end] : error;
 
     /// <summary>
-    /// Whether go-redis sends a whole pipeline again if its first reply has this code, although the other commands were carried out.
+    /// Whether go-redis sends a whole pipeline again if its first reply has this code, although the other commands were executed.
     /// <c>LOADING</c> has that effect too, but then no command of the pipeline touches a record.
     /// </summary>
     public static bool RepeatsPipeline(string word) => word is "TRYAGAIN" or "CLUSTERDOWN" or "NOREPLICAS";

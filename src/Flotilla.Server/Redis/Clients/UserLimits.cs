@@ -16,7 +16,7 @@ internal static class UserLimits
         "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer "
         + "allowed for the following reason: no permission to access one of the channels used as arguments";
 
-    /// <summary>Why a command is refused as a whole; null if it is not.</summary>
+    /// <summary>The error for a command that the user's channel list or role forbids; null if the command is allowed.</summary>
     public static string? Refusal(Authorizer? authorizer, Caller? caller, CommandEntry entry, RespCommand command)
     {
         if (authorizer is null || caller?.User is not { Channels: not null } user || entry.IsNoAuth)

@@ -10,9 +10,16 @@ namespace Flotilla.Server.Redis.Commands;
 /// <summary>Why a blocked client stops waiting.</summary>
 internal enum Unblocking
 {
+    /// <summary>The leader has given the client its turn to pop.</summary>
     Turn,
+
+    /// <summary>The command's timeout has passed, or <c>CLIENT UNBLOCK</c> has ended the wait as if it had.</summary>
     Timeout,
+
+    /// <summary><c>CLIENT UNBLOCK</c> has ended the wait with an error, or the wait has failed.</summary>
     Error,
+
+    /// <summary>The client has disconnected, or its connection is being closed.</summary>
     HangUp,
 }
 
@@ -43,16 +50,16 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
     private volatile TaskCompletionSource<Unblocking> _end = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private Command _batch = RedisBatch.Of([arguments], [], client.State.HeadOf(BatchForm.SubBatch));
     private Task<Answer>? _request; // The most recent long-running request.
-    private long _place;
-    private bool _hasFoundNothing;
-    private bool _isServed;
+    private long _place; // The client's position in the leader's queue.
+    private bool _hasFoundNothing; // The shard has reported that it has no element, so a timeout may reply with null.
+    private bool _isServed; // A pop has returned an element.
 
     private double LeftMs => timeoutMs == 0 ? double.MaxValue : timeoutMs - Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
 
-    /// <summary>Ends the wait. False if it has ended already. Any thread.</summary>
+    /// <summary>Ends the wait. False if it has already ended. Any thread may call this.</summary>
     public bool TryEnd(Unblocking reason) => _end.TrySetResult(reason);
 
-    /// <summary>Waits, and writes the reply.</summary>
+    /// <summary>Waits for an element or for the end of the wait, and writes the reply.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
     public async Task RunAsync()
     {
@@ -169,9 +176,9 @@ internal sealed class BlockedCall(RedisClient client, ReadOnlyMemory<byte>[] arg
         return reply.IsEmpty && await TryFailAsync(answer, LacksLeader(in answer));
     }
 
-    private async ValueTask<bool> TryFailAsync(Answer answer, bool mayPass)
+    private async ValueTask<bool> TryFailAsync(Answer answer, bool isTransient)
     {
-        if (mayPass && (_hasFoundNothing || LeftMs > 0))
+        if (isTransient && (_hasFoundNothing || LeftMs > 0))
         {
             await Machine.Current.Delay(PauseMs);
             return false;

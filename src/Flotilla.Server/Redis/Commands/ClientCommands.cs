@@ -225,7 +225,10 @@ internal static class ClientCommands
         };
     }
 
-    /// <summary>Null for an unknown type. Other nodes never connect to these ports.</summary>
+    /// <summary>
+    /// The filter for a client type; null for an unknown type. No client is a master or a replica, because other nodes never connect to
+    /// these ports.
+    /// </summary>
     private static Func<RedisClient, bool>? OfType(ReadOnlyMemory<byte> type) =>
         Is(type, "normal") ? static other => other.Subscriptions.Count == 0
         : Is(type, "pubsub") ? static other => other.Subscriptions.Count > 0

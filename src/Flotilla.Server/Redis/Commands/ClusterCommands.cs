@@ -8,7 +8,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis.Commands;
 
-/// <summary>What the cluster port says about the cluster (<see cref="MasterMap"/>), and when it sends a client to another node.</summary>
+/// <summary><c>CLUSTER</c>, which describes the <see cref="MasterMap"/> to clients, and the redirects of the cluster port.</summary>
 internal static class ClusterCommands
 {
     private const string Disabled = "ERR This instance has cluster support disabled";
@@ -33,7 +33,9 @@ internal static class ClusterCommands
         new("readwrite", 1, OfConnection, static (client, _) => Allow(client, client.Redirects with { ReadsHere = false })),
     ];
 
-    /// <summary>Why a command on the cluster port is not carried out here; null if it is.</summary>
+    /// <summary>
+    /// The <c>MOVED</c> or <c>CROSSSLOT</c> error for a command on the cluster port; null if the command runs on this node.
+    /// </summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
         var redirects = client.Redirects;

@@ -49,7 +49,7 @@ internal static class ConfigSet
         await client.ReplyOk();
     }
 
-    // Adds a setting to the given ones, or returns the error.
+    // Parses one setting and adds it to the requested changes, or returns the error.
     private static string? Read(ReadOnlyMemory<byte> word, ReadOnlySpan<byte> text, Dictionary<string, long> given)
     {
         var name = Array.Find(

@@ -5,7 +5,7 @@ using Flotilla.Shards.State.Quotas;
 
 namespace Flotilla.Server.Redis.Commands;
 
-/// <summary>The quotas of a client's database, as Redis's <c>maxmemory</c>. Queue libraries check its policy.</summary>
+/// <summary>Reports the quota of a client's database as Redis's <c>maxmemory</c>. Queue libraries check <c>maxmemory-policy</c>.</summary>
 internal static class DatabaseQuota
 {
     /// <summary>The quota of the whole selected database; null if it has none.</summary>

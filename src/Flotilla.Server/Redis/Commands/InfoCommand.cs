@@ -13,7 +13,7 @@ using Field = (string Name, object? Value);
 
 namespace Flotilla.Server.Redis.Commands;
 
-/// <summary><c>INFO</c>. It has only fields with a true value: one that is not known is left out.</summary>
+/// <summary><c>INFO</c>. A field whose value this node does not know is left out, and never made up.</summary>
 internal static class InfoCommand
 {
     /// <summary>The maximum age of another node's report whose key counts are used, and also how long to wait for a newer report.</summary>
@@ -174,6 +174,6 @@ internal static class InfoCommand
 
     private static string Fixed(double number, int decimals) => number.ToString($"F{decimals}", CultureInfo.InvariantCulture);
 
-    /// <summary>A shard's part of the sharded database, and its other databases.</summary>
+    /// <summary>The key counts of one shard: for its part of the sharded database, and for each other database that it stores.</summary>
     private sealed record ShardKeys(long Keys, long Expiring, IReadOnlyList<DatabaseSize> Databases);
 }

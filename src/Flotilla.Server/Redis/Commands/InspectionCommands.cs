@@ -4,7 +4,7 @@ using Flotilla.Wire.Resp;
 
 namespace Flotilla.Server.Redis.Commands;
 
-/// <summary><c>OBJECT</c> and <c>MEMORY</c>. The subcommands with a key run on a replica, and the others here.</summary>
+/// <summary><c>OBJECT</c> and <c>MEMORY</c>. The subcommands with a key run on a replica, and the others on this node.</summary>
 internal static class InspectionCommands
 {
     public static RedisCommand[] All { get; } =

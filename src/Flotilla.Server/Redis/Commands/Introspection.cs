@@ -24,7 +24,7 @@ internal static class Introspection
 
     private static bool Is(ReadOnlyMemory<byte> text, string word) => RespArguments.Is(text, word);
 
-    /// <summary>Also finds a subcommand by its whole name, such as <c>client|list</c>.</summary>
+    /// <summary>Finds a command by its name, or a subcommand by its full name, such as <c>client|list</c>.</summary>
     private static RedisCommand? Find(ReadOnlyMemory<byte> name) =>
         name.Span.IndexOf((byte)'|') is > 0 and var end
             ? RedisCommand.Find(name.Span[..end])?.Subcommands.FirstOrDefault(sub => Is(name, sub.Name))
@@ -158,8 +158,8 @@ internal static class Introspection
         reply.WriteInteger(entry.LastKey);
         reply.WriteInteger(entry.KeyStep);
         WriteWords([.. CategoriesOf(entry).Select(static category => $"@{category}")]);
-        WriteWords([]); // Hints.
-        WriteWords([]); // The indexes of keys once more.
+        WriteWords([]); // Command tips.
+        WriteWords([]); // Key specifications.
         reply.WriteArrayHeader(entry.Subcommands.Count);
         foreach (var sub in entry.Subcommands)
         {

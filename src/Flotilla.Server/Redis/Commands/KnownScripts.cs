@@ -29,7 +29,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
 
     private double NowMs => Machine.Current.GetElapsedTime(_began).TotalMilliseconds;
 
-    /// <summary>The script with a SHA-1, or the error.</summary>
+    /// <summary>Finds a script by its SHA-1, in the cache or among the stored scripts. Returns an error if that fails.</summary>
     public async ValueTask<(Script? Script, string? Error)> FindAsync(RedisClient client, ReadOnlyMemory<byte> name)
     {
         if (name.Length != Script.ShaLength)
@@ -49,7 +49,7 @@ internal sealed class KnownScripts(ScriptEngine engine)
     }
 
     /// <summary>
-    /// Compiles and stores a script. A failure to store it is an error only if <c>isLoaded</c> is true, and so not for <c>EVAL</c>.
+    /// Compiles and stores a script. A failure to store it is an error only for <c>SCRIPT LOAD</c> (<c>isLoaded</c>), not for <c>EVAL</c>.
     /// </summary>
     public async ValueTask<(Script? Script, string? Error)> AddAsync(RedisClient client, ReadOnlyMemory<byte> text, bool isLoaded)
     {

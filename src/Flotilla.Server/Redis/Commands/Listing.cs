@@ -13,10 +13,10 @@ namespace Flotilla.Server.Redis.Commands;
 /// </summary>
 internal sealed class Listing
 {
-    /// <summary>The most records of a page.</summary>
+    /// <summary>The maximum number of records in a page.</summary>
     public const int PageRecords = 1000;
 
-    /// <summary>The most bytes of a page.</summary>
+    /// <summary>The maximum size of a page.</summary>
     public const int PageBytes = 1 << 20;
 
     /// <summary>
@@ -57,16 +57,17 @@ internal sealed class Listing
     /// <summary>True if the client has no permission for any of the records.</summary>
     public bool IsForbidden { get; }
 
-    /// <summary>Only the records of these slots; null for all.</summary>
+    /// <summary>The slots whose records are listed; null for all slots.</summary>
     public SlotSet? Slots { get; init; }
 
+    /// <summary>A scan that returns no records, and reaches only the shards of the listed database.</summary>
     private ScanRequest Nothing =>
         _isInDatabase ? ScanRequest.Nothing with { Prefix = _database, From = RedisDatabase.Behind(_database.Span) } : ScanRequest.Nothing;
 
-    /// <summary>A record's key as the client knows it.</summary>
+    /// <summary>A record's key as the client knows it, without the database's prefix.</summary>
     public ReadOnlyMemory<byte> KeyOf(Record record) => record.Key[_database.Length..];
 
-    /// <summary>The key of the record that a client's key names.</summary>
+    /// <summary>Converts a client's key to the key of its record, by adding the database's prefix.</summary>
     public ReadOnlyMemory<byte> RecordKeyOf(ReadOnlyMemory<byte> key) => RedisDatabase.KeyOf(_database, key);
 
     /// <summary>Reads a page. Values may be omitted, except for their type. A page may be empty although more pages follow.</summary>
@@ -85,6 +86,7 @@ internal sealed class Listing
             return TooManyPages;
         }
 
+        // A page that begins after a database starts at a key that ends with '~' (RedisDatabase.Behind).
         count = !_isInDatabase && from.Span.StartsWith(RedisDatabase.Mark) && from.Span[^1] == '~'
             ? Math.Min(count, RecordsBehindDatabase) : count;
         var page = await _client.Served.Gateway.ScanAsync(
@@ -124,7 +126,9 @@ internal sealed class Listing
             },
             _client.State.Options with { Slots = Slots });
 
-    /// <summary>Reads all pages, or until <paramref name="isEnough"/>. Returns the first error.</summary>
+    /// <summary>
+    /// Passes each page to a function, until the listing ends or <paramref name="isEnough"/> returns true. Returns the first error.
+    /// </summary>
     public async ValueTask<string?> ForEachPageAsync(
         Func<IReadOnlyList<Record>, ValueTask<string?>> take,
         Func<bool>? isEnough = null,
@@ -150,7 +154,7 @@ internal sealed class Listing
         return null;
     }
 
-    /// <summary>Drops the records of databases. If the page ends within a database, the next one begins behind it.</summary>
+    /// <summary>Drops the records of databases. If the page ends within a database, the next page begins after that database.</summary>
     private static ScanAnswer WithoutDatabases(ScanAnswer page) => page with
     {
         Records = [.. page.Records.Where(static record => RedisDatabase.PrefixLength(record.Key.Span) == 0)],

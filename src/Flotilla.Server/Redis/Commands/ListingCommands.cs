@@ -11,14 +11,18 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
-/// Commands on all records of a <see cref="Listing"/>, or on those that match a pattern. Each shard is read at a different time.
+/// The commands that visit all records of a <see cref="Listing"/>, such as <c>SCAN</c> and <c>FLUSHDB</c>. They see no consistent snapshot,
+/// because each shard is read at a different time.
 /// </summary>
 internal static class ListingCommands
 {
     private const int UsualCount = 10;
     private const int KeyOverhead = 32;
 
-    /// <summary>Shards have no count while a slot is moving or a record is due to expire. Retrying is cheaper than a listing.</summary>
+    /// <summary>
+    /// How often the shards are asked for their counts before the records are listed instead. A shard has no count while a slot is moving
+    /// or a record is due to expire.
+    /// </summary>
     private const int TriesOfCount = 3;
 
     public static RedisCommand[] All { get; } =
@@ -69,7 +73,7 @@ internal static class ListingCommands
     private static ValueTask KeysAsync(RedisClient client, RespCommand command) =>
         KeysAsync(client, new Listing(client, Glob.PrefixOf(command[1])), command[1]);
 
-    /// <summary>Answers with the first keys that match a pattern.</summary>
+    /// <summary>Replies with the first keys that match a pattern.</summary>
     public static async ValueTask KeysAsync(RedisClient client, Listing listing, ReadOnlyMemory<byte> pattern, long most = int.MaxValue)
     {
         var keys = new List<byte[]>();
@@ -89,7 +93,7 @@ internal static class ListingCommands
 
         ValueTask<string?> Take(IReadOnlyList<Record> records)
         {
-            // Copies, because a key would keep its record in memory.
+            // Copy the keys, because a slice would keep its whole record in memory.
             var found = records.Select(listing.KeyOf).Where(key => Glob.Matches(pattern.Span, key.Span))
                 .Take((int)Math.Min(most - keys.Count, records.Count)).Select(static key => key.ToArray()).ToList();
             keys.AddRange(found);
@@ -98,7 +102,7 @@ internal static class ListingCommands
         }
     }
 
-    /// <summary>Answers with the number of records.</summary>
+    /// <summary>Replies with the number of records in a listing.</summary>
     public static async ValueTask CountAsync(RedisClient client, Listing listing)
     {
         for (var tries = 0; tries < TriesOfCount && await listing.CountAsync() is { } counted; tries++)
@@ -173,7 +177,10 @@ internal static class ListingCommands
         _ => [Command.CompareAndDelete(record.Key, record.Version)],
     };
 
-    /// <summary>False, and without effect, if the database is sharded or large, or if the client may write only a part of it.</summary>
+    /// <summary>
+    /// Runs <c>FLUSHDB</c> as one atomic command, and replies. Returns false, without any effect, if the database is sharded or large, or
+    /// if the client may write only a part of it.
+    /// </summary>
     private static async ValueTask<bool> TryFlushAtOnceAsync(RedisClient client, RespCommand command)
     {
         if (client.State.Database is null
@@ -193,7 +200,10 @@ internal static class ListingCommands
         return true;
     }
 
-    /// <summary>The client's database, and perhaps the others that it can select and write. Named ones belong to other clients.</summary>
+    /// <summary>
+    /// The databases to flush: the client's own, and for <c>FLUSHALL</c> the other numbered ones that it may write. Named databases belong
+    /// to other clients.
+    /// </summary>
     private static IEnumerable<Listing> ToFlush(RedisClient client, bool isAll)
     {
         var own = new Listing(client, client.State.Database, default, isWrite: true);

@@ -17,7 +17,7 @@ internal sealed class RandomKey(RedisClient client)
 
     private string? _problem;
 
-    /// <summary>Carries out the command.</summary>
+    /// <summary>Executes <c>RANDOMKEY</c>.</summary>
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
         var search = new RandomKey(client);
@@ -76,7 +76,8 @@ internal sealed class RandomKey(RedisClient client)
         return keys[0][..shared];
     }
 
-    // The first keys of some neighbouring branches, from a random one on. A key that ends at the fork is a branch of its own.
+    // Returns the first key of several neighbouring branches, starting at a random branch.
+    // A key that ends at the fork is a branch of its own.
     private async Task<List<byte[]>> FirstKeysOfBranchesAsync(byte[] fork, byte[] first)
     {
         List<byte[]> branches = [await FirstAsync(fork, from: [.. fork, (byte)Machine.Current.Random.Next(256)]) ?? first];

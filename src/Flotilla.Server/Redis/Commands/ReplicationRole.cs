@@ -5,7 +5,7 @@ namespace Flotilla.Server.Redis.Commands;
 
 /// <summary>
 /// The role that a port reports in <c>ROLE</c>, <c>INFO</c> and <c>HELLO</c>. Libraries check the role of each address that a Sentinel
-/// has given them, so the address of a replica needs a port of its own. That port differs from the usual one in nothing else.
+/// has given them, so the address of a replica needs a port of its own. Apart from its role, that port behaves like the usual one.
 /// </summary>
 internal static class ReplicationRole
 {

@@ -22,11 +22,11 @@ internal sealed class ScanCursors
     // A fast listing leaves many used cursors behind. They must not displace the cursor at which a slow listing waits.
     private readonly CursorCache _waiting = new();
     private readonly CursorCache _used = new();
-    private TaskCompletionSource? _news;
+    private TaskCompletionSource? _nextAdded; // Completes when the next cursor is stored; null if nobody waits for one.
 
     /// <summary>Makes a cursor for the key that the next page begins with.</summary>
     /// <param name="key">The key.</param>
-    /// <param name="before">The cursor of the present page, or 0.</param>
+    /// <param name="before">The cursor of the current page; 0 for the first page.</param>
     /// <param name="others">Tells the other nodes; null if there are none.</param>
     public long Add(ReadOnlyMemory<byte> key, long before, IBroadcast? others)
     {
@@ -40,7 +40,7 @@ internal sealed class ScanCursors
         return cursor;
     }
 
-    /// <summary>Keeps a cursor that <see cref="Add"/> has made, here or at another node.</summary>
+    /// <summary>Stores a cursor that <see cref="Add"/> has created on this node or on another one.</summary>
     public void Hear(ReadOnlyMemory<byte> note)
     {
         if (note.Length < HeadBytes)
@@ -58,8 +58,8 @@ internal sealed class ScanCursors
             }
 
             _waiting.Add(cursor, note[HeadBytes..].ToArray());
-            _news?.SetResult();
-            _news = null;
+            _nextAdded?.SetResult();
+            _nextAdded = null;
         }
     }
 
@@ -68,7 +68,7 @@ internal sealed class ScanCursors
     {
         for (Task? late = null; ;)
         {
-            Task news;
+            Task added;
             lock (_gate)
             {
                 if ((_waiting.Find(cursor) ?? _used.Find(cursor)) is { } key)
@@ -76,10 +76,10 @@ internal sealed class ScanCursors
                     return key;
                 }
 
-                news = (_news ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
+                added = (_nextAdded ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
             }
 
-            await Waits.Any(late ??= Machine.Current.Delay(Timeout), news);
+            await Waits.Any(late ??= Machine.Current.Delay(Timeout), added);
             if (late.IsCompleted)
             {
                 return null;
@@ -87,7 +87,7 @@ internal sealed class ScanCursors
         }
     }
 
-    /// <summary>The newest cursors: 30,000 with short keys, 1,000 with the longest.</summary>
+    /// <summary>Keeps the newest cursors: about 30,000 with short keys, or 1,000 with keys of the maximum length.</summary>
     private sealed class CursorCache
     {
         private const int MaxBytes = 4 << 20;

@@ -25,16 +25,16 @@ namespace Flotilla.Server.Redis.Commands;
 /// </remarks>
 internal sealed class Transaction
 {
-    /// <summary>The most commands that run at this node, where nothing else bounds their replies.</summary>
-    private const int MaxOthers = 1000;
+    /// <summary>The maximum number of queued commands that this node answers itself, because nothing else bounds their replies.</summary>
+    private const int MaxLocalCommands = 1000;
 
     /// <summary>The approximate memory overhead of a queued command, in addition to its bytes.</summary>
-    private const int KeptBytes = 128;
+    private const int CommandOverheadBytes = 128;
 
     private static readonly byte[] Exists = "EXISTS"u8.ToArray();
 
     private static readonly string TooLarge =
-        $"ERR a transaction has at most {LargeBatch.MaxCommands} commands, {MaxOthers} of them without keys, "
+        $"ERR a transaction has at most {LargeBatch.MaxCommands} commands, {MaxLocalCommands} of them without keys, "
         + $"and {LargeBatch.MaxBytes} bytes";
 
     private static readonly string TooLargeForSlots = "ERR a transaction over several slots has at most "
@@ -44,14 +44,14 @@ internal sealed class Transaction
     private readonly List<TransactionCommand> _commands = [];
     private readonly List<(ReadOnlyMemory<byte> Key, Version Version)> _watched = [];
     private bool _isAborted; // A command was refused, so EXEC answers an error.
-    private bool _isUnguarded; // It is not known whether a watched record has changed, so EXEC answers as if one had.
-    private BitArray? _movedSlots; // Like _isUnguarded, but only for these slots. The client was redirected, but a slot can come back.
-    private string? _limit; // The error of a command that was refused because the transaction is too large.
-    private int _others;
+    private bool _isWatchBroken; // It is not known whether a watched record has changed, so EXEC answers as if one had.
+    private BitArray? _movedSlots; // The watch is broken only for these slots, for which the client has got MOVED.
+    private string? _limitError; // The error of a command that was refused because the transaction is too large.
+    private int _localCommands; // The queued commands that this node answers itself.
     private int _bytes;
     private int _watchedBytes;
 
-    /// <summary>The commands of transactions.</summary>
+    /// <summary>The handlers of <c>MULTI</c>, <c>EXEC</c>, <c>DISCARD</c>, <c>WATCH</c> and <c>UNWATCH</c>.</summary>
     public static RedisCommand[] All { get; } =
     [
         new("multi", 1, ["noscript", "loading", "stale", "fast"], Begin) { IsControl = true },
@@ -67,14 +67,14 @@ internal sealed class Transaction
     /// <summary>True after <c>MULTI</c>, while commands are queued for <c>EXEC</c>.</summary>
     public bool IsOpen { get; private set; }
 
-    /// <summary><c>EXEC</c> is carrying out its commands, so none may wait for long.</summary>
+    /// <summary>True while <c>EXEC</c> runs the commands that this node answers itself. They must not block then.</summary>
     public bool IsRunning { get; private set; }
 
     /// <summary>The number of queued commands.</summary>
     public int Count => _commands.Count;
 
     /// <summary>The memory of the queued commands and the watched keys.</summary>
-    public int Bytes => (_commands.Count == 0 ? 0 : _bytes + (_commands.Count * KeptBytes)) + _watchedBytes;
+    public int Bytes => (_commands.Count == 0 ? 0 : _bytes + (_commands.Count * CommandOverheadBytes)) + _watchedBytes;
 
     /// <summary>The number of queued commands that can return a record's value.</summary>
     public int Values => _commands.Count(static one => one.Data is { } data && LongReplies.ReturnsValue(data, one.Command));
@@ -89,11 +89,12 @@ internal sealed class Transaction
         var isRefused = (entry.IsListing && data is null)
             || (entry.Name == "select" && RespInteger.TryParse(command[1].Span, out var number) && number != client.State.DatabaseNumber);
         _bytes = Math.Min(_bytes + command.Bytes, LargeBatch.MaxBytes + 1);
-        _others += data is null ? 1 : 0;
-        if (isRefused || _commands.Count == LargeBatch.MaxCommands || _others > MaxOthers || _bytes > LargeBatch.MaxBytes)
+        _localCommands += data is null ? 1 : 0;
+        if (isRefused || _commands.Count == LargeBatch.MaxCommands || _localCommands > MaxLocalCommands
+            || _bytes > LargeBatch.MaxBytes)
         {
             _commands.Clear();
-            _limit = isRefused ? _limit : TooLarge;
+            _limitError = isRefused ? _limitError : TooLarge;
             return Refuse(command, isRefused ? "ERR Command not allowed inside a transaction" : TooLarge);
         }
 
@@ -137,7 +138,7 @@ internal sealed class Transaction
         else if (breaksWatch)
         {
             // Programs retry if a watched record has changed. With a permanent error they would retry forever, so EXEC fails instead.
-            _isUnguarded |= isTransient;
+            _isWatchBroken |= isTransient;
             _isAborted |= !isTransient;
         }
     }
@@ -147,14 +148,21 @@ internal sealed class Transaction
     {
         var wasOpen = IsOpen;
         End();
-        (IsOpen, _isAborted) = (wasOpen, true);
+        IsOpen = wasOpen;
+        _isAborted = true;
     }
 
-    /// <summary>Forgets everything.</summary>
+    /// <summary>Closes the transaction, and forgets its commands and its watched keys.</summary>
     public void End()
     {
-        (IsOpen, _isAborted, _isUnguarded, _movedSlots, _others, _bytes, _watchedBytes) = (false, false, false, null, 0, 0, 0);
-        _limit = null;
+        IsOpen = false;
+        _isAborted = false;
+        _isWatchBroken = false;
+        _movedSlots = null;
+        _localCommands = 0;
+        _bytes = 0;
+        _watchedBytes = 0;
+        _limitError = null;
         _commands.Clear();
         _watched.Clear();
     }
@@ -210,7 +218,7 @@ internal sealed class Transaction
             return;
         }
 
-        client.Transaction._isUnguarded |= client.IsLoading; // The records that are being loaded count as changed.
+        client.Transaction._isWatchBroken |= client.IsLoading; // The records that are being loaded count as changed.
         var missing = Version.None;
         if (client.State.Database is not null && !client.IsLoading)
         {
@@ -253,13 +261,13 @@ internal sealed class Transaction
         }
 
         var (commands, watched) = (transaction._commands.ToArray(), transaction._watched.ToArray());
-        var (isAborted, isUnguarded, moved) = (transaction._isAborted, transaction._isUnguarded, transaction._movedSlots);
-        client.Trace.Limit = transaction._limit;
+        var (isAborted, isWatchBroken, moved) = (transaction._isAborted, transaction._isWatchBroken, transaction._movedSlots);
+        client.Trace.Limit = transaction._limitError;
         transaction.End();
         if (isAborted)
         {
             // After the usual text, ioredis follows the MOVED or TRYAGAIN of the queued commands, and sends them again without WATCH.
-            client.Reply.WriteError(isUnguarded ? "EXECABORT Transaction discarded because of: a command has failed since WATCH"
+            client.Reply.WriteError(isWatchBroken ? "EXECABORT Transaction discarded because of: a command has failed since WATCH"
                 : "EXECABORT Transaction discarded because of previous errors.");
             return;
         }
@@ -271,16 +279,15 @@ internal sealed class Transaction
         }
 
         var data = Array.FindAll(commands, static one => one.Data is not null);
-        var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
         if (data.Length > 0)
         {
+            // The slow log shows the transaction as its first script, or else as its first data command.
             var main = data[Math.Max(0, Array.FindIndex(data, static one => one.Script is not null))];
             client.Trace.Transaction = (new QueuedCommand(main.Entry, main.Command) { Script = main.Script }, commands.Length);
         }
 
-        var slots = (keyed.Length > 0 ? keyed : data).Select(one => client.State.SlotOf(one.Data!, one.Command))
-            .Union(watched.Select(static one => (Slot?)Slot.Of(one.Key.Span))).ToArray();
-        if (isUnguarded || (moved is not null && Array.Exists(slots, slot => slot is { } one && moved[one.Value])))
+        var slots = SlotsOf(client.State, data, watched);
+        if (isWatchBroken || (moved is not null && Array.Exists(slots, slot => slot is { } one && moved[one.Value])))
         {
             client.Reply.WriteNullArray();
             return;
@@ -318,19 +325,19 @@ internal sealed class Transaction
         client.Reply.WriteArrayHeader(commands.Length);
         var next = 0;
         transaction.IsRunning = true;
-        foreach (var (entry, ran, kept, script, error) in commands)
+        foreach (var (entry, onReplica, queued, script, error) in commands)
         {
             if (script is not null || error is not null)
             {
                 await (error is null ? ScriptCommands.ReplyAsync(client, replies[next++]) : client.Fail(error));
             }
-            else if (ran is not null)
+            else if (onReplica is not null)
             {
                 client.Reply.WriteEncoded(replies[next++].Span);
             }
             else
             {
-                await entry.Run(client, kept);
+                await entry.Run(client, queued);
             }
 
             client.Meter.Count(entry);
@@ -365,6 +372,14 @@ internal sealed class Transaction
         }
 
         return null;
+    }
+
+    // The distinct slots of a transaction. A null stands for a command whose own keys are in several slots.
+    private static Slot?[] SlotsOf(ClientState client, TransactionCommand[] data, (ReadOnlyMemory<byte> Key, Version Version)[] watched)
+    {
+        var keyed = Array.FindAll(data, static one => one.Data!.KeysIn(one.Command).Count > 0);
+        var ofCommands = (keyed.Length > 0 ? keyed : data).Select(one => client.SlotOf(one.Data!, one.Command));
+        return [.. ofCommands.Union(watched.Select(static one => (Slot?)Slot.Of(one.Key.Span)))];
     }
 
     private static bool IsLarge(TransactionCommand[] data) =>

@@ -27,5 +27,6 @@ internal sealed class BulkPlaces(RequestMemory memory)
         return false;
     }
 
+    /// <summary>Returns a place that <see cref="TryTake"/> has given out.</summary>
     public void Return() => Interlocked.Increment(ref _free);
 }

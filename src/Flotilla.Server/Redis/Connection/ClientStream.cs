@@ -11,8 +11,8 @@ using Flotilla.Wire.Resp;
 namespace Flotilla.Server.Redis.Connection;
 
 /// <summary>
-/// The bytes of one client: receives into its <see cref="Commands"/>, sends its replies, and bounds the memory of both. A
-/// connection that waits holds no buffer. One task uses it.
+/// The socket of one client. It receives commands into <see cref="Commands"/>, sends replies, and bounds the memory of both. An idle
+/// connection holds no buffer. Not thread-safe, except where a member says otherwise.
 /// </summary>
 /// <param name="socket">The connection.</param>
 /// <param name="stream">The socket, or TLS over it.</param>
@@ -40,30 +40,33 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
 
     private static readonly byte[] LineEnd = "\r\n"u8.ToArray();
 
-    private Task<byte[]>? _aside; // A background read, which continues while replies are sent.
-    private long _heldBytes;
+    private Task<byte[]>? _backgroundRead; // A read that continues while replies are sent; null if there is none.
+    private long _heldBytes; // The request memory that is reserved for received bytes.
     private long _arrivedBytes; // Bytes of commands since the last ReceiveAsync, including those already taken from the reader.
-    private bool _wasReadFull;
+    private bool _wasReadFull; // The last read filled its buffer.
     private bool _hasPlace;
-    private bool _hasUnread;
+    private bool _hasUnread; // Bytes have arrived that ReceiveAsync has not reported yet.
     private bool _hasEnded;
 
     /// <summary>The commands that have arrived.</summary>
     public RespReader Commands { get; } = new(RespLimits.Unauthenticated);
 
-    /// <summary>The bytes of commands that wait for the rest of their transaction. They count as a part of a command.</summary>
+    /// <summary>
+    /// The memory of commands that stay after they were read, such as those of an open transaction. It is reserved together with the memory
+    /// of a partly received command.
+    /// </summary>
     public int KeptBytes { get; set; }
 
-    /// <summary>The client sends no more, or the listener stops.</summary>
+    /// <summary>True if the client has stopped sending, or the listener is stopping.</summary>
     public bool HasEnded => socket.HasEnded || _hasEnded;
 
-    /// <summary>Says how much more memory the client's replies have reserved. Any thread calls it.</summary>
+    /// <summary>Returns the memory that is reserved for the client's replies elsewhere. It may be called on any thread.</summary>
     public Func<long> ReservedBytes { get; set; } = static () => 0;
 
-    /// <summary>The client has asked not to be disconnected when others need memory.</summary>
+    /// <summary>True if the client has asked not to be disconnected when other clients need memory (<c>CLIENT NO-EVICT</c>).</summary>
     public bool IsSpared { get; set; }
 
-    /// <summary>The client has sent much at once, so more is probably on its way.</summary>
+    /// <summary>True if the client has sent more than one read could take, so that more data is probably on its way.</summary>
     public bool SendsInBulk => _arrivedBytes > ReadBytes && (Commands.Waiting > 0 || _wasReadFull);
 
     private long WaitingBytes => Commands.Waiting + KeptBytes;
@@ -72,13 +75,15 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     private long PartBytes => (2L * Commands.Waiting) + KeptBytes;
 
     /// <summary>Completes when <see cref="ReceiveAsync"/> need not wait. Replies may be sent meanwhile.</summary>
-    public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _aside ??= ReadAsideAsync();
+    public Task Arrival => _hasUnread || _hasEnded ? Task.CompletedTask : _backgroundRead ??= ReadInBackgroundAsync();
 
     /// <summary>
     /// Where possible, waits for data, so that <see cref="ReceiveAsync"/> completes synchronously and allocates no task. The result is 0.
     /// </summary>
     public ValueTask<int> WaitAsync() =>
-        _hasUnread || _hasEnded || _heldBytes > 0 || _aside is not null || stream != socket ? default : socket.ReadAsync(default);
+        _hasUnread || _hasEnded || _heldBytes > 0 || _backgroundRead is not null || stream != socket
+            ? default
+            : socket.ReadAsync(default);
 
     /// <summary>Waits for more bytes. False if the client sends no more.</summary>
     /// <exception cref="IOException">The connection is broken.</exception>
@@ -88,9 +93,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         if (!_hasUnread && !_hasEnded)
         {
             using var stalled = _heldBytes == 0 ? null : socket.AbortAfter(StalledMs);
-            if (_aside is not null)
+            if (_backgroundRead is not null)
             {
-                TakeAside(await _aside);
+                TakeBackgroundRead(await _backgroundRead);
             }
             else
             {
@@ -103,7 +108,10 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return TakeUnread();
     }
 
-    /// <summary>Takes one of the <see cref="BulkPlaces"/>, until <see cref="Release"/> or until replies wait for the client.</summary>
+    /// <summary>
+    /// Takes one of the <see cref="BulkPlaces"/>; false if none is free. The place is held until <see cref="Release"/>, or until a send has
+    /// to wait for the client.
+    /// </summary>
     public bool TryTakePlace()
     {
         _hasPlace = _hasPlace || places.TryTake();
@@ -119,19 +127,19 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         }
 
         // After a full read TLS may have more in its own buffer.
-        var mayHaveMore = _aside?.IsCompleted ?? (socket.MayHaveMore || _wasReadFull);
+        var mayHaveMore = _backgroundRead?.IsCompleted ?? (socket.MayHaveMore || _wasReadFull);
         if (!mayHaveMore || !TryHoldAnotherRead())
         {
             return false;
         }
 
-        if (_aside is null)
+        if (_backgroundRead is null)
         {
             socket.ExtendTurn(2 * ReadBytes);
-            _aside = ReadAsideAsync();
+            _backgroundRead = ReadInBackgroundAsync();
         }
 
-        return TryTakeAside() && TakeUnread();
+        return TryTakeBackgroundRead() && TakeUnread();
     }
 
     /// <summary>
@@ -141,8 +149,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         while (!work.IsCompleted && !_hasEnded && Commands.Waiting < BulkPlaces.Bytes / 2 && TryHoldAnotherRead())
         {
-            await Waits.Any(work, _aside ??= ReadAsideAsync());
-            if (!TryTakeAside())
+            await Waits.Any(work, _backgroundRead ??= ReadInBackgroundAsync());
+            if (!TryTakeBackgroundRead())
             {
                 return;
             }
@@ -155,10 +163,10 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     {
         Release(); // The commands before the blocking one are answered.
         var hasCapacity = Commands.Waiting < FreeBytes / 2 || MayReceiveAhead(0);
-        await Waits.Any(hasCapacity ? [_aside ??= ReadAsideAsync(), .. others] : others);
-        if (_aside is { IsCompleted: true })
+        await Waits.Any(hasCapacity ? [_backgroundRead ??= ReadInBackgroundAsync(), .. others] : others);
+        if (_backgroundRead is { IsCompleted: true })
         {
-            TakeAside(await _aside);
+            TakeBackgroundRead(await _backgroundRead);
         }
     }
 
@@ -180,7 +188,9 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         await WriteAsync(LineEnd, 0);
     }
 
-    /// <summary>Reserves memory for the bytes that wait, until <see cref="Release"/>. False if there is none.</summary>
+    /// <summary>
+    /// Reserves memory for the received bytes that have not been executed, until <see cref="Release"/>. False if there is none.
+    /// </summary>
     public bool TryHold() => TryHold(PartBytes);
 
     /// <summary>Releases memory once all complete commands are answered. Only a large, partly received command keeps its memory.</summary>
@@ -208,8 +218,8 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         socket.EndWriting();
         while (dropsRest && !_hasEnded)
         {
-            _hasEnded = (await (_aside ?? ReadAsideAsync())).Length == 0;
-            _aside = null;
+            _hasEnded = (await (_backgroundRead ?? ReadInBackgroundAsync())).Length == 0;
+            _backgroundRead = null;
         }
     }
 
@@ -255,13 +265,13 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
             using var unread = isPromised ? null : memory.AwaitClient(() => cost + _heldBytes + ReservedBytes(), Abort, IsSpared);
             while (MayReceiveAhead(cost))
             {
-                await Waits.Any(sending, _aside ??= ReadAsideAsync());
-                if (sending.IsCompleted || !_aside.IsCompletedSuccessfully)
+                await Waits.Any(sending, _backgroundRead ??= ReadInBackgroundAsync());
+                if (sending.IsCompleted || !_backgroundRead.IsCompletedSuccessfully)
                 {
                     break;
                 }
 
-                TakeAside(await _aside);
+                TakeBackgroundRead(await _backgroundRead);
             }
 
             await sending;
@@ -319,7 +329,7 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
     }
 
     // Reads into a separate buffer, because commands are taken from the reader while this read is pending.
-    private async Task<byte[]> ReadAsideAsync()
+    private async Task<byte[]> ReadInBackgroundAsync()
     {
         _ = await stream.ReadAsync(Memory<byte>.Empty);
         using var buffer = MemoryPool<byte>.Shared.Rent(ReadBytes);
@@ -334,20 +344,20 @@ internal sealed class ClientStream(LoopSocket socket, Stream stream, RequestMemo
         return hadUnread;
     }
 
-    private bool TryTakeAside()
+    private bool TryTakeBackgroundRead()
     {
-        if (_aside is not { IsCompletedSuccessfully: true })
+        if (_backgroundRead is not { IsCompletedSuccessfully: true })
         {
             return false;
         }
 
-        TakeAside(_aside.Result);
+        TakeBackgroundRead(_backgroundRead.Result);
         return true;
     }
 
-    private void TakeAside(byte[] bytes)
+    private void TakeBackgroundRead(byte[] bytes)
     {
-        _aside = null;
+        _backgroundRead = null;
         bytes.CopyTo(Commands.FreeSpace(Math.Max(1, bytes.Length)));
         Took(bytes.Length);
     }

@@ -8,7 +8,7 @@ namespace Flotilla.Server.Redis.Connection;
 /// <summary>Refuses commands that must not be sent to a shard or to the other nodes.</summary>
 internal static class DataRefusals
 {
-    /// <summary>Why a command is refused; null if it is not.</summary>
+    /// <summary>The error for a command that the cluster cannot execute; null if the command may be sent.</summary>
     public static string? Of(RedisClient client, RedisCommand entry, RespCommand command) =>
         OfNewCommand(client, entry, command) ?? OfCopy(client, entry, command) ?? OfShardedMessage(client, entry);
 

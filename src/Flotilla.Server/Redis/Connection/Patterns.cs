@@ -11,13 +11,14 @@ namespace Flotilla.Server.Redis.Connection;
 /// </summary>
 internal static class Patterns
 {
-    /// <summary>The most bytes of a pattern from its first special character on.</summary>
+    /// <summary>The maximum length of a pattern, counted from its first special character.</summary>
     private const int MaxBytes = 512;
 
     /// <summary>Why a command is refused because of a pattern; null if it is not.</summary>
     public static string? Refusal(RedisClient client, RedisCommand entry, RespCommand command)
     {
-        // Options come in pairs of a name and a value.
+        // The patterns are at the arguments first, first + step and so on. A step of 2 means options, which come in pairs of a name and a
+        // value. A step of 0 means that the command has no pattern.
         var (first, step) = entry.Data is { } data ? (data.MatchFrom + 1, data.MatchFrom > 0 ? 2 : 0) : entry.Name switch
         {
             "keys" or "psubscribe" => (1, 1),

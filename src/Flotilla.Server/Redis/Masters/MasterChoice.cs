@@ -27,7 +27,7 @@ internal sealed class MasterChoice(Slot? database)
 
     /// <summary>Returns the state for the latest cluster status.</summary>
     /// <param name="status">The cluster as this node sees it.</param>
-    /// <param name="isPartitioned">This node does not reach the shards that its clients need.</param>
+    /// <param name="isPartitioned">True if this node does not reach the shards that its clients need.</param>
     public SentinelState Next(ClusterStatus status, bool isPartitioned)
     {
         var byName = status.Nodes.Where(static node => node.Resp is not null).OrderBy(static node => node.Node).ToList();

@@ -96,7 +96,9 @@ internal sealed class MasterMap
         Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{status.ClusterId:x16} {node}")))[..40];
 }
 
-/// <summary>The newest <see cref="MasterMap"/> of this node. Making one is too slow for each command. Thread-safe.</summary>
+/// <summary>
+/// Caches the <see cref="MasterMap"/> of this node, because building a map for each command would be too slow. Thread-safe.
+/// </summary>
 internal sealed class KnownMasters
 {
     /// <summary>The maximum age of a map that is sent to clients.</summary>
@@ -107,7 +109,7 @@ internal sealed class KnownMasters
 
     private volatile CachedMap? _last;
 
-    /// <summary>A map of at most this age.</summary>
+    /// <summary>Returns the cached map, or builds a new one if the cached map is older than the given age.</summary>
     public MasterMap Get(IGateway gateway, int maxAgeMs)
     {
         if (_last is not { } last || Machine.Current.NowMs - last.AtMs > maxAgeMs)

@@ -84,7 +84,7 @@ internal sealed record SentinelState(
 /// <param name="Node">The node.</param>
 /// <param name="Id">The node's id in the format of Redis: 40 hexadecimal digits.</param>
 /// <param name="Address">The address of the port.</param>
-/// <param name="IsDown">Clients should not connect to the port now.</param>
+/// <param name="IsDown">True if clients should not connect to the port now.</param>
 internal sealed record SentinelInstance(NodeId Node, string Id, HostPort Address, bool IsDown)
 {
     /// <summary>The name in lists and events: the id of a Sentinel, and the address of a replica.</summary>
@@ -93,6 +93,6 @@ internal sealed record SentinelInstance(NodeId Node, string Id, HostPort Address
     /// <summary>The host as Sentinel writes it, which is without the brackets of IPv6.</summary>
     public string Host => Address.Host.Trim('[', ']');
 
-    /// <summary>The address as events have it, in two words.</summary>
+    /// <summary>The host and the port with a space between them, as Sentinel writes an address in its events.</summary>
     public string HostAndPort => $"{Host} {Address.Port}";
 }

@@ -11,14 +11,14 @@ namespace Flotilla.Server.Redis.Pipeline;
 /// </summary>
 internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : IMemoryBudget
 {
-    /// <summary>The approximate bytes of a command that is under way, without its value.</summary>
+    /// <summary>The approximate memory of a command in flight, without its value.</summary>
     public const int CommandBytes = 1024;
 
     private const int MaxSpareBytes = 64 << 10;
 
     private readonly int _maxValueBytes = maxValueBytes;
-    private long _reserved = RequestMemory.Small;
-    private long _held;
+    private long _reserved = RequestMemory.Small; // This much needs no reservation.
+    private long _held; // The bytes of replies that have not been written yet.
     private int? _longest; // The size of the largest reply in this round.
 
     /// <summary>The expected length of a value.</summary>
@@ -32,11 +32,15 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
     {
         // Reserve some extra, so that the pipeline seldom has to ask the process's RequestMemory.
         var more = _held + bytes - _reserved + Math.Min(bytes, MaxSpareBytes);
-        _reserved += _held + bytes > _reserved && client.TryReserve(more) ? more : 0;
+        if (_held + bytes > _reserved && client.TryReserve(more))
+        {
+            _reserved += more;
+        }
+
         return _held + bytes <= _reserved;
     }
 
-    /// <summary>Waits for the memory for the longest reply to a write. False if that takes too long.</summary>
+    /// <summary>Waits until memory is reserved for the largest possible reply to a write. False if that takes too long.</summary>
     public async ValueTask<bool> TryFitLongestAsync()
     {
         const int longest = RedisBatch.MaxReplyBytes;
@@ -58,7 +62,9 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
             return false;
         }
 
-        (command.HeldBytes, _held, _reserved) = (command.Reply.Length, _held + command.Reply.Length, _reserved + Math.Max(0, missing));
+        command.HeldBytes = command.Reply.Length;
+        _held += command.Reply.Length;
+        _reserved += Math.Max(0, missing);
         return true;
     }
 
@@ -77,7 +83,12 @@ internal sealed class PipelineMemory(ClientMemory client, int maxValueBytes) : I
         }
     }
 
-    public void EndRound() => (ValueBytes, _longest) = (_longest ?? ValueBytes, null);
+    /// <summary>Expects the values of the next round to be as large as the largest reply of the round that has ended.</summary>
+    public void EndRound()
+    {
+        ValueBytes = _longest ?? ValueBytes;
+        _longest = null;
+    }
 
     /// <summary>Resets the counters once all replies are written. The client releases the reserved memory itself.</summary>
     public void End() => (_reserved, _held) = (RequestMemory.Small, 0);

@@ -140,8 +140,8 @@ internal static class PlainRequests
         }
     }
 
-    // Null if the command has anything unusual. A plain increment can't report why it failed, so it is used only for shards whose logs
-    // can't hold Redis commands.
+    // Null if no plain write has the same meaning. A plain increment can't report why it failed, so it is used only for shards whose
+    // logs can't hold Redis commands.
     private static Command? WriteOf(in QueuedCommand command, ReadOnlyMemory<byte> key, bool mayCount) => command.Data.Name switch
     {
         "set" => PutOf(in command, key),
@@ -175,7 +175,7 @@ internal static class PlainRequests
         return isNew ? Command.PutIfAbsent(key, command[2], ttlMs) : Command.Put(key, command[2], ttlMs);
     }
 
-    // 0 if it is no valid time.
+    // Returns the TTL in milliseconds, or 0 if the text is not a valid TTL.
     private static long TtlOf(ReadOnlyMemory<byte> text, long unitMs) =>
         RespInteger.TryParse(text.Span, out var count) && count > 0 && count <= RecordRules.MaxTtlSeconds * MsPerSecond / unitMs
             ? count * unitMs

@@ -16,10 +16,10 @@ internal static class KeyspaceNotifications
     /// <summary>The approximate maximum size of one list of notifications.</summary>
     public const int ListBytes = 32 << 10;
 
-    /// <summary>The message that says that some notifications are missing.</summary>
+    /// <summary>The message that tells other nodes that some notifications were dropped.</summary>
     public static ChannelMessage Missed => new(ChannelNames.Notifications, default);
 
-    /// <summary>The messages between nodes for some events.</summary>
+    /// <summary>Encodes events as messages for the other nodes.</summary>
     public static IEnumerable<ChannelMessage> Encode(IReadOnlyList<KeyEvent> events, KeyEventKinds setting)
     {
         for (var next = 0; next < events.Count;)

@@ -35,7 +35,7 @@ internal static class PubSubCommand
         Notified = 5,
     }
 
-    /// <summary>Carries out the command.</summary>
+    /// <summary>Executes <c>PUBSUB</c>.</summary>
     public static async ValueTask RunAsync(RedisClient client, RespCommand command)
     {
         var subcommand = Encoding.UTF8.GetString(command[1].Span).ToLowerInvariant();
@@ -133,7 +133,7 @@ internal static class PubSubCommand
         }
     }
 
-    /// <summary>The answers of the nodes that count for this client.</summary>
+    /// <summary>Queries all nodes for a client of the standalone port, and only this node for a client of the cluster port.</summary>
     private static Task<List<ReadOnlyMemory<byte>>> RequestAsync(RedisClient client, Topic topic, ReadOnlyMemory<byte>[] names) =>
         RequestAsync(client.Server.Subscribers, client.Ends.IsCluster ? null : client.Served.Broadcast, topic, names);
 

@@ -13,7 +13,7 @@ namespace Flotilla.Server.Redis.PubSub;
 /// </summary>
 internal sealed class Publishing(RedisClient client)
 {
-    /// <summary>The error for a name of <see cref="ChannelNames"/>.</summary>
+    /// <summary>The error for a channel name that is reserved for messages between nodes (<see cref="ChannelNames"/>).</summary>
     public const string Reserved = "ERR a channel must not begin with the 16 bytes that nodes use among themselves";
 
     private const int MaxMessages = 1024;
@@ -25,7 +25,7 @@ internal sealed class Publishing(RedisClient client)
     private readonly List<ChannelMessage> _messages = [];
     private RedisCommand? _entry; // Null for a command that runs by itself, which the caller counts.
     private long _bytes;
-    private long _work;
+    private long _work; // The estimated number of deliveries and pattern matches for the queued messages.
 
     /// <summary>True if messages are queued for <see cref="FinishAsync"/>.</summary>
     public bool Any => _messages.Count > 0;
@@ -81,6 +81,7 @@ internal sealed class Publishing(RedisClient client)
         (_bytes, _work) = (0, 0);
     }
 
+    /// <summary>Queues a message for <see cref="SendAsync"/>.</summary>
     public void Add(ReadOnlyMemory<byte> channel, ReadOnlyMemory<byte> message)
     {
         _messages.Add(new ChannelMessage(channel, message));

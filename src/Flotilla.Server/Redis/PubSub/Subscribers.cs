@@ -8,10 +8,10 @@ using Microsoft.Extensions.Logging;
 namespace Flotilla.Server.Redis.PubSub;
 
 /// <summary>
-/// Which clients have subscribed to which channels and patterns. Gives each message to their <see cref="Subscriptions"/>, in which it waits
-/// until the client's own task sends it. Thread-safe.
+/// The registry of this node's subscribers, by channel and pattern. It queues each published message in the <see cref="Subscriptions"/> of
+/// the matching clients, and each client's own task sends the message. Thread-safe.
 /// </summary>
-/// <param name="maxWaitingBytes">The most bytes of messages that wait for all clients together. A message counts once.</param>
+/// <param name="maxWaitingBytes">The maximum size of the queued messages of all clients. A shared message counts once.</param>
 /// <param name="log">Gets the reason when connections are closed.</param>
 internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : ISubscribers
 {
@@ -57,7 +57,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <summary>Converts arbitrary bytes to a string that can be a dictionary key, with one character per byte.</summary>
     public static string NameOf(ReadOnlyMemory<byte> bytes) => Encoding.Latin1.GetString(bytes.Span);
 
-    /// <summary>The channels, with the sharded ones, or the patterns that have subscribers.</summary>
+    /// <summary>The patterns that have subscribers, or else the channels that have subscribers, including the sharded channels.</summary>
     public ReadOnlyMemory<byte>[] Names(bool isPattern)
     {
         lock (_gate)
@@ -66,7 +66,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>How many clients have subscribed to a channel, patterns aside.</summary>
+    /// <summary>How many clients have subscribed to a channel by its name, not counting patterns.</summary>
     public int CountOf(ReadOnlyMemory<byte> channel)
     {
         lock (_gate)
@@ -75,7 +75,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>How many times a message on a channel would be delivered, with patterns.</summary>
+    /// <summary>How many times a message on a channel would be delivered, including the deliveries for patterns.</summary>
     public int CountReached(ReadOnlyMemory<byte> channel)
     {
         var matching = PatternsOf(channel);
@@ -85,7 +85,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         }
     }
 
-    /// <summary>From now on a client gets the messages of a channel, or of all channels that a pattern matches.</summary>
+    /// <summary>Subscribes a client to a channel, or to all channels that a pattern matches.</summary>
     public void Add(Subscriptions client, ReadOnlyMemory<byte> name, bool isPattern)
     {
         lock (_gate)
@@ -221,7 +221,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
     /// <inheritdoc/>
     public ReadOnlyMemory<byte> Answer(ReadOnlyMemory<byte> question) => PubSubCommand.Answer(this, question);
 
-    /// <summary>Closes the connections of subscribers, so that clients which keep copies of records read them anew.</summary>
+    /// <summary>Disconnects the subscribers that may have missed messages, so that clients which cache records read them again.</summary>
     public void Miss(string reason, TimeSpan age = default)
     {
         HashSet<Subscriptions> all;
@@ -332,7 +332,7 @@ internal sealed partial class Subscribers(long maxWaitingBytes, ILogger log) : I
         + "{Limit} MiB. Make them read faster, or give the node more memory.")]
     private static partial void SlowSubscribersAreClosed(ILogger logger, int count, long limit);
 
-    /// <summary>A channel or pattern, and who has subscribed to it.</summary>
+    /// <summary>A channel or pattern, and its subscribers.</summary>
     private sealed record SubscriberSet(ReadOnlyMemory<byte> Name)
     {
         public HashSet<Subscriptions> Clients { get; } = [];
@@ -356,7 +356,7 @@ internal sealed class SharedMessage(ChannelMessage content, Task<string?> releas
     /// <summary>Completes with null when subscribers may see the message, or with the reason why they miss it.</summary>
     public Task<string?> Release => release;
 
-    /// <summary>Later messages have higher numbers.</summary>
+    /// <summary>The message's sequence number on this node. Later messages have higher numbers.</summary>
     public long Number => number;
 
     /// <summary>The approximate memory that the message takes.</summary>

@@ -13,7 +13,7 @@ namespace Flotilla.Server.Redis.PubSub;
 /// </summary>
 internal sealed class Subscriptions(RedisClient client)
 {
-    /// <summary>The most bytes of messages that wait for one client, as in Redis. Its connection is closed if there are more.</summary>
+    /// <summary>The maximum size of one client's queued messages, as in Redis. A client that exceeds it is disconnected.</summary>
     public const long MaxWaitingBytes = 32 << 20;
 
     private const int FlushBytes = 8 << 10;
@@ -54,7 +54,7 @@ internal sealed class Subscriptions(RedisClient client)
     /// <summary>The timestamp of the first subscription. Any thread that has found this client among the subscribers may read it.</summary>
     public long Since { get; private set; }
 
-    /// <summary>The number of the oldest message that waits; null if none does. Any thread.</summary>
+    /// <summary>The sequence number of the oldest queued message; null if the queue is empty. Any thread may read it.</summary>
     public long? Oldest
     {
         get
@@ -66,7 +66,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    /// <summary>The memory of the messages that wait, as if no other client shared them. Any thread.</summary>
+    /// <summary>The memory of the queued messages, as if no other client shared them. Any thread may read it.</summary>
     public long WaitingBytes
     {
         get
@@ -78,7 +78,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    /// <summary>The client has asked not to be disconnected for others. Any thread.</summary>
+    /// <summary>True if the client has asked not to be disconnected when others need memory. Any thread may read it.</summary>
     public bool IsSpared => client.Switches.NoEvict;
 
     /// <summary>Completes when <see cref="SendAsync"/> has something to do.</summary>
@@ -99,7 +99,7 @@ internal sealed class Subscriptions(RedisClient client)
             or "subscribe" or "psubscribe" or "ssubscribe" or "unsubscribe" or "punsubscribe" or "sunsubscribe" ? null
         : $"ERR Can't execute '{entry.Name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
 
-    /// <summary>Adds a message to those that wait. False if there are too many, or the connection is closed. Any thread.</summary>
+    /// <summary>Queues a message. False if the queue is full, or the connection is closed. Any thread may call this.</summary>
     public bool TryAdd(in Delivery delivery)
     {
         lock (_gate)
@@ -118,7 +118,10 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    /// <summary>Sends the messages that wait now, each once it is released. Later ones wait, so that commands get their turn.</summary>
+    /// <summary>
+    /// Sends the messages that are queued now, each as soon as it is released for delivery. Messages that arrive meanwhile stay in the
+    /// queue, so that commands get their turn.
+    /// </summary>
     /// <exception cref="IOException">The connection is broken, the client has missed a message, or it has lost its permissions.</exception>
     public async ValueTask SendAsync()
     {
@@ -159,7 +162,7 @@ internal sealed class Subscriptions(RedisClient client)
         await client.FlushAsync();
     }
 
-    /// <summary>Makes the client's task check its permissions, if they may have changed. Any thread.</summary>
+    /// <summary>Makes the client's task check its permissions, if they may have changed. Any thread may call this.</summary>
     public void ReviewPermissions()
     {
         if (client.Served.Authorizer is { Mode: AuthMode.On } authorizer && (_checked is not { } known || authorizer.Renew(known) != known))
@@ -171,7 +174,7 @@ internal sealed class Subscriptions(RedisClient client)
         }
     }
 
-    /// <summary>Closes the client's connection, and frees the memory of its messages at once. Any thread.</summary>
+    /// <summary>Closes the client's connection, and frees the memory of its messages at once. Any thread may call this.</summary>
     public void Close()
     {
         lock (_gate)
@@ -183,7 +186,10 @@ internal sealed class Subscriptions(RedisClient client)
         Drop(int.MaxValue);
     }
 
-    /// <summary>Closes the connection if a message that waits is missed. Returns why, but only once. Any thread.</summary>
+    /// <summary>
+    /// Closes the connection if a queued message will never be released. Returns the reason if this call closed it, and otherwise null. Any
+    /// thread may call this.
+    /// </summary>
     public string? CloseIfMissed()
     {
         string? reason;
@@ -201,7 +207,7 @@ internal sealed class Subscriptions(RedisClient client)
         return reason;
     }
 
-    /// <summary>Ends all subscriptions, and drops the messages that wait.</summary>
+    /// <summary>Ends all subscriptions, and drops the queued messages.</summary>
     public void End()
     {
         Leave(_channels, isPattern: false);

@@ -20,7 +20,7 @@ internal sealed class CommandTrace(RedisClient client)
     private long _began;
     private uint _keys;
 
-    /// <summary>The command that stands for the running transaction in the slow log, and the number of all its commands.</summary>
+    /// <summary>The command that represents the running transaction in the slow log, and the transaction's number of commands.</summary>
     public (QueuedCommand Main, int Count) Transaction { get; set; }
 
     /// <summary>The error with which a limit has refused the running transaction; null if none has.</summary>

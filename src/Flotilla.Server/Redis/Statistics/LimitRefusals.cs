@@ -8,8 +8,8 @@ using Flotilla.Server.Redis.Pipeline;
 namespace Flotilla.Server.Redis.Statistics;
 
 /// <summary>
-/// The commands, scripts and transactions of this node's clients that a limit has refused. Libraries often swallow the error, and a
-/// backlog then stays for ever. So <c>status</c> and the metrics show them. Thread-safe.
+/// Records the commands, scripts and transactions that were refused because of a limit, so that <c>status</c> and the metrics show them.
+/// Libraries often swallow such an error, and a job queue's backlog then never shrinks. Thread-safe.
 /// </summary>
 internal sealed class LimitRefusals
 {

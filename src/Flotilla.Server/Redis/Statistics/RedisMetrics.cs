@@ -46,7 +46,7 @@ internal sealed class RedisMetrics : IDisposable
     /// <summary>Creates the instruments.</summary>
     /// <param name="scope">The scope of the exporter that shows them.</param>
     /// <param name="clients">The connected clients.</param>
-    /// <param name="maxClients">How many there can be.</param>
+    /// <param name="maxClients">The maximum number of clients.</param>
     public RedisMetrics(object scope, Func<IEnumerable<RedisClient>> clients, int maxClients)
     {
         _meter = new Meter(new MeterOptions("Flotilla.Redis") { Scope = scope });
@@ -91,19 +91,19 @@ internal sealed class RedisMetrics : IDisposable
     /// <summary>The commands that were refused because they exceeded a limit.</summary>
     public LimitRefusals Refusals { get; } = new();
 
-    /// <summary>Keys that reads have found.</summary>
+    /// <summary>The number of keys that reads have found.</summary>
     public long Hits => Volatile.Read(ref _hits);
 
-    /// <summary>Keys that reads have not found.</summary>
+    /// <summary>The number of keys that reads have not found.</summary>
     public long Misses => Volatile.Read(ref _misses);
 
-    /// <summary>Bytes from clients.</summary>
+    /// <summary>The bytes received from clients.</summary>
     public long ReceivedBytes => Volatile.Read(ref _receivedBytes);
 
-    /// <summary>Bytes to clients.</summary>
+    /// <summary>The bytes sent to clients.</summary>
     public long SentBytes => Volatile.Read(ref _sentBytes);
 
-    /// <summary>All commands that were carried out.</summary>
+    /// <summary>The number of commands that were executed.</summary>
     public long Calls => _commands.Sum(static counts => counts.Calls);
 
     /// <summary>The commands per second, measured over the last one or two seconds.</summary>

@@ -2,7 +2,8 @@ using System.CommandLine;
 using System.CommandLine.Help;
 using System.CommandLine.Invocation;
 using System.CommandLine.Parsing;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Stores;
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Commands;
 using Flotilla.Cli.Flags;
 using Flotilla.Client;
@@ -39,7 +40,7 @@ internal static class Application
         catch (StoreException problem)
         {
             await shell.Err.WriteLineAsync($"flotilla: {problem.Message}");
-            return problem.Exit;
+            return ExitCode.Of(problem.Kind);
         }
         catch (BackupDamagedException damage) when (damage.File is var (path, bytes))
         {

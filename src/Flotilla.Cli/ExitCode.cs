@@ -1,3 +1,4 @@
+using Flotilla.Backup;
 using Flotilla.Client;
 
 namespace Flotilla.Cli;
@@ -43,6 +44,14 @@ internal static class ExitCode
 
     /// <summary>Interrupted by Ctrl-C, with the number that shells use.</summary>
     public const int Interrupted = 130;
+
+    /// <summary>The exit code for a failed backup, restore, load or copy.</summary>
+    public static int Of(FailureKind kind) => kind switch
+    {
+        FailureKind.Unavailable => Unavailable,
+        FailureKind.Usage => Usage,
+        _ => Failed,
+    };
 
     /// <summary>The exit code for the outcome of a call.</summary>
     public static int Of(CallOutcome outcome) => outcome switch

@@ -1,7 +1,7 @@
 using System.Text;
+using Flotilla.Backup.Stores;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
-using Flotilla.Machines.Disk;
 using Flotilla.Node;
 
 namespace Flotilla.Cli;
@@ -52,23 +52,13 @@ internal sealed class Shell
     /// </summary>
     public TextWriter Out => _out ??= new StreamWriter(StdOut, Utf8, 16 << 10, leaveOpen: true) { NewLine = "\n" };
 
-    /// <summary>Makes what was written to standard output durable, if that is a file. Pipes and terminals have no sync.</summary>
-    /// <exception cref="IOException">The disk may lack any part of the output.</exception>
-    public static void SyncIfFile(Stream output)
-    {
-        if (output is FileStream { CanSeek: true } file)
-        {
-            _ = FileSync.Finish(file, "standard output");
-        }
-    }
-
     /// <summary>Flushes <see cref="Out"/>, and syncs it if it is a file. For output that users keep, such as an export.</summary>
     /// <exception cref="IOException">The disk may lack any part of the output.</exception>
     public void SyncOut()
     {
         Out.Flush();
         using var output = StrictOut?.Invoke();
-        SyncIfFile(output ?? StdOut);
+        PipeUpload.SyncIfFile(output ?? StdOut);
     }
 
     /// <summary>Writes a message to standard error. Only on a terminal its lines break between words.</summary>

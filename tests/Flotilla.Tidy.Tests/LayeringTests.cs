@@ -59,7 +59,7 @@ public sealed partial class LayeringTests
             {
                 var allowed = Only.TryGetValue(name, out var only)
                     ? only.Contains(target, StringComparer.Ordinal)
-                    : Array.IndexOf(TopToBottom, target) > place && (target != "Client" || name == "Cli");
+                    : Array.IndexOf(TopToBottom, target) > place && (target != "Client" || name is "Cli" or "Backup");
                 if (!allowed)
                 {
                     wrong.Add($"{file.Path} references Flotilla.{target}");

@@ -1,3 +1,4 @@
+using Flotilla.Backup.Transport;
 using Flotilla.Client;
 using Flotilla.Contracts.Protos;
 using Flotilla.Wire.Rpc;

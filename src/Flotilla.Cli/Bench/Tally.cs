@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using Flotilla.Backup.Transport;
 using Flotilla.Client;
 
 namespace Flotilla.Cli.Bench;

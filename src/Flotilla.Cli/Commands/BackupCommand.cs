@@ -1,7 +1,12 @@
 using System.CommandLine;
 using System.Globalization;
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Creating;
+using Flotilla.Backup.Folders;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Restoring;
+using Flotilla.Backup.Stores;
+using Flotilla.Backup.Transport;
+using Flotilla.Cli.Backups;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;
@@ -131,16 +136,17 @@ internal sealed class BackupCommand : CliCommand
     private static async Task<int> VerifyAsync(Invocation invocation, BackupPlace place)
     {
         var shell = invocation.Shell;
+        var output = new BackupOutput(invocation);
         using var backup = await place.OpenAsync(shell);
         using var reader = new BackupReader(backup, default, shell.Time);
-        var summary = await reader.CheckAsync(shell);
+        var summary = await reader.CheckAsync(output, shell.Stop);
         if (reader.Extremes.HasRedisTypes)
         {
             using var check = new RestoreCheck(
                 new RestoreTarget(), selection: default, shell.Time,
                 (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));
             using var again = check.ReaderOf(backup, reader.Cover, shell.Stop);
-            await again.CheckAsync(shell);
+            await again.CheckAsync(output, shell.Stop);
             if (check.Refused > 0)
             {
                 await shell.Err.WriteLineAsync($"flotilla: {check.Refused:N0} records of {summary.File} can't be restored");
@@ -183,19 +189,41 @@ internal sealed class BackupCommand : CliCommand
                 new CallError("no_quorum", $"{cluster.Asked} has not learned yet which shards there are", 0));
         }
 
-        var run = new BackupRun(shell, client, cluster, NodeOf(invocation, cluster), invocation.Get(IgnoreTransactions));
-        return await (place.Folder is { } folder ? AddAsync(invocation, client, run, folder) : WriteAsync(invocation, client, run, place));
+        var run = new BackupRun(new ClientTransport(client), SourceOf(cluster), new BackupOutput(invocation), shell.Stop)
+        {
+            OnlyNode = NodeOf(invocation, cluster),
+            IgnoresTransactions = invocation.Get(IgnoreTransactions),
+        };
+        try
+        {
+            return place.Folder is { } folder
+                ? await AddAsync(invocation, client, run, folder)
+                : await WriteAsync(invocation, client, run, place);
+        }
+        catch (FetchFailedException failure)
+        {
+            return CommonFlags.Explain(invocation, CallOutcome.Unavailable, new CallError("unavailable", failure.Message, 0));
+        }
+    }
+
+    private static BackupSource SourceOf(ClusterOverview cluster)
+    {
+        var isCounted = cluster.Shards.All(static shard => shard.Replicas.Count > 0);
+        return new BackupSource(
+            cluster.ClusterId,
+            [.. cluster.Shards.Select(static shard => shard.Id)],
+            cluster.FormatLevel,
+            ExpectedRecords: isCounted ? cluster.Shards.Sum(static shard => shard.Keys) : 0,
+            ExpectedBytes: Math.Max(cluster.Shards.Sum(static shard => shard.Bytes), cluster.LastBackup?.Bytes ?? 0));
     }
 
     private static async Task<int> WriteAsync(Invocation invocation, FlotillaClient client, BackupRun run, BackupPlace place)
     {
         var shell = invocation.Shell;
         var started = shell.Time.GetTimestamp();
-        if (await run.WriteAsync(place.Store, place.Name, isOfMany: false, earlier: null) is not { } summary)
-        {
-            return Explain(invocation, run);
-        }
-
+        var summary = place.Store is { } store
+            ? await run.WriteFileAsync(store, place.Name)
+            : await run.WriteToPipeAsync(shell.StrictOut?.Invoke() ?? shell.StdOut, place.Name);
         await ReportAsync(invocation, summary, BackedUp(shell, started));
         var id = BackupName.NewId(DateTimeOffset.Parse(summary.BegunAt, CultureInfo.InvariantCulture));
         await LastBackup.ReportAsync(shell, client, new(id, Folder: null), summary.Bytes, series: null, replaces: null);
@@ -219,13 +247,9 @@ internal sealed class BackupCommand : CliCommand
         }
 
         var own = new OwnBackups(status.Document.LastBackup ?? LastBackupDocument.None, folder.Names, shell.Time.UtcMs());
-        var backup = new FolderBackup(shell, store, own, id, invocation.Warn);
+        var backup = new FolderBackup(store, own, id, new BackupOutput(invocation), shell.Stop);
         var longestChain = invocation.Get(Incremental) ? invocation.Get(FullEvery) : 1;
-        if (await backup.AddAsync(run, folder, longestChain) is not { } summary)
-        {
-            return Explain(invocation, run);
-        }
-
+        var summary = await backup.AddAsync(run, folder, longestChain);
         await ReportAsync(invocation, summary, BackedUp(shell, started));
         await LastBackup.ReportAsync(shell, client, new(id, folder.Id), summary.Bytes, backup.NewSeries, own.Series);
         if (invocation.TryGet(Keep, out var keep))
@@ -235,9 +259,6 @@ internal sealed class BackupCommand : CliCommand
 
         return ExitCode.Done;
     }
-
-    private static int Explain(Invocation invocation, BackupRun run) =>
-        CommonFlags.Explain(invocation, CallOutcome.Unavailable, new CallError("unavailable", run.Failure!, 0));
 
     private static string BackedUp(Shell shell, long started) =>
         string.Create(CultureInfo.InvariantCulture, $"backed up in {shell.Time.GetElapsedTime(started).TotalSeconds:0.0} s:");

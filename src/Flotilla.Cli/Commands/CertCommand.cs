@@ -1,8 +1,8 @@
 using System.CommandLine;
 using Flotilla.Cli.Certificates;
 using Flotilla.Cli.Flags;
-using Flotilla.Contracts.Security;
 using Flotilla.Contracts;
+using Flotilla.Contracts.Security;
 using Flotilla.Shards;
 
 namespace Flotilla.Cli.Commands;

@@ -1,3 +1,4 @@
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Client;

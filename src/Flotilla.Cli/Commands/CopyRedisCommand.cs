@@ -1,11 +1,13 @@
 using System.CommandLine;
 using System.Text;
+using Flotilla.Backup;
+using Flotilla.Backup.Rebuild;
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Certificates;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.FromRedis;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
-using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts.Security;
 using Flotilla.Redis;
@@ -133,7 +135,7 @@ internal sealed class CopyRedisCommand : CliCommand
                     await invocation.Shell.Err.WriteLineAsync(advice);
                 }
 
-                return (problem as CopyException)?.Exit ?? ExitCode.Interrupted;
+                return problem is CopyException failure ? ExitCode.Of(failure.Kind) : ExitCode.Interrupted;
             }
         }
     }
@@ -197,7 +199,7 @@ internal sealed class CopyRedisCommand : CliCommand
 
         // Advice on how to continue after a failure; null if nothing was done.
         public string? AdviceAfter(Exception problem) =>
-            _copier is { IsUnfinished: true } && problem is CopyException { Exit: ExitCode.Failed }
+            _copier is { IsUnfinished: true } && problem is CopyException { Kind: FailureKind.Permanent }
                 ? "Remove the cause, then run the same command again to continue."
             : _copier is { IsUnfinished: true } ? "Run the same command again to continue."
             : _hasCopied ? $"The keys are copied, but not compared. {CompareOnly.Name} compares, and {Force.Name} copies again."

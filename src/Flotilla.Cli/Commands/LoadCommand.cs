@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Globalization;
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
@@ -157,7 +158,7 @@ internal sealed class LoadCommand : CliCommand
             (_, var line) => string.Create(
                 CultureInfo.InvariantCulture, $"Everything up to {reader.Unit} {line} is stored. Run the same command again to continue."),
         });
-        return loader.Failure?.ExitCode ?? ExitCode.Interrupted;
+        return loader.Failure is { } stopped ? ExitCode.Of(stopped.Kind) : ExitCode.Interrupted;
     }
 
     private static IOException Changed(string file, string? progressFile) =>

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Output;
 using Flotilla.Cli.Status;

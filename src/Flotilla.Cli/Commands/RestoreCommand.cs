@@ -1,8 +1,11 @@
 using System.CommandLine;
 using System.Globalization;
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Format;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Restoring;
+using Flotilla.Backup.Transport;
+using Flotilla.Cli.Backups;
 using Flotilla.Cli.Flags;
 using Flotilla.Cli.Load;
 using Flotilla.Cli.Output;
@@ -77,7 +80,7 @@ internal sealed class RestoreCommand : CliCommand
 
         using var backup = await place.OpenAsync(shell);
         using var check = new BackupReader(backup, selection, shell.Time);
-        var found = await check.CheckAsync(shell);
+        var found = await check.CheckAsync(new BackupOutput(invocation), shell.Stop);
         found.WarnOfTransactions(invocation.Warn);
         var users = hasUsers ? new BackedUpUsers(check.Users) : null;
         if (found.Records == 0 && !selection.IsAll)
@@ -88,8 +91,8 @@ internal sealed class RestoreCommand : CliCommand
 
         // No idempotency keys: no other client writes these records, so a repeated put does no harm. The time to live is also
         // computed again for each attempt. Keys for millions of records would only cost the cluster memory.
-        using var client =
-            new FlotillaClient(BulkPuts.Options(CommonFlags.ClientOptions(invocation), clients) with { ExactlyOnce = false });
+        using var client = new ClientTransport(
+            new FlotillaClient(BulkPuts.Options(CommonFlags.ClientOptions(invocation), clients) with { ExactlyOnce = false }));
         if (!invocation.Get(Force) && !invocation.Get(OnlyUsers)
             && await RefuseRecordsAsync(invocation, client, selection.Destination) is { } taken)
         {
@@ -162,7 +165,7 @@ internal sealed class RestoreCommand : CliCommand
     }
 
     /// <summary>Returns an exit code if the cluster is unavailable.</summary>
-    private static async Task<int?> BeginNewVersionsAsync(Invocation invocation, FlotillaClient client, Selection selection, uint above)
+    private static async Task<int?> BeginNewVersionsAsync(Invocation invocation, IClusterTransport client, Selection selection, uint above)
     {
         // A copy under a new name must not end the watches of a cluster that is in use.
         if (selection.NewPrefix is not null)
@@ -174,7 +177,7 @@ internal sealed class RestoreCommand : CliCommand
             return null;
         }
 
-        var (warning, failure) = await NewVersions.BeginAsync(client.Options, above, invocation.Get(GiveUpAfter), invocation.Shell.Stop);
+        var (warning, failure) = await NewVersions.BeginAsync(client, above, invocation.Get(GiveUpAfter), invocation.Shell.Stop);
         if (warning is not null)
         {
             await invocation.Shell.Err.WriteLineAsync($"flotilla restore: {warning}");
@@ -184,7 +187,8 @@ internal sealed class RestoreCommand : CliCommand
     }
 
     /// <summary>Waits for a cluster that is still starting.</summary>
-    private static async Task<DocumentResult<ConfigDocument>> ConfigAsync(FlotillaClient client, TimeSpan timeout, CancellationToken stop)
+    private static async Task<DocumentResult<ConfigDocument>> ConfigAsync(
+        IClusterTransport client, TimeSpan timeout, CancellationToken stop)
     {
         var time = client.Options.TimeProvider;
         var started = time.GetTimestamp();
@@ -219,7 +223,7 @@ internal sealed class RestoreCommand : CliCommand
         if (!check.TryWithoutReading(first.Extremes, cover))
         {
             using var reader = check.ReaderOf(backup, cover, shell.Stop);
-            await reader.CheckAsync(shell);
+            await reader.CheckAsync(new BackupOutput(invocation), shell.Stop);
         }
 
         var refusesKeys = check.HasIdempotencyKeys && !target.MayWrite([]);
@@ -251,7 +255,7 @@ internal sealed class RestoreCommand : CliCommand
         return null;
     }
 
-    private static async Task WarnOfQuotasAsync(Invocation invocation, FlotillaClient client, Selection destination, long bytes)
+    private static async Task WarnOfQuotasAsync(Invocation invocation, IClusterTransport client, Selection destination, long bytes)
     {
         var quotas = (await client.QuotasAsync(invocation.Shell.Stop)).Document?.Quotas ?? [];
         foreach (var quota in quotas.Where(quota => quota.Bytes + bytes > quota.MaxBytes && destination.Overlaps(quota.Prefix)))
@@ -295,7 +299,7 @@ internal sealed class RestoreCommand : CliCommand
     }
 
     /// <summary>Returns an exit code if the cluster has records where the restore would write.</summary>
-    private static async Task<int?> RefuseRecordsAsync(Invocation invocation, FlotillaClient client, Selection selection)
+    private static async Task<int?> RefuseRecordsAsync(Invocation invocation, IClusterTransport client, Selection selection)
     {
         string? cursor = null;
         do
@@ -356,7 +360,7 @@ internal sealed class RestoreCommand : CliCommand
         if (restorer.Failure is { } refusal)
         {
             await shell.Err.WriteLineAsync($"flotilla restore: {refusal.Message}");
-            if (refusal.ExitCode == ExitCode.Failed)
+            if (refusal.Kind == FailureKind.Permanent)
             {
                 await shell.Err.WriteLineAsync("First remove that cause, or the next run stops there too.");
             }
@@ -364,7 +368,7 @@ internal sealed class RestoreCommand : CliCommand
 
         await shell.Err.WriteLineAsync(
             "Run the same command with --force to do it again from the beginning: putting the same records twice does no harm.");
-        return restorer.Failure?.ExitCode ?? ExitCode.Interrupted;
+        return restorer.Failure is { } failure ? ExitCode.Of(failure.Kind) : ExitCode.Interrupted;
     }
 
     /// <summary>
@@ -372,7 +376,7 @@ internal sealed class RestoreCommand : CliCommand
     /// not continue.
     /// </summary>
     private static async Task<int?> RefuseUsersAsync(
-        Invocation invocation, FlotillaClient client, RestoreTarget target, BackupSummary found, BackedUpUsers users)
+        Invocation invocation, IClusterTransport client, RestoreTarget target, BackupSummary found, BackedUpUsers users)
     {
         var shell = invocation.Shell;
         if (!users.HasOnlyQuotas && await client.UsersAsync(shell.Stop) is { Document: null } failed)
@@ -404,7 +408,7 @@ internal sealed class RestoreCommand : CliCommand
         return invocation.Get(Yes) || await Consent.AskAsync(shell, "", "Nothing was written.") ? null : ExitCode.Failed;
     }
 
-    private static async Task<int> RestoreUsersAsync(Invocation invocation, FlotillaClient client, BackedUpUsers users)
+    private static async Task<int> RestoreUsersAsync(Invocation invocation, IClusterTransport client, BackedUpUsers users)
     {
         if (await users.RestoreAsync(client, invocation.Shell.Stop) is { } failure)
         {

@@ -1,3 +1,4 @@
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Commands;
 using Flotilla.Client;
 

@@ -1,4 +1,5 @@
 using System.Globalization;
+using Flotilla.Backup;
 using Flotilla.Contracts;
 using Flotilla.Redis;
 using Flotilla.Topology.Gossip;
@@ -296,11 +297,5 @@ internal static class Readers
     };
 
     /// <summary>The shortest text for a duration.</summary>
-    public static string Show(TimeSpan time) => time.TotalMilliseconds switch
-    {
-        < 1000 => string.Create(CultureInfo.InvariantCulture, $"{time.TotalMilliseconds:0.###}ms"),
-        < 60_000 => string.Create(CultureInfo.InvariantCulture, $"{time.TotalSeconds:0.###}s"),
-        < 3_600_000 => string.Create(CultureInfo.InvariantCulture, $"{time.TotalMinutes:0.#}m"),
-        _ => string.Create(CultureInfo.InvariantCulture, $"{time.TotalHours:0.#}h"),
-    };
+    public static string Show(TimeSpan time) => Durations.Show(time);
 }

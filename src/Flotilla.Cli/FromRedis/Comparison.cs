@@ -1,4 +1,5 @@
-using Flotilla.Cli.Rebuild;
+using Flotilla.Backup;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Http;
@@ -187,7 +188,7 @@ internal sealed class Comparison(RedisSource source, KeyReader reader, FlotillaC
         {
             return (await here.DigestAsync()).Digest == digestThere;
         }
-        catch (CopyException refusal) when (here.Type == RecordType.Stream && refusal.Exit == ExitCode.Failed)
+        catch (CopyException refusal) when (here.Type == RecordType.Stream && refusal.Kind == FailureKind.Permanent)
         {
             // No command lists consumers page by page, so the reply may be too large. A refusal for any other reason will recur.
             var ours = await (here with { CountsConsumers = true }).DigestAsync();

@@ -1,5 +1,6 @@
-using Flotilla.Cli.Load;
-using Flotilla.Cli.Rebuild;
+using Flotilla.Backup;
+using Flotilla.Backup.Rebuild;
+using Flotilla.Backup.Transport;
 using Flotilla.Client;
 using Flotilla.Redis;
 
@@ -97,7 +98,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(retries.Stop);
         var budget = retries.NewBudget("stored");
-        var puts = new BulkPuts(client, Workers, budget, (record, error) => Ended(record.Key, error, budget), halt);
+        var puts = new BulkPuts(new ClientTransport(client), Workers, budget, (record, error) => Ended(record.Key, error, budget), halt);
         ScanPosition? position = null;
         puts.Start();
         try
@@ -129,7 +130,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         }
 
         retries.Stop.ThrowIfCancellationRequested();
-        return budget.Failure is { } failure ? throw new CopyException(failure.Message, failure.ExitCode) : position;
+        return budget.Failure is { } failure ? throw new CopyException(failure.Message, failure.Kind) : position;
     }
 
     private Task BuildAsync(RedisLink master, IEnumerable<SourceKey> keys, RetryBudget budget, CancellationTokenSource halt)
@@ -159,7 +160,7 @@ internal sealed class Copier(RedisSource source, KeyReader reader, FlotillaClien
         var refusal = $"Flotilla refuses {Findings.Show(key)}: {error.Message} ({error.Code})";
         if (error.Code is not "too_large")
         {
-            budget.Fail(new LoadFailure(refusal, ExitCode.Failed));
+            budget.Fail(new LoadFailure(refusal, FailureKind.Permanent));
             return false;
         }
 

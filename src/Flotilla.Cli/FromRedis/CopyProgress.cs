@@ -1,7 +1,7 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Cli.Output;
-using Flotilla.Cli.Rebuild;
 
 namespace Flotilla.Cli.FromRedis;
 

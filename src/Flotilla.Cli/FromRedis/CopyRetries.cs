@@ -1,5 +1,6 @@
+using Flotilla.Backup.Rebuild;
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Load;
-using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 
 namespace Flotilla.Cli.FromRedis;
@@ -59,7 +60,7 @@ internal sealed class CopyRetries(Shell shell, TimeSpan giveUpAfter)
 
             if (budget.Failure is { } failure)
             {
-                throw new CopyException(failure.Message, failure.ExitCode);
+                throw new CopyException(failure.Message, failure.Kind);
             }
 
             await Task.Delay(Pause, Time, Stop);

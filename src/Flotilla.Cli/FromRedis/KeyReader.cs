@@ -1,5 +1,5 @@
 using System.Text;
-using Flotilla.Cli.Rebuild;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Contracts;
 using Flotilla.Redis;
 using Flotilla.Server.Requests;

@@ -3,8 +3,9 @@ using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
+using Flotilla.Backup;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Cli.Flags;
-using Flotilla.Cli.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;
@@ -132,7 +133,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
             {
                 // A wrong address should not take a minute to show.
                 var hint = problem is not IOException ? "" : tls is null ? " (does it need rediss://?)" : " (does it need --redis-cert?)";
-                throw new CopyException($"Redis at {Address}: {reason}{hint}", ExitCode.Unavailable);
+                throw new CopyException($"Redis at {Address}: {reason}{hint}", FailureKind.Unavailable);
             }
 
             return ([], CallOutcome.Unavailable, new CallError("unreachable", $"Redis at {Address}: {reason}", 0));
@@ -185,7 +186,7 @@ internal sealed class RedisLink(RedisUrl url, Credentials? tls, TimeSpan silence
         // Without a run_id, assume that the server has restarted whenever the link reconnects.
         var reported = Field((await ExchangeAsync([Command("INFO server")], isOptional: true))[0], "run_id");
         RunId = RunId is "" || RunId == reported ? reported ?? Guid.NewGuid().ToString()
-            : throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", ExitCode.Unavailable)
+            : throw new CopyException($"Redis at {Address} {(reported is null ? "may have" : "has")} restarted", FailureKind.Unavailable)
             {
                 IsRestart = true,
             };

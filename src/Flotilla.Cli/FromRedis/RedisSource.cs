@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using Flotilla.Cli.Rebuild;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Redis;

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text.RegularExpressions;
 using System.Web;
+using Flotilla.Backup.Format;
 using Flotilla.Cli.Flags;
 using Flotilla.Contracts;
 

@@ -1,5 +1,5 @@
 using System.Threading.Channels;
-using Flotilla.Cli.Rebuild;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Cli.FromRedis;

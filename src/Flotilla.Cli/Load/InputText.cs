@@ -3,7 +3,7 @@ using System.IO.Compression;
 using System.IO.Pipelines;
 using System.Text;
 using System.Text.Unicode;
-using Flotilla.Cli.FromRedis;
+using Flotilla.Backup.Format;
 using Flotilla.Server;
 
 namespace Flotilla.Cli.Load;

@@ -1,4 +1,6 @@
 using System.Globalization;
+using Flotilla.Backup;
+using Flotilla.Backup.Transport;
 using Flotilla.Client;
 
 namespace Flotilla.Cli.Load;
@@ -49,9 +51,9 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
     public async Task RunAsync(RecordReader reader, AckTracker acks, CancellationToken stop)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var puts = new BulkPuts(client, workers, _budget, (record, error) => Ended(record, error, acks), halt)
+        var puts = new BulkPuts(new ClientTransport(client), workers, _budget, (record, error) => Ended(record, error, acks), halt)
         {
-            LeftOut = record => acks.Complete(record.Slot!, stored: false),
+            LeftOut = record => acks.Complete(SlotOf(record), stored: false),
         };
         _unit = reader.Unit;
         puts.Start();
@@ -81,21 +83,23 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
         }
         catch (IOException problem)
         {
-            _budget.Fail(new LoadFailure($"the rest can't be read: {problem.Message}", ExitCode.Failed));
+            _budget.Fail(new LoadFailure($"the rest can't be read: {problem.Message}", FailureKind.Permanent));
         }
 
         await puts.CompleteAsync();
         Expired = puts.Expired;
     }
 
+    private static AckTracker.Slot SlotOf(in OutgoingRecord record) => (AckTracker.Slot)record.Tag!;
+
     private bool Ended(in OutgoingRecord record, CallError? error, AckTracker acks)
     {
-        if (error is not null && !Reject(record.Slot!.Line, $"the cluster refused it: {error.Message} ({error.Code})"))
+        if (error is not null && !Reject(SlotOf(record).Line, $"the cluster refused it: {error.Message} ({error.Code})"))
         {
             return false;
         }
 
-        acks.Complete(record.Slot!, stored: error is null);
+        acks.Complete(SlotOf(record), stored: error is null);
         return true;
     }
 
@@ -105,7 +109,7 @@ internal sealed class Loader(FlotillaClient client, int workers, bool skipBad, T
         var message = string.Create(CultureInfo.InvariantCulture, $"{_unit} {line}: {problem}");
         if (!skipBad)
         {
-            _budget.Fail(new LoadFailure($"{message}. {Remedy}", ExitCode.Failed));
+            _budget.Fail(new LoadFailure($"{message}. {Remedy}", FailureKind.Permanent));
             return false;
         }
 

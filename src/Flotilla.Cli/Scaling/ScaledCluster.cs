@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text.Json;
+using Flotilla.Backup.Transport;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Contracts.Security;

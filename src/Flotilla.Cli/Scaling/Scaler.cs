@@ -1,4 +1,5 @@
 using System.Globalization;
+using Flotilla.Backup.Transport;
 
 namespace Flotilla.Cli.Scaling;
 

@@ -1,6 +1,6 @@
 using System.Text.Json;
 using System.Web;
-using Flotilla.Cli.Backup;
+using Flotilla.Backup.Folders;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
 using Flotilla.Topology;

@@ -1,7 +1,8 @@
 using System.Text.Json;
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Format;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Creating;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Wire.Backups;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Wire.Backups;
 

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using System.Globalization;
-using Flotilla.Cli.Backup;
+using Flotilla.Backup.Reading;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Contracts.Http;
 using Flotilla.Shards.Requests;

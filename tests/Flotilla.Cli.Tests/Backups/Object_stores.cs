@@ -1,5 +1,5 @@
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Folders;
+using Flotilla.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
 using Microsoft.AspNetCore.Http;
 

@@ -1,4 +1,4 @@
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Stores;
 
 namespace Flotilla.Cli.Tests.Backups;
 

@@ -1,5 +1,6 @@
 using System.Text.Json;
-using Flotilla.Cli.Backup;
+using Flotilla.Backup.Restoring;
+using Flotilla.Backup.Transport;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 using Flotilla.Contracts.Http;
@@ -19,7 +20,8 @@ public sealed class Restoring_users
         await using var server = await ScriptedServer.StartAsync();
         server.Other = static _ => """{"users":[{"name":"u0","rights":["admin"],"tokens":1}]}""";
         using var client = new FlotillaClient(new FlotillaClientOptions { Endpoints = [server.Address], TimeProvider = new ManualClock() });
-        Assert.Null(await new BackedUpUsers(AccessPages.Empty.With(pages)).RestoreAsync(client, TestContext.Current.CancellationToken));
+        var backedUp = new BackedUpUsers(AccessPages.Empty.With(pages));
+        Assert.Null(await backedUp.RestoreAsync(new ClientTransport(client), TestContext.Current.CancellationToken));
 
         var bodies = server.Requests.Where(static seen => seen.Method == "PUT").Select(static seen => seen.Body).ToList();
         Assert.All(bodies, static body => Assert.InRange(body.Length, 1, 256 << 10));

@@ -1,8 +1,8 @@
 using System.Buffers;
 using System.Text;
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Format;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Stores;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Data;
 using Flotilla.Raft;

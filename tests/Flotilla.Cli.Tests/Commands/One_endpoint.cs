@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Creating;
+using Flotilla.Backup.Stores;
 using Flotilla.Cli.Tests.Backups;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;

@@ -1,6 +1,6 @@
 using System.Text;
 using System.Text.RegularExpressions;
-using Flotilla.Cli.Rebuild;
+using Flotilla.Backup.Rebuild;
 using Flotilla.Cli.Tests.Fakes;
 using Flotilla.Client;
 

@@ -1,6 +1,6 @@
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Format;
-using Flotilla.Cli.Backup.Stores;
+using Flotilla.Backup.Creating;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Stores;
 using Flotilla.Client;
 using Flotilla.Machines;
 using Flotilla.Simulation.WholeNodes.Clients;

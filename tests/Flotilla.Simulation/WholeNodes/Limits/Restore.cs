@@ -1,9 +1,10 @@
 using System.Text;
-using Flotilla.Cli.Backup;
-using Flotilla.Cli.Backup.Format;
-using Flotilla.Cli.Backup.Stores;
-using Flotilla.Cli.Load;
-using Flotilla.Cli.Rebuild;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Rebuild;
+using Flotilla.Backup.Restoring;
+using Flotilla.Backup.Stores;
+using Flotilla.Backup.Transport;
 using Flotilla.Client;
 using Flotilla.Machines;
 using Flotilla.Simulation.WholeNodes.Clients;

@@ -1,0 +1,151 @@
+using System.Security.Cryptography;
+using Flotilla.Backup.Folders;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Stores;
+
+namespace Flotilla.Backup.Creating;
+
+/// <summary>Adds one backup to a folder, and deletes the backups that it replaces.</summary>
+/// <param name="store">The folder.</param>
+/// <param name="own">The backups that the cluster has begun.</param>
+/// <param name="id">The <see cref="BackupName.Id"/> of the new backup.</param>
+/// <param name="reporter">Receives warnings, and learns what was stored and deleted.</param>
+/// <param name="stop">Cancels the work.</param>
+internal sealed class FolderBackup(IStore store, OwnBackups own, string id, IReporter reporter, CancellationToken stop)
+{
+    private BackupName? _made;
+
+    /// <summary>The series of the new backup if it differs from the one that the cluster has recorded; otherwise null.</summary>
+    public string? NewSeries => _made?.Series == own.Series ? null : _made?.Series;
+
+    /// <summary>Writes the backup, and verifies it.</summary>
+    /// <param name="run">Fetches the records.</param>
+    /// <param name="folder">A listing from before the cluster was asked for its backups.</param>
+    /// <param name="longestChain">The most backups in a chain; 1 for a full backup.</param>
+    public Task<BackupSummary> AddAsync(BackupRun run, BackupFolder folder, int longestChain)
+    {
+        var series = own.Series;
+        if (folder.Names.LastOrDefault(name => name.Series == series && !own.Has(name)) is { } foreign)
+        {
+            reporter.Warn(
+                $"this cluster has no record of {store.PathOf(foreign.Text)}, perhaps because a cluster was cloned from disk images. "
+                    + "This backup begins a new series of backups, and --keep deletes none of the earlier ones");
+            series = null;
+        }
+
+        return AddAsync(run, folder, series ?? RandomNumberGenerator.GetHexString(16, lowercase: true), longestChain);
+    }
+
+    /// <summary>Deletes what the newest backups do not need. A failure is only a warning, because the new backup is still valid.</summary>
+    public async Task PruneAsync(BackupRun run, int keep, int longestChain)
+    {
+        var made = _made!;
+        try
+        {
+            var folder = await BackupFolder.ListAsync(store, stop);
+            var deleted = 0;
+            foreach (var chain in await UnneededChainsAsync(run, folder, keep, longestChain))
+            {
+                deleted += await DeleteAsync(chain);
+            }
+
+            if (deleted > 0)
+            {
+                reporter.Report(new Notice.OlderBackupsDeleted(deleted));
+            }
+
+            await store.DeleteUnfinishedAsync(IsReplaced, stop);
+        }
+        catch (Exception problem) when (problem is StoreException or IOException or UnauthorizedAccessException)
+        {
+            reporter.Warn($"the backup is complete, but --keep has not finished: {problem.Message}");
+        }
+
+        // The new backup supersedes these unfinished ones. If one of them is still running, it will fail.
+        bool IsReplaced(string file) =>
+            BackupName.Parse(file) is { } name && own.Has(name) && (name.Chain, name.Step).CompareTo((made.Chain, made.Step)) <= 0;
+    }
+
+    private async Task<BackupSummary> AddAsync(BackupRun run, BackupFolder folder, string series, int longestChain)
+    {
+        var next = await folder.NextAsync(series, id, longestChain, reporter.Warn, stop);
+        using var earlier = next.Base;
+        var summary = await run.WriteToFolderAsync(store, next.Name.Text, earlier);
+        var check = await run.CheckAsync(store, next.Name.Text);
+        if (check.Damage is not { } damage)
+        {
+            _made = next.Name;
+            reporter.Report(new Notice.BackupStored(summary.File));
+            return check.Summary!; // Only the verification has read the unchanged values, so only its summary is complete.
+        }
+
+        await DeleteAsync([next.Name]);
+        if (earlier is null)
+        {
+            throw BackupRun.FailedCheck(damage);
+        }
+
+        reporter.Warn($"this is a full backup, since the incremental one could not be restored: {damage}");
+        return await AddAsync(run, folder, series, longestChain: 1);
+    }
+
+    // A damaged chain does not count towards --keep. Verifying every kept chain would take too long. So this verifies the oldest kept
+    // chain, which replaces the deleted ones, and any chain that is shorter than usual, because a backup that finds damage starts a new
+    // chain.
+    private async Task<IEnumerable<IEnumerable<BackupName>>> UnneededChainsAsync(
+        BackupRun run, BackupFolder folder, int keep, int longestChain)
+    {
+        var made = _made!;
+        var chains = folder.ChainsOf(made.Series);
+        var kept = 0;
+        foreach (var chain in chains)
+        {
+            var older = chains.FindAll(other => other.Key < Math.Min(chain.Key, made.Chain) && other.All(IsOwn));
+            var counting = chain.Where(name => IsOwn(name) && folder.IsWhole(name)).ToList();
+            if (older.Count == 0 || counting.Count == 0)
+            {
+                continue;
+            }
+
+            var isOldest = kept + counting.Count >= keep;
+            var needsCheck = chain.Key != made.Chain && (isOldest || counting.Count < longestChain);
+            if (needsCheck && await run.CheckAsync(store, counting[0].Text) is { Damage: { } damage })
+            {
+                reporter.Warn($"--keep does not count {counting[0].Text} and the backups that it builds on: {damage}");
+            }
+            else if (isOldest)
+            {
+                return older.AsEnumerable().Reverse();
+            }
+            else
+            {
+                kept += counting.Count;
+            }
+        }
+
+        return [];
+
+        bool IsOwn(BackupName name) => name == made || own.Has(name);
+    }
+
+    // Returns the number of deleted backups. Stops at a backup that can't be deleted, because it depends on the rest of the list.
+    private async Task<int> DeleteAsync(IEnumerable<BackupName> chain)
+    {
+        var deleted = 0;
+        try
+        {
+            foreach (var name in chain)
+            {
+                await store.DeleteAsync(name.Text, stop);
+                deleted++;
+            }
+        }
+        catch (Exception problem)
+            when (problem is StoreException { Kind: FailureKind.Permanent } or IOException or UnauthorizedAccessException)
+        {
+            reporter.Warn($"a backup that is no longer needed could not be deleted: {problem.Message}");
+        }
+
+        return deleted;
+    }
+}

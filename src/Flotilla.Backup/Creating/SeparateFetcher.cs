@@ -1,0 +1,116 @@
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Transport;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Topology;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Creating;
+
+/// <summary>Fetches each shard at a different point in time. That is consistent as long as no transaction spans several slots.</summary>
+/// <param name="client">Looks up the shards and their nodes.</param>
+/// <param name="source">Fetches one shard.</param>
+/// <param name="backup">The file.</param>
+/// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
+/// <param name="snapshotId">The value of the <c>view</c> parameter; null for nodes that may not know this parameter.</param>
+internal sealed class SeparateFetcher(IClusterTransport client, ShardSource source, BackupWriter backup, string? only, string? snapshotId)
+{
+    /// <summary>How often shards are read again at most, while slots keep moving.</summary>
+    private const int MaxRounds = 8;
+
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>
+    /// Fetches every shard from any node that can provide it. Shards are read one after the other, so a slot that moves meanwhile
+    /// may be missing from all images. Then its present owner is read again. Returns null, or the reason for a failure.
+    /// </summary>
+    public async Task<string?> FetchAsync(ulong clusterId, IReadOnlyList<int> shards, CancellationToken stop)
+    {
+        var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
+        var most = MaxRounds * shards.Count;
+        var lastNew = time.MonotonicMs();
+        while (true)
+        {
+            foreach (var shard in shards)
+            {
+                if (await FetchAsync(new BackupShard(clusterId, shard), stop) is { } reason)
+                {
+                    return reason;
+                }
+
+                lastNew = time.MonotonicMs();
+            }
+
+            var missing = source.Cover.Missing;
+            if (missing.IsEmpty)
+            {
+                return null;
+            }
+
+            if (source.Cover.Images >= most || time.MonotonicMs() - lastNew > timeout.TotalMilliseconds)
+            {
+                return $"{missing.Count} slots kept moving while the shards were read: try again when flotilla status shows no moves";
+            }
+
+            // The slot moved away before its shard was read, or it was frozen. Another shard owns it now, or will in a moment.
+            await Task.Delay(RetryPause, time, stop);
+            var status = RefusedException.Check(await client.StatusAsync(stop));
+            shards = status.Document is { } document
+                ? [.. document.Shards.Where(s => s.Ranges.Any(range => Overlaps(missing, range))).Select(static s => s.Id).Order()]
+                : [];
+        }
+    }
+
+    private static bool Overlaps(SlotSet slots, int[] range) =>
+        SlotSet.Of(Enumerable.Range(range[0], range[1] - range[0] + 1).Select(static i => new Slot((ushort)i))).Overlaps(slots);
+
+    /// <summary>Fetches one shard. Also returns null if the shard is gone, because then other shards have its slots.</summary>
+    private async Task<string?> FetchAsync(BackupShard shard, CancellationToken stop)
+    {
+        var (time, timeout) = (client.Options.TimeProvider, client.Options.Timeout);
+        for (var begun = time.MonotonicMs(); ;)
+        {
+            var reason = "no node is known that has it";
+            var status = RefusedException.Check(await client.StatusAsync(stop));
+            if (status.Document is { Shards.Count: > 0 } known && known.Shards.All(s => s.Id != shard.Shard))
+            {
+                return null;
+            }
+
+            foreach (var node in status.Document is { } document ? Candidates(document, shard.Shard, only) : [])
+            {
+                reason = await source.TryFetchAsync(node.Id, node.Http, shard, snapshotId, backup, stop);
+                if (reason is null)
+                {
+                    return null;
+                }
+
+                reason = $"node {node.Id}: {reason}";
+            }
+
+            if (time.MonotonicMs() - Math.Max(begun, source.LastNews) > timeout.TotalMilliseconds)
+            {
+                return $"shard {shard.Shard} could not be read: {status.Error?.Message ?? reason}";
+            }
+
+            await Task.Delay(RetryPause, time, stop);
+        }
+    }
+
+    /// <summary>
+    /// The voters of a shard, the leader first, because it has the newest state and need not ask for a read index. If
+    /// <paramref name="only"/> is a voter, returns just that node.
+    /// </summary>
+    private static IEnumerable<(string Id, HostPort Http)> Candidates(StatusDocument status, int shard, string? only)
+    {
+        var known = status.Shards.FirstOrDefault(s => s.Id == shard);
+        var voters = known?.Voters ?? [];
+        voters = only is not null && voters.Contains(only, StringComparer.Ordinal) ? [only] : voters;
+        return status.Nodes
+            .Where(n => voters.Contains(n.Id, StringComparer.Ordinal))
+            .OrderByDescending(n => string.Equals(n.Id, known?.Leader, StringComparison.Ordinal)).ThenByDescending(n => n.Alive)
+            .Select(n => (n.Id, Parsed: HostPort.TryParse(n.Http, out var http, out _) ? http : (HostPort?)null))
+            .Where(n => n.Parsed is not null)
+            .Select(n => (n.Id, n.Parsed!.Value));
+    }
+}

@@ -1,0 +1,286 @@
+using System.Buffers.Binary;
+using System.Net;
+using System.Runtime.CompilerServices;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Transport;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Data;
+using Flotilla.Topology;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Creating;
+
+/// <summary>Fetches shards from nodes into a backup, one at a time. Not thread-safe, except <see cref="Records"/>.</summary>
+/// <param name="options">
+/// Endpoints that forward the request if a node can't be reached directly, and the timeout: how long a node may send nothing.
+/// </param>
+/// <param name="connections">Replaces the sockets of this machine, as in the simulator.</param>
+internal sealed class ShardSource(FlotillaClientOptions options, HttpClient? connections = null) : IDisposable
+{
+    /// <summary>Fetching one value by key costs a node about as much as sending this many small records sequentially.</summary>
+    private const int RecordsPerLookup = 10;
+
+    /// <summary>Up to this number, changed values are always fetched by their keys.</summary>
+    private const int FewValues = 1000;
+
+    private readonly HttpClient _http =
+        connections ?? DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, options.Credentials, options.TimeProvider);
+
+    private readonly HashSet<HostPort> _unreached = [];
+    private long _records;
+
+    /// <summary>Records received so far. Thread-safe.</summary>
+    public long Records => Volatile.Read(ref _records);
+
+    /// <summary>
+    /// Whether nodes can send fingerprints first, and then only the values that an incremental backup lacks. Requires a backup snapshot.
+    /// </summary>
+    public bool UsesFingerprints { get; init; }
+
+    /// <summary>Whether <see cref="Cover"/> gets no digest, because the check of the finished backup computes it.</summary>
+    public bool SkipsDigest { get; init; }
+
+    /// <summary>Which image counts for each slot, among those received so far.</summary>
+    public SlotCover Cover { get; private set; } = new();
+
+    /// <summary>The highest format level among the images received so far.</summary>
+    public int Level { get; private set; }
+
+    /// <summary>Whether the node that was asked last answered that it does not have the backup snapshot.</summary>
+    public bool IsSnapshotGone { get; private set; }
+
+    /// <summary>When data last arrived, in milliseconds of the client's clock.</summary>
+    public long LastNews { get; private set; } = options.TimeProvider.MonotonicMs();
+
+    /// <summary>
+    /// Fetches a shard from one node. Returns null if the whole shard is in the file. Otherwise returns the reason, and the partial image
+    /// is ignored. Throws if the file can't be written.
+    /// </summary>
+    /// <exception cref="RefusedException">The request was refused, and a retry would not help.</exception>
+    public async Task<string?> TryFetchAsync(
+        string node, HostPort http, BackupShard shard, string? snapshotId, BackupWriter into, CancellationToken cancel)
+    {
+        IsSnapshotGone = false;
+        var path = $"/backup?shard={shard.Shard}{(snapshotId is null ? "" : $"&view={snapshotId}")}";
+        var endpoints = options.Endpoints.Prepend(http).Distinct().ToList();
+        if (_unreached.IsSupersetOf(endpoints))
+        {
+            _unreached.Clear(); // No node is left to try, so try the unreachable ones again.
+        }
+
+        string? reason = null;
+        var errors = new List<CallError>();
+        foreach (var endpoint in endpoints.Where(endpoint => !_unreached.Contains(endpoint)).ToList())
+        {
+            var by = endpoint == http && snapshotId is null ? "" : $"&node={Uri.EscapeDataString(node)}";
+            if (await TryFetchAsync(endpoint, path + by, shard, into, cancel) is not { } failure)
+            {
+                return null;
+            }
+
+            reason = failure.Message;
+            if (failure.Error is { } error)
+            {
+                errors.Add(error);
+            }
+
+            if (failure.IsSilent || IsSnapshotGone)
+            {
+                break; // An unresponsive node won't answer a forwarded request either. Another node may have the shard.
+            }
+        }
+
+        RefusedException.Check(errors, endpoints.Count);
+        return reason;
+    }
+
+    /// <summary>Forgets the images received so far.</summary>
+    public void Clear()
+    {
+        Cover = new();
+        Volatile.Write(ref _records, 0);
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => _http.Dispose();
+
+    private async Task<NodeFailure?> TryFetchAsync(
+        HostPort from, string path, BackupShard shard, BackupWriter into, CancellationToken cancel)
+    {
+        var url = $"http://{from}{path}";
+        var before = _records;
+        var isWhole = false;
+        try
+        {
+            var blocks = await FetchImageAsync(url, shard, into, hasValues: !UsesFingerprints || !into.HasBaseOf(shard.Shard), cancel);
+            if (into.MissingValues > Math.Max(FewValues, blocks.Records / RecordsPerLookup))
+            {
+                into.DropImage();
+                Volatile.Write(ref _records, before);
+                blocks = await FetchImageAsync(url, shard, into, hasValues: true, cancel);
+            }
+
+            await into.EndImageAsync(cancel);
+            Cover.End(blocks.Owned, blocks.Frozen);
+            Level = Math.Max(Level, blocks.Level);
+            isWhole = true;
+            return null;
+        }
+        catch (NodeFailure failure)
+        {
+            if (failure.IsUnreached)
+            {
+                _unreached.Add(from);
+            }
+
+            return failure;
+        }
+        catch (BackupDamagedException damage) when (damage.File is null)
+        {
+            return new NodeFailure(damage.Message);
+        }
+        finally
+        {
+            if (!isWhole)
+            {
+                Volatile.Write(ref _records, before);
+            }
+        }
+    }
+
+    private async Task<ShardBlocks> FetchImageAsync(
+        string url, BackupShard shard, BackupWriter into, bool hasValues, CancellationToken cancel)
+    {
+        await into.BeginImageAsync(shard.Shard, hasValues ? null : keys => FetchValuesAsync(url, keys, cancel), cancel);
+        Cover.Begin();
+        using var request = new HttpRequestMessage(HttpMethod.Get, hasValues ? url : $"{url}&salt={into.Salt:x16}");
+        await using var body = await SendAsync(request, cancel);
+        var frames = new BackupFrameReader(body);
+        var first = await OfTheNode(NextAsync(frames, cancel), cancel);
+        first.Require(
+            first.Kind == BackupFrameKind.Shard && BackupShard.Decode(first) == shard,
+            "the node sent another shard, or the shard of another cluster");
+        using var digest = new ContentDigest();
+        var records = new List<Change>();
+        var blocks = new ShardBlocks(options.TimeProvider, (key, value, version, expiresAtMs) =>
+        {
+            records.Add(Change.Of(key, value, expiresAtMs));
+            into.ModeEpoch = Math.Max(into.ModeEpoch, version.ModeEpoch);
+            if (!HiddenRange.Contains(key))
+            {
+                Cover.Add(Slot.Of(key), hasValues && !SkipsDigest ? digest.Of(key, value) : 0);
+                Volatile.Write(ref _records, _records + 1);
+            }
+        });
+        while (await OfTheNode(NextAsync(frames, cancel), cancel) is var frame && !blocks.Take(frame))
+        {
+            if (blocks.IsInHead)
+            {
+                await into.AddHeadAsync(frame.Content, cancel);
+            }
+
+            foreach (var record in records)
+            {
+                await into.AddAsync(record, cancel);
+            }
+
+            records.Clear();
+            LastNews = options.TimeProvider.MonotonicMs();
+        }
+
+        if (!hasValues)
+        {
+            // The backup snapshot accepts the next request only after this response has ended.
+            _ = await OfTheNode(frames.ReadAsync(cancel).AsTask(), cancel);
+        }
+
+        return blocks;
+    }
+
+    private async IAsyncEnumerable<byte[]> FetchValuesAsync(
+        string url, ReadOnlyMemory<byte> keys, [EnumeratorCancellation] CancellationToken cancel)
+    {
+        using var request = new HttpRequestMessage(HttpMethod.Post, url) { Content = new ReadOnlyMemoryContent(keys) };
+        await using var body = await SendAsync(request, cancel);
+        while (await OfTheNode(ReadValueAsync(body, cancel), cancel) is { } value)
+        {
+            LastNews = options.TimeProvider.MonotonicMs();
+            yield return value;
+        }
+    }
+
+    private static async Task<byte[]?> ReadValueAsync(Stream body, CancellationToken cancel)
+    {
+        var head = new byte[sizeof(uint)];
+        if (await body.ReadAtLeastAsync(head, head.Length, throwOnEndOfStream: false, cancel) < head.Length)
+        {
+            return null;
+        }
+
+        var length = BinaryPrimitives.ReadUInt32LittleEndian(head);
+        var value = length <= SectionReader.LongestItemBytes ? new byte[length] : throw new NodeFailure("it sent a value that is too long");
+        await body.ReadExactlyAsync(value, cancel);
+        return value;
+    }
+
+    /// <summary>Returns the body of a successful response. Disposing the stream ends the request.</summary>
+    private async Task<Stream> SendAsync(HttpRequestMessage request, CancellationToken cancel)
+    {
+        using var silence = new TimeLimit(options.Timeout, options.TimeProvider, cancel);
+        var answer = await OfTheNode(_http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead, silence.Token), cancel);
+        if (answer.IsSuccessStatusCode)
+        {
+            return new ReadTimeoutStream(await answer.Content.ReadAsStreamAsync(cancel), options.Timeout, options.TimeProvider);
+        }
+
+        using (answer)
+        {
+            IsSnapshotGone = answer.StatusCode == HttpStatusCode.NotFound;
+            var error = await OfTheNode(RefusedException.ErrorOfAsync(answer, silence.Token), cancel);
+            throw new NodeFailure($"{error.Message} ({error.Code})") { Error = error };
+        }
+    }
+
+    private static async Task<BackupFrame> NextAsync(BackupFrameReader frames, CancellationToken cancel) =>
+        await frames.ReadAsync(cancel) ?? throw new BackupDamagedException("the stream ended unexpectedly", frames.Offset);
+
+    /// <summary>
+    /// Awaits a task, and reports its errors as a failure of the node or the network, after which another node may succeed. Failures to
+    /// write the file are never caught here.
+    /// </summary>
+    private async Task<T> OfTheNode<T>(Task<T> task, CancellationToken cancel)
+    {
+        try
+        {
+            return await task;
+        }
+        catch (OperationCanceledException) when (!cancel.IsCancellationRequested)
+        {
+            throw new NodeFailure($"it was silent for {Durations.Show(options.Timeout)}") { IsSilent = true };
+        }
+        catch (Exception e) when (e is HttpRequestException or IOException)
+        {
+            throw new NodeFailure(e.Message)
+            {
+                Error = RefusedException.TlsErrorOf(e),
+                IsSilent = e.InnerException is OperationCanceledException,
+                IsUnreached = (e as HttpRequestException)?.HttpRequestError
+                    is HttpRequestError.ConnectionError or HttpRequestError.NameResolutionError or HttpRequestError.SecureConnectionError,
+            };
+        }
+    }
+
+    private sealed class NodeFailure(string message) : Exception(message)
+    {
+        /// <summary>The node's answer, or why its certificate is rejected; null for other failures.</summary>
+        public CallError? Error { get; init; }
+
+        /// <summary>Nothing arrived for too long.</summary>
+        public bool IsSilent { get; init; }
+
+        /// <summary>The connection could not be made.</summary>
+        public bool IsUnreached { get; init; }
+    }
+}

@@ -1,0 +1,185 @@
+using System.Net.Http.Json;
+using System.Text.Json;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Transport;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Creating;
+
+/// <summary>
+/// Fetches all shards from one backup snapshot, so that the file contains each transaction completely or not at all. Not thread-safe.
+/// </summary>
+/// <param name="client">Looks up the addresses of the nodes.</param>
+/// <param name="source">Fetches one shard.</param>
+/// <param name="backup">The file.</param>
+/// <param name="only">If not null, shards that have a replica on this node are read only from this node.</param>
+internal sealed class SnapshotFetcher(IClusterTransport client, ShardSource source, BackupWriter backup, string? only) : IDisposable
+{
+    /// <summary>
+    /// The maximum number of attempts. The backup starts over if all nodes that hold a shard's backup snapshot restart or fail.
+    /// </summary>
+    private const int MaxSnapshots = 8;
+
+    private static readonly TimeSpan RetryPause = TimeSpan.FromMilliseconds(200);
+    private static readonly TimeSpan RenewEvery = TimeSpan.FromSeconds(8);
+    private static readonly TimeSpan NotifyTimeout = TimeSpan.FromSeconds(1);
+
+    private readonly FlotillaClientOptions _options = client.Options;
+
+    private readonly HttpClient _http =
+        DirectHttp.Client(TimeSpan.FromSeconds(1), Timeout.InfiniteTimeSpan, client.Options.Credentials, client.Options.TimeProvider);
+
+    private StatusDocument? _status;
+    private string? _reason;
+
+    private long NowMs => _options.TimeProvider.MonotonicMs();
+
+    /// <summary>The endpoints, then the live nodes. A node may reach leaders that an endpoint does not.</summary>
+    private IEnumerable<HostPort> Endpoints => _options.Endpoints.Union(AddressesOf(static node => node.Alive));
+
+    /// <summary>Replaces all shards in the file. Returns null, or the reason for a failure.</summary>
+    public async Task<string?> FetchAsync(ulong clusterId, CancellationToken stop)
+    {
+        for (var snapshots = 0; snapshots < MaxSnapshots && await CreateAsync(stop) is var (snapshot, endpoint); snapshots++)
+        {
+            using var timer = new PeriodicTimer(RenewEvery, _options.TimeProvider);
+            var renewing = RenewAsync(snapshot, endpoint, timer);
+            try
+            {
+                source.Clear();
+                backup.Clear();
+                if (await snapshot.Shards.ToAsyncEnumerable()
+                    .AllAsync((shard, cancel) => TryFetchAsync(clusterId, snapshot, shard, cancel), stop))
+                {
+                    return source.Cover.Missing.IsEmpty ? null : $"no shard has {source.Cover.Missing.Count} of the slots";
+                }
+            }
+            finally
+            {
+                timer.Dispose();
+                await renewing;
+                await TellAsync(HttpMethod.Delete, snapshot, endpoint);
+            }
+        }
+
+        return _reason;
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => _http.Dispose();
+
+    private async Task<(BackupViewDocument Snapshot, HostPort Endpoint)?> CreateAsync(CancellationToken stop)
+    {
+        _reason = null;
+        for (var (begun, turn) = (NowMs, 0); ; turn++)
+        {
+            _status = RefusedException.Check(await client.StatusAsync(stop)).Document ?? _status;
+            var endpoint = Endpoints.ElementAt(turn % Endpoints.Count());
+            using var answer = await SendAsync(HttpMethod.Post, $"http://{endpoint}/backup", _options.Timeout, stop);
+            if (answer is { IsSuccessStatusCode: true } && await SnapshotOfAsync(answer, stop) is { Shards: not null } snapshot)
+            {
+                return (snapshot, endpoint);
+            }
+
+            var error = answer is null ? null : await RefusedException.ErrorOfAsync(answer, stop);
+            if (error is not null && RefusedException.IsDenial(error))
+            {
+                throw new RefusedException(error);
+            }
+
+            _reason = error is null ? _reason ?? $"{endpoint} does not answer" : $"{error.Message} ({error.Code})";
+
+            // One unresponsive node may use up the whole timeout, so a second node is always tried.
+            if (turn > 0 && NowMs - begun > _options.Timeout.TotalMilliseconds)
+            {
+                return null;
+            }
+
+            await Task.Delay(RetryPause, _options.TimeProvider, stop);
+        }
+    }
+
+    private async ValueTask<bool> TryFetchAsync(
+        ulong clusterId, BackupViewDocument snapshot, KeptShardDocument shard, CancellationToken stop)
+    {
+        var isOnly = only is not null
+            && _status?.Shards.Any(known => known.Id == shard.Shard && known.Voters.Contains(only, StringComparer.Ordinal)) != false;
+        List<string> nodes = isOnly ? [only!] : [.. shard.Nodes];
+        for (var begun = NowMs; nodes.Count > 0 && NowMs - Math.Max(begun, source.LastNews) <= _options.Timeout.TotalMilliseconds;)
+        {
+            foreach (var node in nodes.ToArray())
+            {
+                var http = AddressesOf(known => known.Id == node).Concat(_options.Endpoints).First();
+                if (await source.TryFetchAsync(node, http, new BackupShard(clusterId, shard.Shard), snapshot.View, backup, stop)
+                    is not { } why)
+                {
+                    return true;
+                }
+
+                _reason = $"shard {shard.Shard} could not be read: node {node}: {why}";
+                if (source.IsSnapshotGone)
+                {
+                    nodes.Remove(node);
+                }
+            }
+
+            await Task.Delay(RetryPause, _options.TimeProvider, stop);
+        }
+
+        return false;
+    }
+
+    // Nodes renew a backup snapshot only while they send it, but a slow store may also delay the backup between two shards.
+    private async Task RenewAsync(BackupViewDocument snapshot, HostPort first, PeriodicTimer timer)
+    {
+        while (await timer.WaitForNextTickAsync())
+        {
+            await TellAsync(HttpMethod.Post, snapshot, first);
+        }
+    }
+
+    // Also runs after Ctrl+C. If the request fails, the backup snapshot expires by itself.
+    private async Task TellAsync(HttpMethod method, BackupViewDocument snapshot, HostPort first)
+    {
+        foreach (var endpoint in Endpoints.Prepend(first).Distinct().Take(2))
+        {
+            using var answer = await SendAsync(method, $"http://{endpoint}/backup?view={snapshot.View}", NotifyTimeout, default);
+            if (answer is { IsSuccessStatusCode: true })
+            {
+                return;
+            }
+        }
+    }
+
+    private async Task<HttpResponseMessage?> SendAsync(HttpMethod method, string url, TimeSpan timeout, CancellationToken stop)
+    {
+        using var limit = new TimeLimit(timeout, _options.TimeProvider, stop);
+        using var request = new HttpRequestMessage(method, url);
+        try
+        {
+            return await _http.SendAsync(request, limit.Token);
+        }
+        catch (Exception e) when (e is HttpRequestException or IOException or OperationCanceledException && !stop.IsCancellationRequested)
+        {
+            return null;
+        }
+    }
+
+    private static async Task<BackupViewDocument?> SnapshotOfAsync(HttpResponseMessage answer, CancellationToken stop)
+    {
+        try
+        {
+            return await answer.Content.ReadFromJsonAsync(DocumentsJson.Default.BackupViewDocument, stop);
+        }
+        catch (JsonException)
+        {
+            return null;
+        }
+    }
+
+    private IEnumerable<HostPort> AddressesOf(Func<NodeDocument, bool> which) => (_status?.Nodes ?? []).Where(which)
+        .Select(static node => HostPort.TryParse(node.Http, out var http, out _) ? http : (HostPort?)null).OfType<HostPort>();
+}

@@ -1,0 +1,240 @@
+using System.Buffers;
+using System.Security.Cryptography;
+using System.Text.Json;
+using Flotilla.Backup.Stores;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Format;
+
+/// <summary>
+/// Writes a backup sequentially, so that it can go into a pipe or an object store. An incremental backup compares the records with the
+/// index of its base, and stores only the differences. Memory use does not grow with the data. Not thread-safe.
+/// </summary>
+internal sealed class BackupWriter : IDisposable
+{
+    /// <summary>The maximum number of images that may fail after being partly written. The written part stays in the file.</summary>
+    private const int MaxAbandoned = 16;
+
+    private readonly ulong _id = BitConverter.ToUInt64(RandomNumberGenerator.GetBytes(sizeof(ulong)));
+    private readonly IUpload _upload;
+    private readonly BackupHead _head;
+    private readonly StoredBackup? _base;
+    private readonly Fingerprints _fingerprints;
+    private readonly SectionWriter _section;
+    private readonly List<StoredImage> _images = [];
+
+    // The index of an image follows its records, so that it can be read without them.
+    private readonly (FileStream File, SectionWriter Section)? _index;
+
+    private OpenImage? _image;
+    private ChangedKeys? _changed;
+    private int _abandoned;
+
+    private BackupWriter(IUpload upload, BackupHead head, bool hasIndex, StoredBackup? earlier)
+    {
+        (_upload, _head, _base) = (upload, head, earlier);
+        (_fingerprints, _section) = (new Fingerprints(Salt), new SectionWriter(_id, WriteAsync));
+        if (hasIndex)
+        {
+            var file = TemporaryFile.Create();
+            _index = (file, new SectionWriter(_id, file.WriteAsync));
+        }
+    }
+
+    /// <summary>Bytes written.</summary>
+    public long Bytes { get; private set; }
+
+    /// <summary>Shards with an image.</summary>
+    public int Shards => _images.DistinctBy(static image => image.Shard).Count();
+
+    /// <summary>The highest mode epoch of the records' versions.</summary>
+    public uint ModeEpoch { get; set; }
+
+    /// <summary>Whether the images may hold half of a transaction.</summary>
+    public bool IgnoresTransactions { get; set; }
+
+    /// <summary>How many values the current image has yet to fetch.</summary>
+    public long MissingValues => _changed?.Values ?? 0;
+
+    /// <summary>The salt of the <see cref="Fingerprints"/>.</summary>
+    public ulong Salt => _base?.Contents!.Salt ?? _id;
+
+    /// <summary>Begins a backup.</summary>
+    /// <param name="upload">The file.</param>
+    /// <param name="head">Where it comes from.</param>
+    /// <param name="hasIndex">Whether later backups can build on it.</param>
+    /// <param name="earlier">The base of an incremental backup, or null.</param>
+    /// <param name="stop">Cancels the writing.</param>
+    public static async Task<BackupWriter> BeginAsync(
+        IUpload upload, BackupHead head, bool hasIndex, StoredBackup? earlier, CancellationToken stop)
+    {
+        var writer = new BackupWriter(upload, head, hasIndex, earlier);
+        await writer.WriteAsync(head.EncodeStart(), stop);
+        return writer;
+    }
+
+    /// <summary>Whether the base has records of a shard, which need not be fetched again.</summary>
+    public bool HasBaseOf(int shard) => _base?.Has(shard) == true;
+
+    /// <summary>Begins an image of a shard. An image that has not ended is abandoned.</summary>
+    /// <param name="shard">The shard.</param>
+    /// <param name="values">Null if records come with their values. Otherwise they come with fingerprints.</param>
+    /// <param name="stop">Cancels the writing.</param>
+    public async Task BeginImageAsync(int shard, ValueSource? values, CancellationToken stop)
+    {
+        if (_image?.Offset < Bytes && ++_abandoned > MaxAbandoned)
+        {
+            throw new StoreException(
+                $"shard transfers were interrupted {_abandoned} times: check the nodes' logs, and whether the destination is too slow",
+                FailureKind.Unavailable);
+        }
+
+        _section.Reset();
+        _index?.Section.Reset();
+        _index?.File.SetLength(0);
+        _changed?.Dispose();
+        _changed = values is null ? null : new ChangedKeys(values, _fingerprints);
+        _image = new OpenImage(shard, Bytes, (_base?.IndexOf(shard, stop) ?? AsyncEnumerable.Empty<Change>()).GetAsyncEnumerator(stop));
+        await _image.NextOldAsync();
+    }
+
+    /// <summary>Adds a block that comes before the records.</summary>
+    public ValueTask AddHeadAsync(ReadOnlyMemory<byte> block, CancellationToken stop) => _section.AddAsync(block, stop);
+
+    /// <summary>Adds a record. Keys must come in ascending order.</summary>
+    public async ValueTask AddAsync(Change record, CancellationToken stop)
+    {
+        var image = await MoveToAsync(record, stop);
+        var fingerprint = _changed is null
+            ? _fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs)
+            : ChangedKeys.FingerprintIn(record);
+        image.Sum += fingerprint;
+        if (image.Old is { } old && old.CompareKeys(record) == 0)
+        {
+            await image.NextOldAsync();
+            if (old.Fingerprint == fingerprint)
+            {
+                return;
+            }
+        }
+
+        await KeepAsync(record, record.Indexed(fingerprint), stop);
+    }
+
+    /// <summary>Fetches the values that are missing, and ends the image.</summary>
+    public async Task EndImageAsync(CancellationToken stop)
+    {
+        var image = await MoveToAsync(null, stop);
+        await foreach (var change in _changed?.FetchAsync() ?? AsyncEnumerable.Empty<Change>())
+        {
+            await _section.AddAsync(change.Bytes, stop);
+        }
+
+        _images.Add(new StoredImage(image.Shard, image.Head!, await EndSectionAsync(stop), await CopyIndexAsync(stop), image.Sum));
+        _image = null;
+    }
+
+    /// <summary>Abandons the current image without counting that as a failure.</summary>
+    public void DropImage() => _image = null;
+
+    /// <summary>Abandons all images.</summary>
+    public void Clear() => _images.Clear();
+
+    /// <summary>Ends the file, and makes it durable under its name.</summary>
+    public async Task CompleteAsync(CancellationToken stop)
+    {
+        var earlier = _base is null ? null : new BaseBackup(_base.Name, _base.Id);
+        var contents = new Contents(Salt, ModeEpoch, earlier, _images, IgnoresTransactions);
+        _section.Reset();
+        await _section.AddAsync(JsonSerializer.SerializeToUtf8Bytes(contents, ContentsJson.Default.Contents), stop);
+        var end = new BackupEnd(_id, (await EndSectionAsync(stop)).Offset);
+        var frame = new ArrayBufferWriter<byte>();
+        new BackupFrameWriter(_head.ChecksumBehind()).Write(frame, BackupFrameKind.End, end.Encode());
+        await WriteAsync(frame.WrittenMemory, stop);
+        await _upload.CompleteAsync(stop);
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _fingerprints.Dispose();
+        _changed?.Dispose();
+        _index?.File.Dispose();
+    }
+
+    /// <summary>Writes what comes before a record, or before the end: the head, and deletions of the base's keys up to there.</summary>
+    private async ValueTask<OpenImage> MoveToAsync(Change? record, CancellationToken stop)
+    {
+        var image = _image!;
+        image.Head ??= await EndSectionAsync(stop);
+        while (image.Old is { } old && (record is null || old.CompareKeys(record.Value) < 0))
+        {
+            await KeepAsync(old.Deleted(), old.Deleted(), stop);
+            await image.NextOldAsync();
+        }
+
+        return image;
+    }
+
+    private async ValueTask KeepAsync(Change change, Change indexed, CancellationToken stop)
+    {
+        if (_changed is null)
+        {
+            await _section.AddAsync(change.Bytes, stop);
+        }
+        else
+        {
+            _changed.Add(change);
+        }
+
+        if (_index is var (_, index))
+        {
+            await index.AddAsync(indexed.Bytes, stop);
+        }
+    }
+
+    private async Task<Section> EndSectionAsync(CancellationToken stop)
+    {
+        var bytes = await _section.EndAsync(stop);
+        return new Section(Bytes - bytes, bytes);
+    }
+
+    private async Task<Section?> CopyIndexAsync(CancellationToken stop)
+    {
+        if (_index is not var (file, index))
+        {
+            return null;
+        }
+
+        var (section, buffer) = (new Section(Bytes, await index.EndAsync(stop)), new byte[64 << 10]);
+        file.Position = 0;
+        while (await file.ReadAsync(buffer, stop) is > 0 and var count)
+        {
+            await WriteAsync(buffer.AsMemory(0, count), stop);
+        }
+
+        return section;
+    }
+
+    private ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
+    {
+        Bytes += bytes.Length;
+        return _upload.WriteAsync(bytes, stop);
+    }
+
+    private sealed class OpenImage(int shard, long offset, IAsyncEnumerator<Change> baseIndex)
+    {
+        public int Shard => shard;
+
+        public long Offset => offset;
+
+        public Section? Head { get; set; }
+
+        public ulong Sum { get; set; }
+
+        /// <summary>The first key of the base that has not been passed; null at its end.</summary>
+        public Change? Old { get; private set; }
+
+        public async ValueTask NextOldAsync() => Old = await baseIndex.MoveNextAsync() ? baseIndex.Current : null;
+    }
+}

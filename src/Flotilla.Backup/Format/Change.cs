@@ -1,0 +1,79 @@
+using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
+
+namespace Flotilla.Backup.Format;
+
+/// <summary>
+/// An item of a section of records or of an index: <c>keyLength:u16 key body</c>. The body is <c>expiresAt:i64 value</c> for a record,
+/// <c>fingerprint:u64</c> in an index, and empty if the key was deleted.
+/// </summary>
+internal readonly record struct Change(byte[] Bytes)
+{
+    /// <summary>Whether the other members can be read.</summary>
+    public bool IsWellFormed => Bytes.Length > sizeof(ushort) && Bytes.Length - KeyEnd is 0 or >= sizeof(long);
+
+    /// <summary>The key.</summary>
+    public ReadOnlySpan<byte> Key => Bytes.AsSpan(sizeof(ushort)..KeyEnd);
+
+    /// <summary>The key with its length prefix, which is everything before the body.</summary>
+    public ReadOnlySpan<byte> KeyWithLength => Bytes.AsSpan(..KeyEnd);
+
+    /// <summary>Whether the item has no body, which means that the key was deleted.</summary>
+    public bool IsDeletion => Bytes.Length == KeyEnd;
+
+    /// <summary>When the record expires, or 0. Valid only for a record.</summary>
+    public long ExpiresAtMs => BinaryPrimitives.ReadInt64LittleEndian(Bytes.AsSpan(KeyEnd));
+
+    /// <summary>The record's value. Valid only for a record.</summary>
+    public ReadOnlySpan<byte> Value => Bytes.AsSpan(KeyEnd + sizeof(long));
+
+    /// <summary>The record's fingerprint. Valid only for an item of an index.</summary>
+    public ulong Fingerprint => BinaryPrimitives.ReadUInt64LittleEndian(Bytes.AsSpan(KeyEnd));
+
+    private int KeyEnd => sizeof(ushort) + BinaryPrimitives.ReadUInt16LittleEndian(Bytes);
+
+    /// <summary>A record.</summary>
+    public static Change Of(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
+        Span<byte> expiry = stackalloc byte[sizeof(long)];
+        BinaryPrimitives.WriteInt64LittleEndian(expiry, expiresAtMs);
+        return new([(byte)key.Length, (byte)(key.Length >> 8), .. key, .. expiry, .. value]);
+    }
+
+    /// <summary>Applies changes to earlier items. Both are in the order of their keys, and so is the result.</summary>
+    public static async IAsyncEnumerable<Change> ApplyAsync(
+        IAsyncEnumerable<Change> earlier, IAsyncEnumerable<Change> changes, [EnumeratorCancellation] CancellationToken stop)
+    {
+        await using var old = earlier.GetAsyncEnumerator(stop);
+        var hasOld = await old.MoveNextAsync();
+        await foreach (var change in changes.WithCancellation(stop))
+        {
+            for (; hasOld && old.Current.CompareKeys(change) is <= 0 and var order; hasOld = await old.MoveNextAsync())
+            {
+                if (order < 0)
+                {
+                    yield return old.Current;
+                }
+            }
+
+            if (!change.IsDeletion)
+            {
+                yield return change;
+            }
+        }
+
+        for (; hasOld; hasOld = await old.MoveNextAsync())
+        {
+            yield return old.Current;
+        }
+    }
+
+    /// <summary>Negative if this key comes first.</summary>
+    public int CompareKeys(Change other) => Key.SequenceCompareTo(other.Key);
+
+    /// <summary>The deletion of this key.</summary>
+    public Change Deleted() => new(Bytes[..KeyEnd]);
+
+    /// <summary>The item of an index for this key.</summary>
+    public Change Indexed(ulong fingerprint) => Of(Key, [], (long)fingerprint);
+}

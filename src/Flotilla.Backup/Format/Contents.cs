@@ -1,0 +1,32 @@
+using System.Text.Json.Serialization;
+
+namespace Flotilla.Backup.Format;
+
+/// <summary>The table of contents at the end of a backup (docs/internals/backups.md). The property names are part of the format.</summary>
+/// <param name="Salt">The salt of all fingerprints. An incremental backup uses the salt of its base.</param>
+/// <param name="ModeEpoch">The highest mode epoch of the records' versions.</param>
+/// <param name="Base">The backup whose records this one changes; null for a full backup.</param>
+/// <param name="Images">The images of shards. Bytes outside their sections are left over from attempts that failed.</param>
+/// <param name="IgnoresTransactions">The shards were read without a backup snapshot, so a transaction may be in only some of them.</param>
+internal sealed record Contents(
+    ulong Salt, uint ModeEpoch, BaseBackup? Base, IReadOnlyList<StoredImage> Images, bool IgnoresTransactions = false);
+
+/// <summary>The base of an incremental backup, which is in the same folder.</summary>
+internal sealed record BaseBackup(string Name, ulong Id);
+
+/// <summary>A shard at one moment.</summary>
+/// <param name="Shard">Its number.</param>
+/// <param name="Head">The blocks before the records: slots, users, idempotency keys.</param>
+/// <param name="Records">The changes to the last image of this shard in the base, or to no records.</param>
+/// <param name="Index">The same changes with fingerprints in place of values. Null if no backup can build on this one.</param>
+/// <param name="Sum">The sum of the fingerprints of all records, also of the unchanged ones.</param>
+internal sealed record StoredImage(int Shard, Section Head, Section Records, Section? Index, ulong Sum);
+
+/// <summary>Where a compressed list of items lies in the file.</summary>
+internal sealed record Section(long Offset, long Bytes);
+
+/// <summary>Source-generated JSON of <see cref="Contents"/>.</summary>
+[JsonSourceGenerationOptions(
+    PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, RespectNullableAnnotations = true, RespectRequiredConstructorParameters = true)]
+[JsonSerializable(typeof(Contents))]
+internal sealed partial class ContentsJson : JsonSerializerContext;

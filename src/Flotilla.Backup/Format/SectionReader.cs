@@ -1,0 +1,71 @@
+using System.Buffers.Binary;
+using System.IO.Compression;
+using Flotilla.Shards.Hosting;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Format;
+
+/// <summary>Reads what <see cref="SectionWriter"/> wrote.</summary>
+internal sealed class SectionReader(BackupFrameReader frames)
+{
+    public const int LongestItemBytes = 16 * ReplicaOptions.LongestValueBytes;
+
+    private readonly byte[] _chunk = new byte[SectionWriter.ChunkBytes];
+    private readonly byte[] _length = new byte[sizeof(int)];
+    private Memory<byte> _unread;
+    private BackupFrame _frame;
+
+    /// <summary>The next item, or null at the end.</summary>
+    /// <exception cref="BackupDamagedException">The section is damaged.</exception>
+    public ValueTask<byte[]?> ReadAsync(CancellationToken stop) => TakeWhole() is { } item ? new(item) : ReadAcrossChunksAsync(stop);
+
+    private byte[]? TakeWhole()
+    {
+        var unread = _unread.Span;
+        if (!BinaryPrimitives.TryReadUInt32LittleEndian(unread, out var length) || length > unread.Length - sizeof(uint))
+        {
+            return null;
+        }
+
+        _unread = _unread[(sizeof(uint) + (int)length)..];
+        return unread.Slice(sizeof(uint), (int)length).ToArray();
+    }
+
+    private async ValueTask<byte[]?> ReadAcrossChunksAsync(CancellationToken stop)
+    {
+        if (!await HasMoreAsync(stop))
+        {
+            return null;
+        }
+
+        await FillAsync(_length, stop);
+        var length = BinaryPrimitives.ReadUInt32LittleEndian(_length);
+        _frame.Require(length <= LongestItemBytes, "an item is too long");
+        var item = new byte[length];
+        await FillAsync(item, stop);
+        return item;
+    }
+
+    private async ValueTask FillAsync(Memory<byte> into, CancellationToken stop)
+    {
+        while (!into.IsEmpty)
+        {
+            _frame.Require(await HasMoreAsync(stop), "an item has no end");
+            var count = Math.Min(into.Length, _unread.Length);
+            _unread[..count].CopyTo(into);
+            (into, _unread) = (into[count..], _unread[count..]);
+        }
+    }
+
+    private async ValueTask<bool> HasMoreAsync(CancellationToken stop)
+    {
+        if (_unread.IsEmpty && await frames.ReadAsync(stop) is { } frame)
+        {
+            frame.Require(frame.Kind == BackupFrameKind.Chunk, "a chunk should follow");
+            frame.Require(BrotliDecoder.TryDecompress(frame.Content.Span, _chunk, out var length) && length > 0, "a chunk is malformed");
+            (_frame, _unread) = (frame, _chunk.AsMemory(0, length));
+        }
+
+        return !_unread.IsEmpty;
+    }
+}

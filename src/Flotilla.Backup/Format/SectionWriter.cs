@@ -1,0 +1,79 @@
+using System.Buffers;
+using System.Buffers.Binary;
+using System.Diagnostics;
+using System.IO.Compression;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Format;
+
+/// <summary>Writes a section: length-prefixed items, split into chunks that are compressed separately.</summary>
+/// <param name="id">The backup's ID. It seeds the checksums, so that a section from another file is rejected.</param>
+/// <param name="write">Writes the frames.</param>
+internal sealed class SectionWriter(ulong id, Func<ReadOnlyMemory<byte>, CancellationToken, ValueTask> write)
+{
+    /// <summary>The longest chunk before compression. If it can't be compressed, it still fits into a frame.</summary>
+    public const int ChunkBytes = 255 << 10;
+
+    private const int Quality = 2;
+    private const int WindowBits = 18;
+
+    private readonly byte[] _chunk = new byte[ChunkBytes];
+    private readonly byte[] _compressed = new byte[BackupFormat.MaxContentBytes];
+    private readonly byte[] _length = new byte[sizeof(int)];
+    private readonly ArrayBufferWriter<byte> _frame = new();
+    private readonly BackupFrameWriter _frames = new((uint)id);
+    private int _filled;
+    private long _bytes;
+
+    /// <summary>Adds an item.</summary>
+    public async ValueTask AddAsync(ReadOnlyMemory<byte> item, CancellationToken stop)
+    {
+        BinaryPrimitives.WriteInt32LittleEndian(_length, item.Length);
+        await AppendAsync(_length, stop);
+        await AppendAsync(item, stop);
+    }
+
+    /// <summary>Flushes the buffered bytes, and begins the next section. Returns the length of the finished section.</summary>
+    public async ValueTask<long> EndAsync(CancellationToken stop)
+    {
+        await FlushAsync(stop);
+        var bytes = _bytes;
+        Reset();
+        return bytes;
+    }
+
+    /// <summary>Discards the buffered bytes, and begins the next section.</summary>
+    public void Reset() => (_filled, _bytes, _frames.Checksum) = (0, 0, (uint)id);
+
+    private async ValueTask AppendAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
+    {
+        while (!bytes.IsEmpty)
+        {
+            var count = Math.Min(bytes.Length, ChunkBytes - _filled);
+            bytes[..count].CopyTo(_chunk.AsMemory(_filled));
+            (bytes, _filled) = (bytes[count..], _filled + count);
+            if (_filled == ChunkBytes)
+            {
+                await FlushAsync(stop);
+            }
+        }
+    }
+
+    private ValueTask FlushAsync(CancellationToken stop)
+    {
+        if (_filled == 0)
+        {
+            return default;
+        }
+
+        if (!BrotliEncoder.TryCompress(_chunk.AsSpan(0, _filled), _compressed, out var length, Quality, WindowBits))
+        {
+            throw new UnreachableException("A compressed chunk is longer than a frame.");
+        }
+
+        _frame.ResetWrittenCount();
+        _frames.Write(_frame, BackupFrameKind.Chunk, _compressed.AsSpan(0, length));
+        (_filled, _bytes) = (0, _bytes + _frame.WrittenCount);
+        return write(_frame.WrittenMemory, stop);
+    }
+}

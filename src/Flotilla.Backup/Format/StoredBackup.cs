@@ -1,0 +1,259 @@
+using System.Diagnostics.CodeAnalysis;
+using System.Runtime.CompilerServices;
+using System.Text.Json;
+using Flotilla.Backup.Folders;
+using Flotilla.Backup.Stores;
+using Flotilla.Topology;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Format;
+
+/// <summary>An open backup of any format, with the backups that it builds on. Owns their files.</summary>
+internal sealed class StoredBackup : IDisposable
+{
+    /// <summary>Limits memory use, because each section that is being read takes a few MiB.</summary>
+    private const int MaxOpenSections = 64;
+
+    private readonly IStoredFile _file;
+
+    private StoredBackup(string path, IStoredFile file) => (Path, _file) = (path, file);
+
+    /// <summary>The backup's path or URL, as the user would write it.</summary>
+    public string Path { get; }
+
+    /// <summary>The backup's file name.</summary>
+    public string Name => System.IO.Path.GetFileName(Path);
+
+    /// <summary>The length of the backup's file, without its bases.</summary>
+    public long Bytes => _file.Bytes;
+
+    /// <summary>The header, which says where the backup came from.</summary>
+    public BackupHead Head { get; private set; }
+
+    /// <summary>A random number that distinguishes this backup from all others.</summary>
+    public ulong Id { get; private set; }
+
+    /// <summary>The table of contents; null before format 4.</summary>
+    public Contents? Contents { get; private set; }
+
+    /// <summary>The backup that this incremental backup builds on; null for a full backup.</summary>
+    public StoredBackup? Base { get; private set; }
+
+    /// <summary>The most images whose records may be read together.</summary>
+    public int MaxMergedImages => MaxOpenSections / Files;
+
+    private int Files => 1 + (Base?.Files ?? 0);
+
+    /// <summary>Opens a file of a folder.</summary>
+    public static async Task<StoredBackup> OpenAsync(IStore folder, string name, CancellationToken stop) =>
+        await OpenAsync(folder.PathOf(name), await folder.OpenAsync(name, stop), folder, stop);
+
+    /// <summary>Reads the beginning and the end of a file, and of each that it builds on. A pipe has no folder.</summary>
+    /// <exception cref="BackupDamagedException">One of them is damaged there.</exception>
+    /// <exception cref="FileNotFoundException">One of them is missing.</exception>
+    public static async Task<StoredBackup> OpenAsync(string path, IStoredFile file, IStore? folder, CancellationToken stop)
+    {
+        var newest = new StoredBackup(path, file);
+        try
+        {
+            await newest.ReadEndsAsync(stop);
+            for (var (later, depth) = (newest, 1); later.Contents?.Base is var (name, id); (later, depth) = (later.Base, depth + 1))
+            {
+                later.Require(BackupName.Parse(name) is not null && depth < BackupName.LongestChain, "its base backup is invalid", 0);
+                var earlier = await OpenBaseAsync(name);
+                later.Base = new StoredBackup(folder!.PathOf(name), earlier);
+                await later.Base.ReadEndsAsync(stop);
+                later.Base.Require(later.Base.Id == id, $"it is not the backup that {later.Name} builds on", 0);
+            }
+
+            return newest;
+        }
+        catch
+        {
+            newest.Dispose();
+            throw;
+        }
+
+        async Task<IStoredFile> OpenBaseAsync(string name)
+        {
+            try
+            {
+                return await (folder ?? throw new FileNotFoundException()).OpenAsync(name, stop);
+            }
+            catch (FileNotFoundException missing)
+            {
+                throw new FileNotFoundException($"{path} is an incremental backup, and needs {name} beside it in a folder", missing);
+            }
+        }
+    }
+
+    /// <summary>All frames behind the head, for the formats without <see cref="Contents"/>.</summary>
+    public BackupFrameReader Frames() => FramesOf(Head.EncodeStart().Length, Bytes, Head.ChecksumBehind());
+
+    /// <summary>The items of a section.</summary>
+    public IAsyncEnumerable<byte[]> ItemsOf(Section section, CancellationToken stop) =>
+        ItemsOf(section, together: 1, static item => item, stop);
+
+    /// <summary>All records of an image, also those in earlier files.</summary>
+    public IAsyncEnumerable<Change> RecordsOf(StoredImage image, CancellationToken stop) => Merged(image, static one => one.Records, stop);
+
+    /// <summary>All records of some images in key order, also those in earlier files. Each comes with the index of its image.</summary>
+    public IAsyncEnumerable<(int Image, Change Record)> RecordsOf(IReadOnlyList<StoredImage> images, CancellationToken stop) =>
+        KeyMerge.OfAsync(images.Select(image => Merged(image, static one => one.Records, stop, images.Count)), stop);
+
+    /// <summary>Whether it has an image of a shard.</summary>
+    public bool Has(int shard) => LastOf(shard) is not null;
+
+    /// <summary>The keys of a shard with their fingerprints.</summary>
+    public IAsyncEnumerable<Change> IndexOf(int shard, CancellationToken stop) => Merged(LastOf(shard), static image => image.Index, stop);
+
+    /// <summary>Checks that an incremental backup can build on this one.</summary>
+    public async Task CheckIndexAsync(CancellationToken stop)
+    {
+        Require(Contents is not null, "it has no index", 0);
+        foreach (var image in Contents.Images)
+        {
+            var index = Merged(image, static image => image.Index, stop);
+            var sum = await index.AggregateAsync(0UL, static (sum, key) => sum + key.Fingerprint, stop);
+            Require(sum == image.Sum, $"the index of shard {image.Shard} does not match its records", image.Records.Offset);
+        }
+    }
+
+    /// <summary>Attributes the damage to this file, unless the exception already names a file.</summary>
+    public BackupDamagedException Named(BackupDamagedException damage) =>
+        damage.File is null ? new(damage.What, damage.Offset) { File = (Path, Bytes) } : damage;
+
+    /// <summary>Throws <see cref="BackupDamagedException"/> for this file unless the condition holds.</summary>
+    public void Require([DoesNotReturnIf(false)] bool condition, string what, long offset)
+    {
+        if (!condition)
+        {
+            throw Named(new(what, offset));
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _file.Dispose();
+        Base?.Dispose();
+    }
+
+    private StoredImage? LastOf(int shard) => Contents?.Images.LastOrDefault(image => image.Shard == shard);
+
+    private IAsyncEnumerable<Change> Merged(StoredImage? image, Func<StoredImage, Section?> part, CancellationToken stop, int together = 1)
+    {
+        if (image is null)
+        {
+            return AsyncEnumerable.Empty<Change>();
+        }
+
+        var section = part(image);
+        Require(section is not null, "it has no index", 0);
+        var earlier = Base?.LastOf(image.Shard);
+        var changes = ItemsOf(section, together, Parse, stop);
+        return earlier is null ? changes : Change.ApplyAsync(Base!.Merged(earlier, part, stop, together), changes, stop);
+
+        Change Parse(byte[] item)
+        {
+            var change = new Change(item);
+            var isSound = change.IsWellFormed && (earlier is not null || !change.IsDeletion);
+            return isSound ? change : throw Named(new("a record is malformed", section.Offset));
+        }
+    }
+
+    // `together` is the number of sections of this file that are read at the same time.
+    private async IAsyncEnumerable<T> ItemsOf<T>(
+        Section section, int together, Func<byte[], T> parse, [EnumeratorCancellation] CancellationToken stop)
+    {
+        Require(section is { Offset: >= 0, Bytes: >= 0 } && section.Bytes <= Bytes - section.Offset, "bytes are missing", Bytes);
+
+        // All files of a chain are read at once. To bound the memory, only the full backup is read ahead.
+        await using var bytes = new RangeStream(_file, section.Offset, section.Offset + section.Bytes)
+        {
+            ReadsAhead = Base is null,
+            Together = together,
+        };
+        var reader = new SectionReader(new BackupFrameReader(bytes, (uint)Id, section.Offset));
+        while (true)
+        {
+            byte[]? item;
+            try
+            {
+                item = await reader.ReadAsync(stop);
+            }
+            catch (BackupDamagedException damage)
+            {
+                throw Named(damage);
+            }
+
+            if (item is null)
+            {
+                yield break;
+            }
+
+            yield return parse(item);
+        }
+    }
+
+    private BackupFrameReader FramesOf(long offset, long end, uint checksum) => new(new RangeStream(_file, offset, end), checksum, offset);
+
+    private async Task ReadEndsAsync(CancellationToken stop)
+    {
+        try
+        {
+            Head = await ReadHeadAsync(stop);
+            if (Head.Format >= BackupFormat.Compressed)
+            {
+                await ReadContentsAsync(stop);
+            }
+        }
+        catch (BackupDamagedException damage)
+        {
+            throw Named(damage);
+        }
+    }
+
+    private async Task<BackupHead> ReadHeadAsync(CancellationToken stop)
+    {
+        await using var start = new RangeStream(_file, 0, Math.Min(Bytes, 1024));
+        var magic = new byte[BackupFormat.Magic.Length];
+        var got = await start.ReadAtLeastAsync(magic, magic.Length, throwOnEndOfStream: false, stop);
+        if (RdbFile.Begins(magic))
+        {
+            throw new IOException($"this is not a Flotilla backup: {RdbFile.Advice}");
+        }
+
+        Require(BackupFormat.Magic.StartsWith(magic.AsSpan(0, got)), "it is not a Flotilla backup, or its beginning is damaged", 0);
+        var frame = await new BackupFrameReader(start, Crc32C.Compute(0, magic), got).ReadAsync(stop);
+        Require(frame is not null, "it is truncated", got);
+        Require(frame.Value.Kind == BackupFrameKind.Head, "its header is missing", got);
+        return BackupHead.Decode(frame.Value);
+    }
+
+    private async Task ReadContentsAsync(CancellationToken stop)
+    {
+        var offset = Bytes - BackupEnd.FrameBytes;
+        long contents;
+        try
+        {
+            (Id, contents) = BackupEnd.Decode(await FramesOf(offset, Bytes, Head.ChecksumBehind()).ReadAsync(stop) ?? default);
+        }
+        catch (BackupDamagedException)
+        {
+            throw new BackupDamagedException("it is truncated, or its end is damaged", offset);
+        }
+
+        var items = await ItemsOf(new Section(contents, offset - contents), stop).Take(2).ToListAsync(stop);
+        try
+        {
+            Contents = items is [var json] ? JsonSerializer.Deserialize(json, ContentsJson.Default.Contents) : null;
+        }
+        catch (JsonException)
+        {
+            Contents = null;
+        }
+
+        Require(Contents?.Images.All(static image => image is not null) == true, "its table of contents is malformed", contents);
+    }
+}

@@ -1,0 +1,250 @@
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Restoring;
+using Flotilla.Contracts;
+using Flotilla.Data;
+using Flotilla.Machines;
+using Flotilla.Primitives;
+using Flotilla.Shards.Image;
+using Flotilla.Shards.Requests.Results;
+using Flotilla.Topology;
+using Flotilla.Topology.Access;
+using Flotilla.Wire.Backups;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Backup.Reading;
+
+/// <summary>
+/// Reads a backup. A restore uses two readers: the first verifies the whole backup, and finds out which image counts for each slot. The
+/// second uses that result to deliver the records; it relies on the checksums, and computes no digests.
+/// </summary>
+internal sealed class BackupReader(StoredBackup backup, Selection selection, TimeProvider time) : IDisposable
+{
+    private readonly ContentDigest _digest = new();
+    private readonly HashSet<int> _shards = [];
+    private readonly long _nowMs = time.UtcMs();
+    private long _records;
+
+    /// <summary>Selected records seen so far. Thread-safe.</summary>
+    public long Records => Volatile.Read(ref _records);
+
+    /// <summary>The highest mode epoch of the versions seen so far (<see cref="Flotilla.Shards.State.Renewal"/>).</summary>
+    public uint ModeEpoch { get; private set; } = backup.Contents?.ModeEpoch ?? 0;
+
+    /// <summary>The largest sizes and the latest expiry among the selected records so far. Only the first pass collects them.</summary>
+    public RecordExtremes Extremes { get; private set; }
+
+    /// <summary>Which image counts for each slot. Complete once the whole backup is read.</summary>
+    public SlotCover Cover { get; } = new();
+
+    /// <summary>The users, with their permissions and the digests of their tokens. Complete once the whole backup is read.</summary>
+    public AccessPages Users { get; private set; } = AccessPages.Empty;
+
+    /// <summary>The <see cref="Cover"/> of an earlier pass. If null, the reader only verifies the backup.</summary>
+    public SlotCover? Counting { get; init; }
+
+    /// <summary>
+    /// Whether the second pass delivers the records of several images together, in key order. Requires format 4 or later.
+    /// </summary>
+    public bool MergesImages { get; init; }
+
+    /// <summary>Called for every selected record that counts, and for the hidden records of their slots. Versions are not kept.</summary>
+    public ImageRecordHandler? OnRecord { get; init; }
+
+    /// <summary>Called for every idempotency key that counts, before the records of its shard. Not called in a partial restore.</summary>
+    public Action<RestoredKey>? OnKey { get; init; }
+
+    /// <summary>Called whenever some records or keys have been handed out.</summary>
+    public Func<ValueTask> AfterBlock { get; init; } = static () => default;
+
+    /// <summary>Called when all records of a shard's image, or of the merged images, have been handed out.</summary>
+    public Func<Task> AfterImage { get; init; } = static () => Task.CompletedTask;
+
+    /// <summary>Reads the whole backup.</summary>
+    /// <exception cref="BackupDamagedException">It is damaged or incomplete. Some records may already have been handed out.</exception>
+    public async Task<BackupSummary> ReadAsync(CancellationToken stop)
+    {
+        try
+        {
+            await (backup.Contents switch
+            {
+                null => ReadFramesAsync(backup.Frames(), stop),
+                var contents when Counting is null => CheckSectionsAsync(contents, stop),
+                var contents => HandOutSectionsAsync(contents, stop),
+            });
+        }
+        catch (BackupDamagedException damage)
+        {
+            throw backup.Named(damage);
+        }
+        catch (MalformedPayloadException)
+        {
+            throw backup.Named(new BackupDamagedException("it has a malformed collection", 0));
+        }
+
+        backup.Require(backup.Head.Format < BackupFormat.AllSlots || Cover.Missing.IsEmpty, "not all slots are in it", backup.Bytes);
+        var summary = BackupSummary.Of(backup.Path, backup.Head, _shards.Count, Cover, backup.Bytes, backup.Base?.Path);
+        return summary with { IgnoresTransactions = backup.Contents?.IgnoresTransactions == true };
+    }
+
+    /// <summary>Reads the whole backup, and reports the progress.</summary>
+    public async Task<BackupSummary> CheckAsync(IReporter reporter, CancellationToken stop)
+    {
+        stop.ThrowIfCancellationRequested();
+
+        // Runs on another thread, because reading a cached file never yields, so the reporter could not show any progress.
+        var checking = Machine.Current.Pool.Run(() => ReadAsync(stop));
+        await reporter.FollowAsync(checking, () => new Progress(ProgressStage.Verifying, Records));
+        return await checking;
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => _digest.Dispose();
+
+    private async Task CheckSectionsAsync(Contents contents, CancellationToken stop)
+    {
+        foreach (var image in contents.Images)
+        {
+            var blocks = await ReadHeadAsync(image, stop);
+            var sum = 0UL;
+            await foreach (var hashed in HashedRecords.OfAsync(backup.RecordsOf(image, stop), selection, contents.Salt, stop))
+            {
+                sum += hashed.Sum;
+                hashed.Selected.ForEach(one => Count(one.Record.Key, one.Record.Value, one.Record.ExpiresAtMs, one.Digest));
+            }
+
+            backup.Require(sum == image.Sum, $"the records of shard {image.Shard} are not those that were backed up", image.Records.Offset);
+            EndImage(blocks);
+        }
+    }
+
+    private async Task HandOutSectionsAsync(Contents contents, CancellationToken stop)
+    {
+        foreach (var images in contents.Images.Chunk(MergesImages ? backup.MaxMergedImages : 1))
+        {
+            var first = Cover.Images + 1;
+            foreach (var image in images)
+            {
+                EndImage(await ReadHeadAsync(image, stop));
+            }
+
+            var bytes = 0;
+            await foreach (var (index, record) in backup.RecordsOf(images, stop))
+            {
+                HandOut(first + index, record.Key, record.Value, record.ExpiresAtMs);
+                if ((bytes += record.Bytes.Length) >= ImageWriter.MaxBlockBytes)
+                {
+                    bytes = 0;
+                    await AfterBlock();
+                }
+            }
+
+            await AfterBlock();
+            await AfterImage();
+        }
+    }
+
+    private async Task<ShardBlocks> ReadHeadAsync(StoredImage image, CancellationToken stop)
+    {
+        var blocks = BeginImage(image.Shard);
+        await foreach (var block in backup.ItemsOf(image.Head, stop))
+        {
+            blocks.Take(new BackupFrame(BackupFrameKind.Block, image.Head.Offset, block));
+            await AfterBlock();
+        }
+
+        blocks.EndHead(image.Head.Offset);
+        return blocks;
+    }
+
+    // Formats 1 to 3 store each shard exactly as its node sent it.
+    private async Task ReadFramesAsync(BackupFrameReader frames, CancellationToken stop)
+    {
+        var (head, blockCount, recordCount) = (backup.Head, 0L, 0L);
+        BackupFrame frame;
+        while ((frame = await NextAsync()).Kind != BackupFrameKind.Foot)
+        {
+            frame.Require(frame.Kind == BackupFrameKind.Shard, "the blocks of a shard, or the end, should follow");
+            var shard = BackupShard.Decode(frame);
+            frame.Require(shard.ClusterId == head.ClusterId, "a shard is of another cluster");
+            frame.Require(!_shards.Contains(shard.Shard) || head.Format > 1, "a shard is there twice");
+            var blocks = BeginImage(shard.Shard);
+            while (!blocks.Take(await NextAsync()))
+            {
+                await AfterBlock();
+            }
+
+            (blockCount, recordCount) = (blockCount + blocks.Blocks, recordCount + blocks.Records);
+            EndImage(blocks);
+            await AfterImage();
+        }
+
+        frame.Require(head.Format > 1 || _shards.Count == head.Shards, $"it should have {head.Shards} shards, but has {_shards.Count}");
+        frame.Require(
+            BackupFoot.Decode(frame) == new BackupFoot(Cover.Images, blockCount, recordCount, frame.Offset),
+            "the totals at the end of the file do not match its content");
+        backup.Require(frames.Offset == backup.Bytes, "it has extra data after its end", frames.Offset);
+
+        async ValueTask<BackupFrame> NextAsync() =>
+            await frames.ReadAsync(stop) ?? throw new BackupDamagedException("it is truncated", frames.Offset);
+    }
+
+    private ShardBlocks BeginImage(int shard)
+    {
+        _shards.Add(shard);
+        Cover.Begin();
+        return new ShardBlocks(time, Take, key =>
+        {
+            // An idempotency key does not say which records its write changed. In a partial restore, it could confirm a write whose record
+            // was left out.
+            if (selection.IsAll && Counting?.ImageOf(key.Slot) == Cover.Images + 1)
+            {
+                OnKey?.Invoke(key);
+            }
+        });
+    }
+
+    private void Take(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        ModeEpoch = Math.Max(ModeEpoch, version.ModeEpoch);
+        if (Counting is not null)
+        {
+            HandOut(Cover.Images + 1, key, value, expiresAtMs);
+        }
+        else if (!HiddenRange.Contains(key) && selection.Has(key))
+        {
+            Count(key, value, expiresAtMs, _digest.Of(key, value));
+        }
+    }
+
+    private void Count(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, UInt128 digest)
+    {
+        Extremes = Extremes.With(key, value, expiresAtMs);
+        Cover.Add(Slot.Of(key), digest, RestoreCapacity.Lasts(expiresAtMs, _nowMs) ? value.Length : 0);
+        Volatile.Write(ref _records, _records + 1);
+    }
+
+    private void HandOut(int image, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
+        if (!HiddenRange.Contains(key))
+        {
+            if (!selection.Has(key))
+            {
+                return;
+            }
+
+            Volatile.Write(ref _records, _records + 1);
+        }
+
+        var slot = Slot.Of(key);
+        if (Counting!.ImageOf(slot) == image && Counting.HasRecords(slot))
+        {
+            OnRecord?.Invoke(key, value, default, expiresAtMs);
+        }
+    }
+
+    private void EndImage(ShardBlocks blocks)
+    {
+        Cover.End(blocks.Owned, blocks.Frozen);
+        Users = Users.With(blocks.Users.Present);
+    }
+}

@@ -1,0 +1,40 @@
+using System.Globalization;
+using System.Text.Json.Serialization;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Reading;
+
+/// <summary>Summary of a backup.</summary>
+/// <param name="File">The file's name.</param>
+/// <param name="ClusterId">The cluster that was backed up.</param>
+/// <param name="BegunAt">When the backup began, as ISO 8601 in UTC. The backup has every write that was acknowledged before.</param>
+/// <param name="Shards">How many shards the cluster had.</param>
+/// <param name="Records">
+/// Number of records. Includes records that have expired since; excludes records that a later image of their slot replaces.
+/// </param>
+/// <param name="Bytes">Length of the file.</param>
+/// <param name="Content">A digest of keys and values; the same for any number of shards.</param>
+/// <param name="Base">For an incremental backup: the file that it builds on.</param>
+internal sealed record BackupSummary(
+    string File, string ClusterId, string BegunAt, int Shards, long Records, long Bytes, string Content, string? Base)
+{
+    /// <summary>Whether the backup was made with <c>--ignore-transactions</c>.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public bool IgnoresTransactions { get; init; }
+
+    /// <summary>Warns if the backup may hold half of a transaction.</summary>
+    public void WarnOfTransactions(Action<string> warn)
+    {
+        if (IgnoresTransactions)
+        {
+            warn($"{File} was made with --ignore-transactions, and may hold half of any transaction");
+        }
+    }
+
+    /// <summary>The summary of a backup that was written or read to its end.</summary>
+    public static BackupSummary Of(string file, BackupHead head, int shards, SlotCover cover, long bytes, string? earlier) => new(
+        file, head.ClusterId.ToString("x16", CultureInfo.InvariantCulture),
+        DateTimeOffset.FromUnixTimeMilliseconds(Math.Min(head.BegunAtMs, DateTimeOffset.MaxValue.ToUnixTimeMilliseconds()))
+            .ToString("yyyy-MM-dd'T'HH:mm:ss.fff'Z'", CultureInfo.InvariantCulture),
+        shards, cover.Records, bytes, ContentDigest.Show(cover.Content), earlier);
+}

@@ -1,0 +1,72 @@
+using System.Runtime.CompilerServices;
+using Flotilla.Backup.Format;
+using Flotilla.Data;
+using Flotilla.Machines;
+using Flotilla.Wire.Backups;
+
+namespace Flotilla.Backup.Reading;
+
+/// <summary>Some records of a backup, with the hashes that its check needs.</summary>
+/// <param name="Selected">The selected records without the hidden ones, each with its <see cref="ContentDigest"/>.</param>
+/// <param name="Sum">The sum of the fingerprints of all records.</param>
+internal sealed record HashedRecords(List<(Change Record, UInt128 Digest)> Selected, ulong Sum)
+{
+    private const int MaxRecords = 1024;
+    private const int MaxBytes = 256 << 10;
+
+    /// <summary>The maximum number of concurrent hashing tasks. A single reader can't keep more threads busy.</summary>
+    private const int MaxUnderWay = 4;
+
+    /// <summary>Hashes records on other threads, while it reads the next ones. They keep their order.</summary>
+    public static async IAsyncEnumerable<HashedRecords> OfAsync(
+        IAsyncEnumerable<Change> records, Selection selection, ulong salt, [EnumeratorCancellation] CancellationToken stop)
+    {
+        var underWay = new Queue<Task<HashedRecords>>();
+        var batch = new List<Change>();
+        var bytes = 0;
+        await foreach (var record in records.WithCancellation(stop))
+        {
+            batch.Add(record);
+            bytes += record.Bytes.Length;
+            if (batch.Count < MaxRecords && bytes < MaxBytes)
+            {
+                continue;
+            }
+
+            if (underWay.Count == MaxUnderWay)
+            {
+                yield return await underWay.Dequeue();
+            }
+
+            underWay.Enqueue(Begin(batch));
+            batch = [];
+            bytes = 0;
+        }
+
+        underWay.Enqueue(Begin(batch));
+        foreach (var hashing in underWay)
+        {
+            yield return await hashing;
+        }
+
+        Task<HashedRecords> Begin(List<Change> full) => Machine.Current.Pool.Run(() => Task.FromResult(Of(full, selection, salt)));
+    }
+
+    private static HashedRecords Of(List<Change> records, Selection selection, ulong salt)
+    {
+        using var fingerprints = new Fingerprints(salt);
+        using var digest = new ContentDigest();
+        var selected = new List<(Change, UInt128)>(records.Count);
+        var sum = 0UL;
+        foreach (var record in records)
+        {
+            sum += fingerprints.Of(record.Key, record.Value, record.ExpiresAtMs);
+            if (!HiddenRange.Contains(record.Key) && selection.Has(record.Key))
+            {
+                selected.Add((record, digest.Of(record.Key, record.Value)));
+            }
+        }
+
+        return new HashedRecords(selected, sum);
+    }
+}

@@ -1,0 +1,18 @@
+using Flotilla.Redis;
+
+namespace Flotilla.Backup.Reading;
+
+/// <summary>The largest sizes and other features of a backup's records. A cluster must support them to accept all records.</summary>
+/// <param name="KeyBytes">The longest key.</param>
+/// <param name="ValueBytes">The longest value.</param>
+/// <param name="ExpiresAtMs">The latest expiry; 0 for none.</param>
+/// <param name="HasRedisTypes">Whether any record has a type other than string.</param>
+internal readonly record struct RecordExtremes(int KeyBytes, int ValueBytes, long ExpiresAtMs, bool HasRedisTypes)
+{
+    /// <summary>The extremes with one more record.</summary>
+    public RecordExtremes With(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs) => new(
+        Math.Max(KeyBytes, key.Length),
+        Math.Max(ValueBytes, value.Length),
+        Math.Max(ExpiresAtMs, expiresAtMs),
+        HasRedisTypes || RecordTypes.Of(value) != RecordType.String);
+}

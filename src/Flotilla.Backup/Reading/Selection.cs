@@ -1,0 +1,30 @@
+using System.Text;
+using Flotilla.Redis;
+
+namespace Flotilla.Backup.Reading;
+
+/// <summary>The records that a restore writes, and the keys that they get. The default is all records, under their own keys.</summary>
+/// <param name="Prefix">The prefix of their keys in the backup.</param>
+/// <param name="IsShardedDatabase">Selects only Redis database 0, which means the records that are in no other database.</param>
+/// <param name="NewPrefix">What replaces <paramref name="Prefix"/> in the cluster; null if the keys are unchanged.</param>
+internal readonly record struct Selection(ReadOnlyMemory<byte> Prefix, bool IsShardedDatabase, byte[]? NewPrefix = null)
+{
+    /// <summary>Whether the restore writes the whole backup as it is.</summary>
+    public bool IsAll => Prefix.IsEmpty && !IsShardedDatabase && NewPrefix is null;
+
+    /// <summary>The place in the cluster that the records are written to.</summary>
+    public Selection Destination => NewPrefix is null ? this : new(NewPrefix, IsShardedDatabase: false);
+
+    /// <summary>Whether a client-visible key is selected.</summary>
+    public bool Has(ReadOnlySpan<byte> key) => key.StartsWith(Prefix.Span) && !(IsShardedDatabase && RedisDatabase.PrefixLength(key) > 0);
+
+    /// <summary>Whether some of the keys may begin with a prefix.</summary>
+    public bool Overlaps(string prefix)
+    {
+        var bytes = Encoding.UTF8.GetBytes(prefix);
+        return Has(bytes) || Prefix.Span.StartsWith(bytes);
+    }
+
+    /// <summary>The key that a selected record gets in the cluster.</summary>
+    public ReadOnlySpan<byte> NewKeyOf(ReadOnlySpan<byte> key) => NewPrefix is null ? key : (byte[])[.. NewPrefix, .. key[Prefix.Length..]];
+}

@@ -1,0 +1,113 @@
+using System.Text;
+using Flotilla.Client;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests.Batches;
+using Flotilla.Topology;
+using static Flotilla.Server.Requests.ElementPage;
+
+namespace Flotilla.Backup.Rebuild;
+
+/// <summary>Commands that run as one transaction, and the key under which they find the collection.</summary>
+internal sealed record BuildPart(byte[] Key, List<ReadOnlyMemory<byte>[]> Commands)
+{
+    /// <summary>Whether no node would take these commands, whatever its flags are.</summary>
+    public bool IsTooLarge => Commands.Sum(static command => command.Length) > RedisBatch.MaxArguments
+        || Commands.Sum(static command => command.Sum(static word => (long)word.Length)) > RedisBatch.MaxBytes;
+}
+
+/// <summary>The transactions with which <see cref="ClusterCollections"/> replaces a record by a copy of a collection.</summary>
+/// <param name="source">The collection.</param>
+/// <param name="key">The key of the copy.</param>
+/// <param name="expiresAtMs">When the copy expires; 0 for never.</param>
+/// <param name="maxKeyBytes">The longest key that the cluster takes.</param>
+internal sealed class BuildPlan(ICollectionSource source, byte[] key, long expiresAtMs, int maxKeyBytes)
+{
+    /// <summary>The most steps in a transaction.</summary>
+    public const int MaxSteps = 900;
+
+    private const int MaxBytes = 256 << 10;
+    private const int ArgumentBytes = 16;
+    private const int PartialLifeMs = 3_600_000;
+    private const int ShortestPartialKey = 12;
+
+    // The default of --max-key, which is long enough for the longest prefix of a permission.
+    private const int LongestPartialKey = 4 << 10;
+
+    /// <summary>
+    /// The temporary key under which a collection is built. It has the same slot and prefix as the final key, so that the same permissions
+    /// apply. A later run derives the same key.
+    /// </summary>
+    public static byte[] PartialKeyOf(byte[] key, int maxKeyBytes)
+    {
+        var slot = KeySlot.Of(key);
+        var space = Math.Clamp(maxKeyBytes, ShortestPartialKey, LongestPartialKey);
+        for (var number = Crc32C.Compute(0, key); ; number++)
+        {
+            var suffix = Encoding.ASCII.GetBytes($".partial-{number:x8}");
+            suffix = suffix[Math.Max(0, suffix.Length - space)..];
+            byte[] partial = [.. key.AsSpan(0, Math.Min(key.Length, space - suffix.Length)), .. suffix];
+            if (KeySlot.Of(partial) == slot)
+            {
+                return partial;
+            }
+        }
+    }
+
+    /// <summary>Reads the source, and returns the transactions in their order.</summary>
+    public async IAsyncEnumerable<BuildPart> PartsAsync(int maxSteps = MaxSteps)
+    {
+        var expire = expiresAtMs == 0 ? Command("PERSIST", key) : Command("PEXPIREAT", key, $"{expiresAtMs}");
+        byte[]? target = null;
+        await foreach (var (steps, isLast) in BatchesAsync(maxSteps))
+        {
+            var commands = new List<ReadOnlyMemory<byte>[]>();
+            if (target is null)
+            {
+                target = isLast ? key : PartialKeyOf(key, maxKeyBytes);
+                commands.Add(Command("DEL", target));
+            }
+
+            commands.AddRange(CommandsOf(target, steps));
+            var ending = target == key ? expire : Command("PEXPIRE", target, $"{PartialLifeMs}");
+
+            // An entry of a stream may need all arguments of a transaction. The partial key then keeps its earlier expiry.
+            if (commands.Sum(static command => command.Length) + ending.Length <= RedisBatch.MaxArguments)
+            {
+                commands.Add(ending);
+            }
+
+            yield return new(target, commands);
+        }
+
+        if (target != key)
+        {
+            yield return new(target!, [[.. Command("RENAME", target), key], expire]);
+        }
+    }
+
+    private IEnumerable<ReadOnlyMemory<byte>[]> CommandsOf(byte[] target, List<BuildStep> steps) =>
+        source.Type == RecordType.Stream || steps.Count == 0
+            ? steps.Select(step => step.CommandFor(target))
+            : [[.. Command(steps[0].Name, target), .. steps.SelectMany(static step => step.Arguments)]];
+
+    private async IAsyncEnumerable<(List<BuildStep> Steps, bool IsLast)> BatchesAsync(int maxSteps)
+    {
+        var batch = new List<BuildStep>();
+        var bytes = 0L;
+        await foreach (var step in BuildStep.AllOf(source))
+        {
+            var size = key.Length + step.Arguments.Concat(step.BeforeKey ?? []).Sum(static word => (long)word.Length + ArgumentBytes);
+            if (batch.Count == maxSteps || (batch.Count > 0 && bytes + size > MaxBytes))
+            {
+                yield return (batch, false);
+                batch = [];
+                bytes = 0;
+            }
+
+            batch.Add(step);
+            bytes += size;
+        }
+
+        yield return (batch, true);
+    }
+}

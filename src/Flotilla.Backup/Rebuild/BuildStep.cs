@@ -1,0 +1,32 @@
+using Flotilla.Redis;
+using static Flotilla.Server.Requests.ElementPage;
+
+namespace Flotilla.Backup.Rebuild;
+
+/// <summary>A command that builds a part of a collection.</summary>
+/// <param name="Name">The words before the key.</param>
+/// <param name="Arguments">What follows the key.</param>
+/// <param name="Options">Further words. They are not compared, since they depend on the time or on the release of Redis.</param>
+internal readonly record struct BuildStep(string Name, ReadOnlyMemory<byte>[] Arguments, string Options = "")
+{
+    /// <summary>Arguments between the name and the key; null for none.</summary>
+    public ReadOnlyMemory<byte>[]? BeforeKey { get; init; }
+
+    /// <summary>The whole command for a key.</summary>
+    public ReadOnlyMemory<byte>[] CommandFor(byte[] key) => [.. Words(Name), .. BeforeKey ?? [], key, .. Arguments, .. Words(Options)];
+
+    /// <summary>The commands that build a collection from nothing. None if it is gone.</summary>
+    public static IAsyncEnumerable<BuildStep> AllOf(ICollectionSource source)
+    {
+        return source.Type switch
+        {
+            RecordType.Stream => StreamSteps.ReadAsync(source),
+            RecordType.List => AddEach("RPUSH"),
+            RecordType.Set => AddEach("SADD"),
+            RecordType.SortedSet => AddEach("ZADD"),
+            _ => AddEach("HSET"),
+        };
+
+        IAsyncEnumerable<BuildStep> AddEach(string name) => source.ElementsAsync().Select(element => new BuildStep(name, element));
+    }
+}

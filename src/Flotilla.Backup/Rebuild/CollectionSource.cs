@@ -1,0 +1,161 @@
+using System.Buffers.Binary;
+using System.Security.Cryptography;
+using System.Text;
+using Flotilla.Redis;
+using Flotilla.Redis.Streams;
+using Flotilla.Server;
+using Flotilla.Server.Requests;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Backup.Rebuild;
+
+/// <summary>A collection in a Redis or a cluster, which commands read.</summary>
+/// <param name="Type">Its type.</param>
+/// <param name="Key">Its key there.</param>
+/// <param name="Call">Runs a command there.</param>
+internal sealed record CollectionSource(RecordType Type, byte[] Key, RedisCall Call) : ICollectionSource
+{
+    private const int FirstCount = 16;
+    private const int PendingCount = 200;
+    private const int PageBytes = 256 << 10;
+
+    /// <summary>
+    /// Whether to count a group's consumers instead of listing them. The count is returned as the only name, which is enough for a digest.
+    /// </summary>
+    public bool CountsConsumers { get; init; }
+
+    /// <summary>Whether a reply is an error because another client has removed or replaced what was to be read.</summary>
+    public static bool IsGone(RespReply reply) =>
+        reply.Bytes.Span.StartsWith("WRONGTYPE"u8) || reply.Bytes.Span.StartsWith("NOGROUP"u8) || reply.Text is "ERR no such key";
+
+    /// <summary>All elements. The size of one page decides how many the next one has.</summary>
+    public async IAsyncEnumerable<ReadOnlyMemory<byte>[]> ElementsAsync()
+    {
+        var count = FirstCount;
+        for (var cursor = ElementPage.First; cursor is not null;)
+        {
+            (var elements, cursor, var error) = await ElementPage.ReadAsync(Call, Type, Key, cursor, count);
+            ThrowIfFailed(error);
+            var bytes = 1L;
+            foreach (var element in elements)
+            {
+                bytes += element.Sum(static part => (long)part.Length);
+                yield return element;
+            }
+
+            count = (int)Math.Clamp((long)PageBytes * elements.Count / bytes, 1, Math.Min(8 * count, ElementPage.MaxCount));
+        }
+    }
+
+    /// <inheritdoc/>
+    public async Task<StreamState?> StreamAsync()
+    {
+        var fields = await RequestAsync("XINFO STREAM");
+        if (Field(fields, "last-generated-id") is not { } last)
+        {
+            return null;
+        }
+
+        var maxDeletedId = Field(fields, "max-deleted-entry-id")?.Text ?? "0-0";
+        return new(Field(fields, "length")!.Integer, last.Text, Field(fields, "entries-added")?.Integer, maxDeletedId);
+    }
+
+    /// <inheritdoc/>
+    public async IAsyncEnumerable<GroupState> GroupsAsync()
+    {
+        foreach (var group in ByName(await RequestAsync("XINFO GROUPS")))
+        {
+            var read = Field(group.Items, "entries-read") is { Kind: RespReplyKind.Integer } count ? count.Integer : -1;
+            yield return new(NameOf(group), Field(group.Items, "last-delivered-id")!.Text, read);
+        }
+    }
+
+    /// <inheritdoc/>
+    public async IAsyncEnumerable<ReadOnlyMemory<byte>> ConsumersAsync(GroupState group)
+    {
+        if (CountsConsumers)
+        {
+            var found = (await RequestAsync("XINFO GROUPS")).FirstOrDefault(other => NameOf(other).Span.SequenceEqual(group.Name.Span));
+            yield return BitConverter.GetBytes(Field(found?.Items ?? [], "consumers")?.Integer ?? 0);
+            yield break;
+        }
+
+        foreach (var consumer in ByName(await RequestAsync("XINFO CONSUMERS", group.Name)))
+        {
+            yield return NameOf(consumer);
+        }
+    }
+
+    /// <summary>The pending entries of a group, up to its current last one.</summary>
+    public async IAsyncEnumerable<PendingState> PendingAsync(GroupState group)
+    {
+        var last = CountsConsumers ? "+" : await LastPendingAsync(group);
+        if (last is null)
+        {
+            yield break;
+        }
+
+        for (var from = ElementPage.First; from is not null;)
+        {
+            var page = await RequestAsync("XPENDING", [group.Name, .. ElementPage.Words($"{from} {last} {PendingCount}")]);
+            foreach (var entry in page.Select(static entry => entry.Items))
+            {
+                yield return new(Id: entry[0].Text, Consumer: entry[1].Bytes, Deliveries: entry[3].Integer, $"IDLE {entry[2].Integer}");
+            }
+
+            from = page.Count < PendingCount ? null : ElementPage.IdAfter(page[^1].Items[0].Text);
+        }
+    }
+
+    /// <summary>
+    /// Returns a digest, which is equal for equal collections and 0 for one that no longer exists, and the length of the collection's
+    /// longest string.
+    /// </summary>
+    public async Task<(UInt128 Digest, int LongestBytes)> DigestAsync()
+    {
+        using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
+        var (sum, longest, place) = (UInt128.Zero, 0, 0L);
+        await foreach (var step in BuildStep.AllOf(this))
+        {
+            // Each server scans sets and hashes in an order of its own.
+            hash.AppendData(BitConverter.GetBytes(Type is RecordType.Set or RecordType.Hash ? 0 : place++));
+            foreach (var argument in step.Arguments)
+            {
+                hash.AppendData(BitConverter.GetBytes(argument.Length));
+                hash.AppendData(argument.Span);
+                longest = Math.Max(longest, argument.Length);
+            }
+
+            sum += BinaryPrimitives.ReadUInt128LittleEndian(hash.GetHashAndReset());
+        }
+
+        return (sum, longest);
+    }
+
+    private static RespReply? Field(IReadOnlyList<RespReply> pairs, string name) =>
+        pairs.Chunk(2).FirstOrDefault(pair => pair[0].Text == name)?[^1];
+
+    private static ReadOnlyMemory<byte> NameOf(RespReply map) => Field(map.Items, "name")!.Bytes;
+
+    private static IEnumerable<RespReply> ByName(IReadOnlyList<RespReply> maps) =>
+        maps.OrderBy(static map => Encoding.Latin1.GetString(NameOf(map).Span), StringComparer.Ordinal);
+
+    private async Task<string?> LastPendingAsync(GroupState group) =>
+        await RequestAsync("XPENDING", group.Name) is [{ Integer: > 0 }, _, var last, _] ? last.Text : null;
+
+    /// <summary>Runs a command on the collection, and returns the items of the reply; none if the collection no longer exists.</summary>
+    private async Task<IReadOnlyList<RespReply>> RequestAsync(string name, params ReadOnlyMemory<byte>[] arguments)
+    {
+        var reply = await Call([.. ElementPage.Command(name, Key), .. arguments]);
+        ThrowIfFailed(reply);
+        return reply.Items;
+    }
+
+    private void ThrowIfFailed(RespReply? reply)
+    {
+        if (reply is { Kind: RespReplyKind.Error } && !IsGone(reply))
+        {
+            throw new CopyException($"{Printable.Field(Key)} can't be read: {Printable.Field(reply.Text)}");
+        }
+    }
+}

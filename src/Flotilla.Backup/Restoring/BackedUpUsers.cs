@@ -1,0 +1,162 @@
+using System.Collections.Frozen;
+using System.Text.Json;
+using Flotilla.Backup.Transport;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Node.Access;
+using Flotilla.Primitives;
+using Flotilla.Server;
+using Flotilla.Shards.State.Quotas;
+using Flotilla.Topology.Access;
+
+namespace Flotilla.Backup.Restoring;
+
+/// <summary>The users in a backup, with their permissions and the digests of their tokens.</summary>
+internal sealed class BackedUpUsers
+{
+    /// <summary>The maximum number of users that one request restores.</summary>
+    private const int AtOnce = 20;
+
+    // Together, these two limits keep a request within its maximum of 256 KiB.
+    private const int UserBytesAtOnce = 128 << 10;
+    private const int RevocationsAtOnce = 500;
+
+    /// <summary>How long to wait for the shards to apply a quota. Shards that take longer apply it later by themselves.</summary>
+    private static readonly TimeSpan QuotaWait = TimeSpan.FromMilliseconds(500);
+
+    private readonly StoredUserDocument[] _users;
+    private readonly Dictionary<string, long> _revoked = new(StringComparer.Ordinal);
+
+    /// <summary>Reads the users and quotas from their stored pages.</summary>
+    /// <exception cref="IOException">A later release has written them in a different format.</exception>
+    public BackedUpUsers(AccessPages pages)
+    {
+        try
+        {
+            var documents = pages.Present
+                .Select(static page => JsonSerializer.Deserialize(page.Content.Span, UserDocumentsJson.Default.StoredUsersDocument))
+                .OfType<StoredUsersDocument>().ToArray();
+            var users = documents.SelectMany(static page => page.Users ?? []).OrderBy(static user => user.Name, StringComparer.Ordinal);
+            _users = UserChanges.HasOnlyLastBackup(pages) ? [] : [.. users];
+            Quotas = UserChanges.QuotasIn(pages).All;
+            foreach (var (identity, until) in documents.SelectMany(static page => page.Revoked ?? FrozenDictionary<string, long>.Empty))
+            {
+                _revoked[identity] = until;
+            }
+        }
+        catch (JsonException problem)
+        {
+            throw new IOException($"the users in the backup can't be read: {problem.Message} Use the release that made it", problem);
+        }
+    }
+
+    /// <summary>The number of users.</summary>
+    public int Count => _users.Length;
+
+    /// <summary>The quotas that were stored with the users, ordered by prefix.</summary>
+    public IReadOnlyList<Quota> Quotas { get; }
+
+    /// <summary>
+    /// Whether the backup has quotas but no users or revocations. Quotas can be restored even to a cluster without access control, which
+    /// accepts no users.
+    /// </summary>
+    public bool HasOnlyQuotas => Quotas.Count > 0 && _users.Length + _revoked.Count == 0;
+
+    /// <summary>The lowest format level at which a cluster accepts these users and quotas.</summary>
+    public int Level
+    {
+        get
+        {
+            var permissions = _users.SelectMany(static user => user.Rights).Select(static text => Permission.Parse(text, out _));
+            if (permissions.Any(static permission => permission?.NeedsUpgrade == true)
+                || _users.Any(static user => user.RedisDatabase is not null))
+            {
+                return FormatLevel.LimitedUsers;
+            }
+
+            var tokens = _users.SelectMany(static user => user.Tokens ?? []);
+            var hasTimes = tokens.Any(static text => StoredToken.Parse(text)?.Made is not null);
+            return hasTimes || _revoked.Count > 0 ? FormatLevel.ManyUsers : FormatLevel.Access;
+        }
+    }
+
+    /// <summary>A line of text for each user, with the permissions and the tokens that are still valid.</summary>
+    public IEnumerable<string> Lines(DateTimeOffset now) => _users.Select(user =>
+    {
+        var tokens = (user.Tokens ?? []).Select(StoredToken.Parse).OfType<StoredToken>().Where(token => token.IsValidAt(now)).ToArray();
+        var list = string.Join("; ", tokens.Select(static token =>
+            $"made {token.Made?.UtcDateTime.ToString("yyyy-MM-dd HH:mm") ?? "long ago"}, "
+                + (token.Ends is { } end ? $"ends {end.UtcDateTime:yyyy-MM-dd HH:mm}" : "never ends")));
+        return Printable.Field(
+            $"  {user.Name}: {(user.Rights.Count == 0 ? "none" : string.Join(", ", user.Rights))}; "
+                + (tokens.Length == 0 ? "no token" : $"{tokens.Length} token{(tokens.Length == 1 ? "" : "s")} ({list})"));
+    });
+
+    /// <summary>Restores the quotas and users to a cluster. Returns the first failure, or null.</summary>
+    public async Task<(CallOutcome Outcome, CallError? Error)?> RestoreAsync(IClusterTransport client, CancellationToken stop)
+    {
+        // Nested quotas come first, because they may protect part of a cache from eviction. Users come last, because restoring them may
+        // remove the permissions of the user who runs the restore.
+        foreach (var (prefix, maxBytes, evicts) in Quotas.Reverse())
+        {
+            if (await client.SetQuotaAsync(new QuotaSetting(prefix, maxBytes, evicts), QuotaWait, stop) is { Document: null } failed)
+            {
+                return (failed.Outcome, failed.Error);
+            }
+        }
+
+        if (HasOnlyQuotas)
+        {
+            return null;
+        }
+
+        var present = await client.UsersAsync(stop);
+        if (present.Document is null)
+        {
+            return (present.Outcome, present.Error);
+        }
+
+        var admins = present.Document.Users.Where(static user => user.Rights.Contains("admin", StringComparer.Ordinal));
+        foreach (var part in Parts(admins.Select(static user => user.Name).ToHashSet(StringComparer.Ordinal)))
+        {
+            var result = await client.RestoreUsersAsync(part, stop);
+            if (result.Outcome != CallOutcome.Ok)
+            {
+                return (result.Outcome, result.Error);
+            }
+        }
+
+        return null;
+    }
+
+    private static IEnumerable<StoredUsersDocument> PartsOf(IEnumerable<StoredUserDocument> users) => users.Chunk(AtOnce).SelectMany(Split);
+
+    private static IEnumerable<StoredUsersDocument> Split(StoredUserDocument[] users)
+    {
+        var part = new StoredUsersDocument(users, null);
+        var bytes = JsonSerializer.SerializeToUtf8Bytes(part, UserDocumentsJson.Default.StoredUsersDocument).Length;
+        return bytes <= UserBytesAtOnce || users.Length == 1 ? [part] : users.Chunk((users.Length + 1) / 2).SelectMany(Split);
+    }
+
+    // The current administrators and the revocations are sent last and together, because either may lock out the user who runs the restore.
+    private List<StoredUsersDocument> Parts(HashSet<string> admins)
+    {
+        var byRole = _users.ToLookup(user => admins.Contains(user.Name));
+        List<StoredUsersDocument> parts = [.. PartsOf(byRole[false])];
+        List<StoredUsersDocument> last = [.. PartsOf(byRole[true]).DefaultIfEmpty(new(null, null))];
+        foreach (var (index, chunk) in _revoked.Chunk(RevocationsAtOnce).Index())
+        {
+            var revoked = chunk.ToDictionary(StringComparer.Ordinal);
+            if (index == 0)
+            {
+                last[^1] = last[^1] with { Revoked = revoked };
+            }
+            else
+            {
+                parts.Add(new(null, revoked));
+            }
+        }
+
+        return [.. parts, .. last];
+    }
+}

@@ -1,0 +1,88 @@
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Rebuild;
+using Flotilla.Backup.Transport;
+using Flotilla.Contracts;
+using Flotilla.Data;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
+using Flotilla.Server;
+
+namespace Flotilla.Backup.Restoring;
+
+/// <summary>
+/// Restores the collections of a backup. In a shard's image, a collection's pages are far from its record, so both are spooled to disk
+/// until the image ends. Pages are never copied directly: their IDs could collide, and a malformed page would stop the replicas.
+/// </summary>
+/// <param name="cluster">Builds the collections in the cluster.</param>
+/// <param name="time">The clock.</param>
+/// <param name="warn">Called for each collection that the cluster refuses.</param>
+internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvider time, Action<string> warn) : IDisposable
+{
+    private RecordSpool? _spool;
+    private long _stored;
+    private long _expired;
+    private long _failed;
+
+    /// <summary>Maps the keys of the collections to their keys in the cluster.</summary>
+    public Selection Selection { get; init; }
+
+    /// <summary>Says that some collections could not be built; null if all could.</summary>
+    public LoadFailure? Failure => _failed == 0 ? null : new($"collections that are not restored: {_failed:N0}", FailureKind.Permanent);
+
+    /// <summary>Collections stored.</summary>
+    public long Stored => Interlocked.Read(ref _stored);
+
+    /// <summary>Collections left out because they had expired.</summary>
+    public long Expired => Interlocked.Read(ref _expired);
+
+    /// <summary>Whether a record is a collection or hidden, so that no client may put it.</summary>
+    public static bool Takes(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => HiddenRange.Contains(key) || RootOf(value) is not null;
+
+    /// <summary>Like <see cref="Root.Read"/>, but does not copy the value if it is a string.</summary>
+    public static Root? RootOf(ReadOnlySpan<byte> value) => RecordTypes.Of(value) == RecordType.String ? null : Root.Read(value.ToArray());
+
+    /// <summary>Spools a record of the current image.</summary>
+    public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs) =>
+        (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
+
+    /// <summary>Builds the collections of the image that has ended. A single worker needs no thread of its own.</summary>
+    /// <exception cref="CopyException">The cluster has not answered for too long.</exception>
+    public async Task BuildAsync(int workers, CancellationToken stop)
+    {
+        using var spool = _spool;
+        _spool = null;
+        var collections = spool?.Collections(Selection) ?? [];
+        if (workers > 1)
+        {
+            var options = new ParallelOptions { MaxDegreeOfParallelism = workers, CancellationToken = stop };
+            await Parallel.ForEachAsync(collections, options, BuildAsync);
+            return;
+        }
+
+        foreach (var collection in collections)
+        {
+            await BuildAsync(collection, stop);
+        }
+    }
+
+    /// <inheritdoc/>
+    public void Dispose() => _spool?.Dispose();
+
+    private async ValueTask BuildAsync(BackedUpCollection collection, CancellationToken stop)
+    {
+        if (collection.ExpiresAtMs > 0 && collection.ExpiresAtMs <= time.UtcMs())
+        {
+            Interlocked.Increment(ref _expired);
+        }
+        else if (await cluster.BuildAsync(collection, collection.Key, collection.ExpiresAtMs, stop) is { } error)
+        {
+            // One collection must not keep the rest of a backup from being restored.
+            warn($"the cluster refused {Printable.Field(collection.Key)}: {error.Message} ({error.Code})");
+            Interlocked.Increment(ref _failed);
+        }
+        else
+        {
+            Interlocked.Increment(ref _stored);
+        }
+    }
+}

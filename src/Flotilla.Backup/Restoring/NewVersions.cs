@@ -1,0 +1,99 @@
+using System.Globalization;
+using Flotilla.Backup.Folders;
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Stores;
+using Flotilla.Backup.Transport;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Contracts.Http;
+using Flotilla.Shards.State;
+
+namespace Flotilla.Backup.Restoring;
+
+/// <summary>
+/// Renews the versions of a cluster before a restore writes to it. Clients may still hold versions and watch cursors from the lost cluster,
+/// and these must not match any record that is written from now on.
+/// </summary>
+internal static class NewVersions
+{
+    private static readonly TimeSpan Wait = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan AttemptTimeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
+
+    /// <summary>
+    /// Whether the backup was made from this very cluster. If so, the cluster's log continues the one that was backed up, and no version
+    /// can repeat.
+    /// </summary>
+    /// <param name="client">The cluster.</param>
+    /// <param name="backup">The backup.</param>
+    /// <param name="store">The backup's store; null for a pipe.</param>
+    /// <param name="stop">Cancels the requests.</param>
+    public static async Task<bool> IsOwnAsync(IClusterTransport client, StoredBackup backup, IStore? store, CancellationToken stop)
+    {
+        var clusterId = backup.Head.ClusterId.ToString("x16", CultureInfo.InvariantCulture);
+        if ((await client.StatusAsync(stop)).Document is not { LastBackup: { } last } cluster || cluster.ClusterId != clusterId)
+        {
+            return false;
+        }
+
+        // A new cluster with the same flags has the same ID, but it has no record of a backup that began in the same second as this one.
+        if (store is null || BackupName.Parse(backup.Name) is not { } name)
+        {
+            return (last.Begun?.Backups ?? []).Any(begun => BackupName.BegunMsOf(begun.Id) / 1000 == backup.Head.BegunAtMs / 1000);
+        }
+
+        return new OwnBackups(last, (await BackupFolder.ListAsync(store, stop)).Names, client.Options.TimeProvider.UtcMs()).Has(name);
+    }
+
+    /// <summary>
+    /// Asks until all shards have begun new versions, or one says that it can't. Returns a warning if versions may repeat, and the last
+    /// answer if the cluster refuses this client, or was unavailable for all of <paramref name="timeout"/>.
+    /// </summary>
+    /// <param name="cluster">The cluster.</param>
+    /// <param name="above">The highest mode epoch in the backup.</param>
+    /// <param name="timeout">How long to ask.</param>
+    /// <param name="stop">Cancels the request.</param>
+    public static async Task<(string? Warning, DocumentResult<ChangeDocument>? Failure)> BeginAsync(
+        IClusterTransport cluster, uint above, TimeSpan timeout, CancellationToken stop)
+    {
+        using var client = cluster.WithTimeout(AttemptTimeout);
+        var time = cluster.Options.TimeProvider;
+        var started = time.GetTimestamp();
+        while (true)
+        {
+            var result = await client.RenewVersionsAsync(Math.Min(above, Renewal.MaxAbove), Wait, stop);
+            if (result.Document is { Done: true })
+            {
+                return (null, null);
+            }
+
+            if (RetryBudget.IsOfClient(result.Outcome, result.Error))
+            {
+                return (null, result);
+            }
+
+            var isOpen = result.Document is not null || result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown;
+            if (isOpen && time.GetElapsedTime(started) < timeout)
+            {
+                await Task.Delay(Pause, time, stop);
+                continue;
+            }
+
+            return isOpen && result.Document is null
+                ? (null, result)
+                : (WarningOf(result.Error, result.Document?.Shards.FirstOrDefault(static shard => !shard.Done)), null);
+        }
+    }
+
+    private static string WarningOf(CallError? error, ShardChangeDocument? shard)
+    {
+        var (why, remedy) = error?.Code switch
+        {
+            "needs_upgrade" or "unknown_route" =>
+                ("the cluster's upgrade is not finished", "Finish it (flotilla upgrade finish) before you restore, or restart"),
+            "forbidden" => ("only a user who may write all keys can renew versions", "Restore as such a user, or restart"),
+            _ => (error?.Message ?? $"shard {shard?.Shard}: {shard?.Detail}", "Restart"),
+        };
+        return $"versions from the lost cluster may be reused: {why}. {remedy} programs that hold versions, ETags or watch cursors.";
+    }
+}

@@ -1,0 +1,98 @@
+using System.Runtime.InteropServices;
+using Flotilla.Backup.Reading;
+using Flotilla.Data;
+using Flotilla.Redis;
+using Flotilla.Redis.Collections;
+using Microsoft.Win32.SafeHandles;
+
+namespace Flotilla.Backup.Restoring;
+
+/// <summary>
+/// Holds the collections of a shard's image and their pages in temporary files, because a collection's record and its pages are far apart
+/// in the image. Memory use does not grow with their number. Any thread may read the <see cref="Collections"/>.
+/// </summary>
+internal sealed class RecordSpool : IDisposable
+{
+    private static readonly int PlaceBytes = Marshal.SizeOf<Place>();
+
+    private readonly FileStream _records = TemporaryFile.Create();
+    private readonly FileStream _places = TemporaryFile.Create();
+    private SafeFileHandle? _recordsHandle;
+    private SafeFileHandle? _placesHandle;
+    private long _count;
+
+    /// <summary>Adds a record. Keys must come in ascending order.</summary>
+    public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
+        try
+        {
+            _places.Write(MemoryMarshal.AsBytes([new Place(_records.Position, key.Length, value.Length, expiresAtMs)]));
+            _records.Write(key);
+            _records.Write(value);
+            _count++;
+        }
+        catch (IOException problem)
+        {
+            throw new IOException($"a shard's collections need free space in {Path.GetTempPath()} (TMPDIR): {problem.Message}", problem);
+        }
+    }
+
+    /// <summary>Ends the writing, and returns the collections, each with the key that it gets in the cluster.</summary>
+    public IEnumerable<BackedUpCollection> Collections(Selection selection)
+    {
+        // A stream flushes when it is asked for its handle.
+        _recordsHandle = _records.SafeFileHandle;
+        _placesHandle = _places.SafeFileHandle;
+        for (var index = 0L; index < _count; index++)
+        {
+            if (At(index) is var (place, key) && !HiddenRange.Contains(key))
+            {
+                var stored = new StoredCollection(Root.Read(ValueAt(place))!.Value, Find);
+                yield return new(selection.NewKeyOf(key).ToArray(), place.ExpiresAtMs, stored);
+            }
+        }
+    }
+
+    /// <summary>The value under a key; empty if there is none.</summary>
+    public ReadOnlyMemory<byte> Find(byte[] key)
+    {
+        for (var (low, high) = (0L, _count); low < high;)
+        {
+            var middle = (low + high) / 2;
+            var (place, there) = At(middle);
+            var order = there.AsSpan().SequenceCompareTo(key);
+            if (order == 0)
+            {
+                return ValueAt(place);
+            }
+
+            (low, high) = order < 0 ? (middle + 1, high) : (low, middle);
+        }
+
+        return default;
+    }
+
+    /// <inheritdoc/>
+    public void Dispose()
+    {
+        _records.Dispose();
+        _places.Dispose();
+    }
+
+    private static byte[] Read(SafeFileHandle? file, long offset, int length)
+    {
+        var bytes = new byte[length];
+        return RandomAccess.Read(file!, bytes, offset) == length ? bytes : throw new EndOfStreamException();
+    }
+
+    private (Place Place, byte[] Key) At(long index)
+    {
+        var place = MemoryMarshal.Read<Place>(Read(_placesHandle, index * PlaceBytes, PlaceBytes));
+        return (place, Read(_recordsHandle, place.Offset, place.KeyBytes));
+    }
+
+    private byte[] ValueAt(Place place) => Read(_recordsHandle, place.Offset + place.KeyBytes, place.ValueBytes);
+
+    [StructLayout(LayoutKind.Sequential)]
+    private readonly record struct Place(long Offset, int KeyBytes, int ValueBytes, long ExpiresAtMs);
+}

@@ -1,0 +1,44 @@
+using Flotilla.Contracts.Http;
+using Flotilla.Topology;
+
+namespace Flotilla.Backup.Restoring;
+
+/// <summary>Compares the minimum space that a restore needs on each node with the maximum that the node's disk can hold.</summary>
+/// <param name="shards">The shards of the cluster.</param>
+internal sealed class RestoreCapacity(IReadOnlyList<ShardDocument> shards)
+{
+    private readonly long[] _bytesBySlot = new long[Slot.Count];
+    private readonly SortedDictionary<string, StorageDocument> _disks = new(StringComparer.Ordinal);
+
+    /// <summary>
+    /// Whether some shard lacks a majority of nodes with enough free space. Always false while slots move, because their final nodes are
+    /// not known.
+    /// </summary>
+    public bool IsTooSmall => shards.All(static shard => shard.Moves is null or []) && shards.Any(LacksMajority);
+
+    /// <summary>A sentence for each node that can't hold its part.</summary>
+    public IEnumerable<string> Shortages => _disks.Keys.Where(IsShort).Select(node =>
+        $"{node} needs at least {NeededAt(node):N0} bytes for its records, but its disk can only hold {_disks[node].Room:N0}");
+
+    /// <summary>False for a record that may expire while the restore runs.</summary>
+    public static bool Lasts(long expiresAtMs, long nowMs) => expiresAtMs == 0 || expiresAtMs > nowMs + TimeSpan.MillisecondsPerHour;
+
+    /// <summary>Records what a node reports about its disk. Nodes without a report are assumed to have enough space.</summary>
+    public void AddDisk(string node, StorageDocument disk) => _disks[node] = disk;
+
+    /// <summary>Counts values that outlast the restore. Keys do not count, since a node stores their common prefixes once.</summary>
+    public void Add(Slot slot, long bytes) => _bytesBySlot[slot.Value] += bytes;
+
+    /// <summary>The size of all values that are restored.</summary>
+    public long Bytes => _bytesBySlot.Sum();
+
+    private bool LacksMajority(ShardDocument shard) =>
+        BytesOf(shard) > 0 && shard.Voters.Any(IsShort) && 2 * shard.Voters.Count(IsShort) >= shard.Voters.Count;
+
+    // The node's existing data counts as free space, because all of it may be overwritten or already deleted.
+    private bool IsShort(string node) => _disks.TryGetValue(node, out var disk) && NeededAt(node) - disk.OnDisk > disk.Room;
+
+    private long NeededAt(string node) => shards.Where(shard => shard.Voters.Contains(node, StringComparer.Ordinal)).Sum(BytesOf);
+
+    private long BytesOf(ShardDocument shard) => shard.Ranges.Sum(range => _bytesBySlot[range[0]..(range[1] + 1)].Sum());
+}

@@ -1,0 +1,162 @@
+using Flotilla.Backup.Format;
+using Flotilla.Backup.Reading;
+using Flotilla.Backup.Rebuild;
+using Flotilla.Backup.Transport;
+using Flotilla.Contracts;
+using Flotilla.Primitives;
+using Flotilla.Redis;
+using Flotilla.Shards.Requests;
+using Flotilla.Topology;
+using Version = Flotilla.Data.Version;
+
+namespace Flotilla.Backup.Restoring;
+
+/// <summary>A dry run of a restore, which finds each record that can't be read or that the cluster would refuse.</summary>
+/// <param name="target">The cluster.</param>
+/// <param name="selection">The records to restore, and their keys in the cluster.</param>
+/// <param name="time">The clock. Records that have expired are not restored, and so not refused.</param>
+/// <param name="refuse">Called with the key of each refused record, and the reason.</param>
+internal sealed class RestoreCheck(RestoreTarget target, Selection selection, TimeProvider time, Action<byte[], string> refuse)
+    : IDisposable
+{
+    private readonly long _nowMs = time.UtcMs();
+    private RecordSpool? _spool;
+
+    /// <summary>The number of refused records.</summary>
+    public long Refused { get; private set; }
+
+    /// <summary>Whether the reading has found idempotency keys that the restore would write.</summary>
+    public bool HasIdempotencyKeys { get; private set; }
+
+    /// <summary>
+    /// Checks using only the results of the first pass. Returns false if some record might be refused, so that all must be read.
+    /// </summary>
+    public bool TryWithoutReading(RecordExtremes extremes, SlotCover cover)
+    {
+        var takesAll = selection.NewPrefix is null && !extremes.HasRedisTypes && target.MayWrite([])
+            && !BulkPuts.IsFar(extremes.ExpiresAtMs, _nowMs)
+            && extremes.KeyBytes <= target.MaxKeyBytes && extremes.ValueBytes <= target.MaxValueBytes;
+        if (!takesAll)
+        {
+            return false;
+        }
+
+        foreach (var slot in SlotSet.All.Slots())
+        {
+            target.Capacity.Add(slot, cover.BytesOf(slot));
+        }
+
+        return true;
+    }
+
+    /// <summary>Creates a reader that performs this check. <paramref name="counting"/> is the slot cover from an earlier pass.</summary>
+    public BackupReader ReaderOf(StoredBackup backup, SlotCover counting, CancellationToken stop) =>
+        new(backup, selection, time)
+        {
+            Counting = counting,
+            OnKey = key => HasIdempotencyKeys |= key.DueMs > _nowMs,
+            OnRecord = CheckRecord,
+            AfterImage = () => CheckCollectionsAsync(stop),
+        };
+
+    /// <inheritdoc/>
+    public void Dispose() => _spool?.Dispose();
+
+    private bool HasExpired(long expiresAtMs) => expiresAtMs > 0 && expiresAtMs <= _nowMs;
+
+    private void CheckRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Version version, long expiresAtMs)
+    {
+        if (CollectionRestorer.Takes(key, value))
+        {
+            (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
+            return;
+        }
+
+        var newKey = selection.NewKeyOf(key);
+        if (!HasExpired(expiresAtMs) && PutRefusal(newKey, value, expiresAtMs) is { } refusal)
+        {
+            Refused++;
+            refuse(newKey.ToArray(), refusal);
+        }
+        else
+        {
+            NeedSpace(newKey, value.Length, expiresAtMs);
+        }
+    }
+
+    private void NeedSpace(ReadOnlySpan<byte> key, long bytes, long expiresAtMs)
+    {
+        if (RestoreCapacity.Lasts(expiresAtMs, _nowMs))
+        {
+            target.Capacity.Add(Slot.Of(key), bytes);
+        }
+    }
+
+    private string? PutRefusal(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs)
+    {
+        var refusal = target.KeyRefusal(key) ?? target.ValueRefusal(value.Length);
+        if (RecordTypes.Of(value) != RecordType.String)
+        {
+            var put = Command.Put(key.ToArray(), value.ToArray());
+            refusal ??= RecordTypes.RefusalOf(put.Value) ?? target.LevelRefusal("a hash", put.Level);
+        }
+
+        if (BulkPuts.IsFar(expiresAtMs, _nowMs))
+        {
+            refusal ??= target.CommandRefusal("an expiry in over 100 years", key);
+        }
+
+        return refusal;
+    }
+
+    private async Task CheckCollectionsAsync(CancellationToken stop)
+    {
+        using var spool = _spool;
+        _spool = null;
+        foreach (var collection in (spool?.Collections(selection) ?? []).Where(collection => !HasExpired(collection.ExpiresAtMs)))
+        {
+            var refusal = target.KeyRefusal(collection.Key)
+                ?? target.CommandRefusal("a collection", collection.Key)
+                ?? await BuildRefusalAsync(collection, stop);
+            if (refusal is not null)
+            {
+                Refused++;
+                refuse(collection.Key, refusal);
+            }
+            else
+            {
+                NeedSpace(collection.Key, collection.Bytes, collection.ExpiresAtMs);
+            }
+        }
+    }
+
+    private async Task<string?> BuildRefusalAsync(BackedUpCollection collection, CancellationToken stop)
+    {
+        var longest = 0;
+        try
+        {
+            await foreach (var part in new BuildPlan(collection, collection.Key, collection.ExpiresAtMs, target.MaxKeyBytes).PartsAsync())
+            {
+                stop.ThrowIfCancellationRequested();
+                if ((part.IsTooLarge ? "an element does not fit into a command" : target.KeyRefusal(part.Key)) is { } refusal)
+                {
+                    return refusal;
+                }
+
+                longest = Math.Max(longest, part.Commands.Max(LongestValueIn));
+            }
+        }
+        catch (MalformedPayloadException)
+        {
+            return "a page of this collection is missing or malformed in the backup";
+        }
+
+        return target.ValueRefusal(longest);
+    }
+
+    private static int LongestValueIn(ReadOnlyMemory<byte>[] command)
+    {
+        var keys = DataCommand.Find(command[0].Span)!.KeysAmong(command);
+        return command.Where((_, at) => !keys.Contains(at)).Max(static word => word.Length);
+    }
+}

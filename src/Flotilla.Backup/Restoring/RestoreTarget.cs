@@ -1,0 +1,107 @@
+using System.Text;
+using Flotilla.Backup.Transport;
+using Flotilla.Client;
+using Flotilla.Contracts.Http;
+using Flotilla.Primitives;
+using Flotilla.Shards.Hosting;
+
+namespace Flotilla.Backup.Restoring;
+
+/// <summary>What a cluster accepts from the user who runs the restore. The default accepts everything that any cluster can.</summary>
+internal sealed class RestoreTarget
+{
+    private readonly ShardDocument?[] _owners = new ShardDocument?[Topology.Slot.Count];
+    private byte[][] _writablePrefixes = [[]];
+
+    /// <summary>The lowest <c>--max-key</c> of the nodes.</summary>
+    public int MaxKeyBytes { get; private set; } = ReplicaOptions.LongestKeyBytes;
+
+    /// <summary>The lowest <c>--max-value</c> of the nodes.</summary>
+    public int MaxValueBytes { get; private set; } = ReplicaOptions.LongestValueBytes;
+
+    /// <summary>The lowest format level of the shards.</summary>
+    public int Level { get; private set; } = FormatLevel.Newest;
+
+    /// <summary>The free space on the nodes' disks.</summary>
+    public RestoreCapacity Capacity { get; private init; } = new([]);
+
+    /// <summary>Asks the live nodes of a cluster for their limits. Warns about each node that does not report them.</summary>
+    public static async Task<RestoreTarget> QueryAsync(
+        IClusterTransport client, ConfigDocument config, Action<string> warn, CancellationToken stop)
+    {
+        var target = new RestoreTarget
+        {
+            _writablePrefixes = [.. (config.WritablePrefixes ?? [""]).Select(Encoding.UTF8.GetBytes)],
+            Capacity = new(config.Shards),
+        };
+
+        // Only a leader reports the mode and the format level of its shard.
+        foreach (var shard in config.Shards.Where(static shard => shard.Leader is not null && shard.Slots > 0))
+        {
+            target.Level = Math.Min(target.Level, shard.FormatLevel ?? FormatLevel.First);
+            foreach (var range in shard.Ranges)
+            {
+                Array.Fill(target._owners, shard, range[0], range[1] - range[0] + 1);
+            }
+        }
+
+        foreach (var node in config.Nodes.Where(static node => node.Alive))
+        {
+            var answer = await client.RaftStatusOfAsync(node.Id, stop);
+            if (answer.Document?.Memory?.Storage is { } disk)
+            {
+                target.Capacity.AddDisk(node.Id, disk);
+            }
+
+            if (answer.Document is { MaxKeyBytes: { } keyBytes, MaxValueBytes: { } valueBytes })
+            {
+                target.MaxKeyBytes = Math.Min(target.MaxKeyBytes, keyBytes);
+                target.MaxValueBytes = Math.Min(target.MaxValueBytes, valueBytes);
+            }
+            else
+            {
+                warn($"--max-key and --max-value of {node.Id} are not checked: {answer.Error?.Message ?? "it runs an earlier release"}");
+            }
+        }
+
+        return target;
+    }
+
+    /// <summary>Whether the user may write all keys with a prefix.</summary>
+    public bool MayWrite(ReadOnlySpan<byte> prefix)
+    {
+        foreach (var allowed in _writablePrefixes)
+        {
+            if (prefix.StartsWith(allowed))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
+    /// <summary>Why nothing can be written under a key; null if it can.</summary>
+    public string? KeyRefusal(ReadOnlySpan<byte> key)
+    {
+        if (key.Length > MaxKeyBytes)
+        {
+            return $"it needs a key of {key.Length} bytes, and --max-key of the nodes is {MaxKeyBytes}";
+        }
+
+        return MayWrite(key) ? null : "this user lacks permission to write it";
+    }
+
+    /// <summary>Why a value or an element of this length is refused; null if it is not.</summary>
+    public string? ValueRefusal(int bytes) =>
+        bytes > MaxValueBytes ? $"it has a value of {bytes} bytes, and --max-value of the nodes is {MaxValueBytes}" : null;
+
+    /// <summary>Why <paramref name="what"/>, which needs a format level, is refused; null if it is not.</summary>
+    public string? LevelRefusal(string what, int needed) =>
+        Level < needed ? $"{what} needs format level {needed}, and the cluster has {Level}: run flotilla upgrade finish" : null;
+
+    /// <summary>Why <paramref name="what"/>, which needs Redis commands for a key, is refused; null if it is not.</summary>
+    public string? CommandRefusal(string what, ReadOnlySpan<byte> key) => _owners[KeySlot.Of(key)] is { Mode: "quorum" or "async" } shard
+        ? $"shard {shard.Id} is in mode {shard.Mode}, which can't write {what}: run flotilla mode raft"
+        : LevelRefusal(what, FormatLevel.Collections);
+}

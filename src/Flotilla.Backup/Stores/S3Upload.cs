@@ -1,0 +1,149 @@
+using System.Numerics;
+using Amazon.S3;
+using Amazon.S3.Model;
+using Amazon.Util;
+using Flotilla.Contracts;
+
+namespace Flotilla.Backup.Stores;
+
+/// <summary>A multipart upload. One part is uploaded while the next one is filled. The object appears only at the end.</summary>
+internal sealed class S3Upload(
+    AmazonS3Client client, S3Retries retries, string bucket, string key, string id, Func<CancellationToken, Task<IStoredFile>> open)
+    : IUpload
+{
+    /// <summary>The longest part.</summary>
+    public const int MaxPartBytes = 1 << 30;
+
+    private const int MaxParts = 10_000;
+
+    private static readonly TimeSpan AbortTimeout = TimeSpan.FromSeconds(3);
+
+    private readonly CancellationTokenSource _abandoned = new();
+    private readonly List<PartETag> _parts = [];
+    private MemoryStream _filling = new();
+    private MemoryStream _sent = new();
+    private Task _sending = Task.CompletedTask;
+    private int _number = 1;
+    private long _bytes;
+    private bool _isComplete;
+
+    /// <summary>The length of all parts but the last. Some stores refuse parts that differ.</summary>
+    public required int PartBytes { get; init; }
+
+    /// <summary>
+    /// Chooses a part size that lets the file grow to four times its expected length: a power of two, and at least 16 MiB.
+    /// </summary>
+    public static int PartBytesFor(long expectedBytes) =>
+        (int)BitOperations.RoundUpToPowerOf2((uint)Math.Clamp(expectedBytes / (MaxParts / 4), 16 << 20, MaxPartBytes));
+
+    /// <inheritdoc/>
+    public async ValueTask WriteAsync(ReadOnlyMemory<byte> bytes, CancellationToken stop)
+    {
+        while (PartBytes - (int)_filling.Length is var space && bytes.Length > space)
+        {
+            if (_number == MaxParts)
+            {
+                throw new StoreException($"{key} needs over {MaxParts:N0} parts of {PartBytes >> 20} MiB: give a larger --s3-part-size");
+            }
+
+            await _filling.WriteAsync(bytes[..space], stop);
+            bytes = bytes[space..];
+            await BeginPartAsync(stop);
+        }
+
+        await _filling.WriteAsync(bytes, stop);
+    }
+
+    /// <inheritdoc/>
+    public async Task CompleteAsync(CancellationToken stop)
+    {
+        await BeginPartAsync(stop);
+        await _sending.WaitAsync(stop);
+        try
+        {
+            await retries.SendAsync($"complete {key}", SendCompletionAsync, stop);
+        }
+        catch (FileNotFoundException)
+        {
+            // An earlier attempt, whose response was lost, may have completed the upload.
+        }
+
+        // S3 sends status 200 before it knows the outcome, so a truncated response looks like success.
+        if (!await IsStoredAsync(stop))
+        {
+            throw new StoreException($"the object store has not completed {key}");
+        }
+
+        _isComplete = true;
+    }
+
+    /// <inheritdoc/>
+    public async ValueTask DisposeAsync()
+    {
+        await _abandoned.CancelAsync();
+        await _sending.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _abandoned.Dispose();
+        if (!_isComplete)
+        {
+            // If this fails, the parts remain, invisible in listings, until a later backup with --keep deletes them.
+            using var limit = new TimeLimit(AbortTimeout, retries.Time, default);
+            Task aborting = client.AbortMultipartUploadAsync(bucket, key, id, limit.Token);
+            await aborting.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    // A store may need minutes for this, and sends spaces meanwhile.
+    private async Task<CompleteMultipartUploadResponse> SendCompletionAsync(Action progress, CancellationToken stop)
+    {
+        S3Http.Progress.Value = progress;
+        return await client.CompleteMultipartUploadAsync(new() { BucketName = bucket, Key = key, UploadId = id, PartETags = _parts }, stop);
+    }
+
+    private async Task BeginPartAsync(CancellationToken stop)
+    {
+        await _sending.WaitAsync(stop);
+        (_filling, _sent) = (_sent, _filling);
+        _filling.SetLength(0);
+        _bytes += _sent.Length;
+        var number = _number++;
+        _sending = Task.Run(() => SendPartAsync(number), _abandoned.Token);
+    }
+
+    private async Task SendPartAsync(int number)
+    {
+        var stored = await retries.SendAsync(
+            $"store part {number} of {key}",
+            async (progress, cancel) =>
+            {
+                using var body = new MemoryStream(_sent.GetBuffer(), 0, (int)_sent.Length);
+                var part = new UploadPartRequest
+                {
+                    BucketName = bucket,
+                    Key = key,
+                    UploadId = id,
+                    PartNumber = number,
+                    InputStream = body,
+                    MD5Digest = AWSSDKUtils.GenerateMD5ChecksumForStream(body),
+                    UseChunkEncoding = false,
+                    StreamTransferProgress = (_, _) => progress(),
+                };
+                return await client.UploadPartAsync(part, cancel);
+            },
+            _abandoned.Token);
+        _parts.Add(new PartETag(number, stored.ETag));
+    }
+
+    // Compares the end of the object, because a backup ends with its random ID.
+    private async Task<bool> IsStoredAsync(CancellationToken stop)
+    {
+        using var stored = await open(stop);
+        if (stored.Bytes != _bytes)
+        {
+            return false;
+        }
+
+        var end = new byte[Math.Min(_sent.Length, 1024)];
+        await stored.ReadAsync(_bytes - end.Length, end, stop);
+        return _sent.GetBuffer().AsSpan(0, (int)_sent.Length).EndsWith(end);
+    }
+}

@@ -1,0 +1,244 @@
+using System.Threading.Channels;
+using Flotilla.Client;
+using Flotilla.Contracts;
+using Flotilla.Server.Requests;
+using Flotilla.Wire.Resp;
+
+namespace Flotilla.Backup.Transport;
+
+/// <summary>A record to put into a cluster.</summary>
+/// <param name="Key">The key.</param>
+/// <param name="Value">The value.</param>
+/// <param name="ExpiresAtMs">When the record expires, in milliseconds since 1970; 0 for never.</param>
+/// <param name="Tag">Any object of the caller, such as the record's line in a file. It comes back with the record's outcome.</param>
+internal readonly record struct OutgoingRecord(byte[] Key, byte[] Value, long ExpiresAtMs = 0, object? Tag = null)
+{
+    /// <summary>Approximate memory that the record takes in this process.</summary>
+    public int HeldBytes => Key.Length + Value.Length + 200;
+}
+
+/// <summary>
+/// Puts many records into a cluster. Each of several workers sends the records that arrived during its last batch. Records with the same
+/// key keep their order, because one worker has them all and no batch has a key twice. A put with an unknown outcome or a temporary error
+/// is retried until its outcome is definite, because writing the same value twice is harmless.
+/// </summary>
+/// <param name="client">The cluster.</param>
+/// <param name="workers">Number of batches in flight at a time.</param>
+/// <param name="budget">Stops the workers if nothing could be stored for too long.</param>
+/// <param name="ended">Called for each record that is stored (no error) or refused for good. Returning false stops the workers.</param>
+/// <param name="halt">When cancelled, the workers only wait for requests that were already sent.</param>
+internal sealed class BulkPuts(
+    IClusterTransport client, int workers, RetryBudget budget, Func<OutgoingRecord, CallError?, bool> ended, CancellationTokenSource halt)
+{
+    // The number of single puts that a worker has in flight when it can't use a batch.
+    private const int SinglesAtOnce = 64;
+
+    private const int MaxBatchRecords = 500;
+    private const int MaxBatchBytes = 256 << 10;
+    private const int MaxHeldBytes = 8 << 20;
+
+    private readonly Channel<bool> _space =
+        Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
+    private readonly List<Channel<(OutgoingRecord Record, int Hash)>> _queues = [];
+    private readonly Lock _taking = new();
+    private readonly Task[] _running = new Task[workers];
+    private long _heldBytes;
+    private long _stored;
+    private long _expired;
+
+    /// <summary>Client options for this many workers on one client.</summary>
+    public static FlotillaClientOptions Options(FlotillaClientOptions options, int workers) => options with
+    {
+        DirectRouting = true,
+        MaxIdleConnections = workers * SinglesAtOnce, // A new connection for each put would use up this machine's ports.
+    };
+
+    /// <summary>Whether an expiry is too far in the future for a put, so that only a Redis command can set it.</summary>
+    public static bool IsFar(long expiresAtMs, long nowMs) => expiresAtMs - nowMs > RecordRules.MaxTtlMs;
+
+    /// <summary>Called for each record that is left out because it has expired.</summary>
+    public Action<OutgoingRecord>? LeftOut { get; init; }
+
+    /// <summary>Whether no key is added twice. If so, the workers share one queue, so that records arrive roughly in order.</summary>
+    public bool HasDistinctKeys { get; init; }
+
+    /// <summary>Records stored.</summary>
+    public long Stored => Interlocked.Read(ref _stored);
+
+    /// <summary>Records left out because they had expired.</summary>
+    public long Expired => Interlocked.Read(ref _expired);
+
+    /// <summary>Starts the workers. Call it once, first.</summary>
+    public void Start()
+    {
+        for (var i = 0; i < workers; i++)
+        {
+            if (i == 0 || !HasDistinctKeys)
+            {
+                var options = new UnboundedChannelOptions { SingleReader = !HasDistinctKeys, SingleWriter = true };
+                _queues.Add(Channel.CreateUnbounded<(OutgoingRecord, int)>(options));
+            }
+
+            _running[i] = WorkAsync(_queues[^1].Reader);
+        }
+    }
+
+    /// <summary>Adds a record. Waits while too many are held. One caller at a time.</summary>
+    public async ValueTask AddAsync(OutgoingRecord record)
+    {
+        while (Interlocked.Read(ref _heldBytes) > MaxHeldBytes)
+        {
+            _ = await _space.Reader.ReadAsync(halt.Token);
+        }
+
+        Interlocked.Add(ref _heldBytes, record.HeldBytes);
+        var hash = default(HashCode);
+        hash.AddBytes(record.Key);
+        var number = hash.ToHashCode();
+        _ = _queues[(int)((uint)number % _queues.Count)].Writer.TryWrite((record, number));
+    }
+
+    /// <summary>Ends the input. Waits until all records are settled or the workers were stopped.</summary>
+    public async Task CompleteAsync()
+    {
+        foreach (var queue in _queues)
+        {
+            queue.Writer.Complete();
+        }
+
+        await Task.WhenAll(_running);
+    }
+
+    private async Task WorkAsync(ChannelReader<(OutgoingRecord Record, int Hash)> queue)
+    {
+        var batch = new List<OutgoingRecord>();
+        var hashes = new HashSet<int>();
+        while (await queue.WaitToReadAsync() && !halt.IsCancellationRequested)
+        {
+            var bytes = TakeBatch(queue, batch, hashes);
+            while (batch.Count > 0 && !halt.IsCancellationRequested)
+            {
+                await PutAsync(batch);
+            }
+
+            Interlocked.Add(ref _heldBytes, -bytes);
+            _ = _space.Writer.TryWrite(true);
+        }
+    }
+
+    /// <summary>Fills an empty batch, and returns its <see cref="OutgoingRecord.HeldBytes"/>.</summary>
+    private int TakeBatch(ChannelReader<(OutgoingRecord Record, int Hash)> queue, List<OutgoingRecord> batch, HashSet<int> hashes)
+    {
+        var bytes = 0;
+        hashes.Clear();
+        lock (_taking)
+        {
+            while (batch.Count < MaxBatchRecords && queue.TryPeek(out var next) && hashes.Add(next.Hash)
+                && (batch.Count == 0 || bytes + next.Record.HeldBytes <= MaxBatchBytes))
+            {
+                _ = queue.TryRead(out _);
+                batch.Add(next.Record);
+                bytes += next.Record.HeldBytes;
+            }
+        }
+
+        return bytes;
+    }
+
+    /// <summary>Sends a batch. Leaves in it the records that must be sent again.</summary>
+    private async Task PutAsync(List<OutgoingRecord> batch)
+    {
+        // Computed again for each attempt, so that the record expires on time.
+        var now = client.Options.TimeProvider.UtcMs();
+        Interlocked.Add(ref _expired, batch.RemoveAll(record => IsOver(record, now)));
+        if (batch.Count == 0)
+        {
+            return;
+        }
+
+        var results = batch.Count == 1 ? [await PutAsync(batch[0], now)] : await PutTogetherAsync(batch, now);
+        var (stored, left) = (0, 0);
+        for (var i = 0; i < batch.Count; i++)
+        {
+            if (results[i].Outcome == CallOutcome.Ok && IsFar(batch[i].ExpiresAtMs, now))
+            {
+                // The quorum and async modes lack this command. In those modes the record keeps the longest expiry that a put allows.
+                var extended = await ExpireAsync(batch[i]);
+                results[i] = extended.Error?.Code is "unsupported_in_mode" ? results[i] : extended;
+            }
+
+            var (outcome, _, _, error) = results[i];
+            if (outcome == CallOutcome.Ok)
+            {
+                stored++;
+                _ = ended(batch[i], null);
+            }
+            else if (budget.Retries(outcome, error!))
+            {
+                batch[left++] = batch[i];
+            }
+            else if (!ended(batch[i], error))
+            {
+                await halt.CancelAsync();
+            }
+        }
+
+        batch.RemoveRange(left, batch.Count - left);
+        if (stored > 0)
+        {
+            budget.Stored();
+            Interlocked.Add(ref _stored, stored);
+        }
+        else if (budget.Failure is not null)
+        {
+            await halt.CancelAsync();
+        }
+    }
+
+    private bool IsOver(in OutgoingRecord record, long now)
+    {
+        var isOver = record.ExpiresAtMs > 0 && record.ExpiresAtMs <= now;
+        if (isOver)
+        {
+            LeftOut?.Invoke(record);
+        }
+
+        return isOver;
+    }
+
+    private async Task<BatchResult[]> PutTogetherAsync(List<OutgoingRecord> batch, long now)
+    {
+        var commands = batch.ConvertAll(record => BatchCommand.Put(record.Key, record.Value, OptionsOf(record, now)));
+        BatchResult[] results = [.. await client.BatchAsync(commands, CancellationToken.None)];
+
+        // A node refuses the whole batch if one record is invalid. Single puts give each record its own result.
+        int[] refused = [.. Enumerable.Range(0, results.Length).Where(i =>
+            results[i].Outcome == CallOutcome.Failed && !RetryBudget.IsOfClient(results[i].Outcome, results[i].Error))];
+        await Parallel.ForEachAsync(
+            refused,
+            new ParallelOptions { MaxDegreeOfParallelism = SinglesAtOnce },
+            async (i, _) => results[i] = await PutAsync(batch[i], now));
+        return results;
+    }
+
+    // A long record is sent alone and as raw bytes: JSON could be six times as long.
+    private async Task<BatchResult> PutAsync(OutgoingRecord record, long now)
+    {
+        var result = await client.PutAsync(record.Key, record.Value, OptionsOf(record, now), CancellationToken.None);
+        return new BatchResult(result.Outcome, default, result.Version, result.Error);
+    }
+
+    private async Task<BatchResult> ExpireAsync(OutgoingRecord record)
+    {
+        using var body = new RespWriter();
+        var command = ElementPage.Command("PEXPIREAT", record.Key, $"{record.ExpiresAtMs}");
+        body.WriteArrayHeader(command.Length);
+        Array.ForEach(command, word => body.WriteBulkString(word.Span));
+        var result = await client.SendRedisAsync(record.Key, body.Unsent, null, CancellationToken.None);
+        return new BatchResult(result.Outcome, default, result.Version, result.Error);
+    }
+
+    private static PutOptions? OptionsOf(in OutgoingRecord record, long now) =>
+        record.ExpiresAtMs == 0 ? null
+            : new PutOptions { TimeToLive = TimeSpan.FromSeconds(Math.Min(record.ExpiresAtMs - now, RecordRules.MaxTtlMs) / 1000.0) };
+}

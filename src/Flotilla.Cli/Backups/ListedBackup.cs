@@ -1,0 +1,4 @@
+namespace Flotilla.Cli.Backups;
+
+/// <summary>A line of <c>backup --list</c>.</summary>
+internal sealed record ListedBackup(string File, string Series, string BegunAt, bool Incremental, long Bytes);

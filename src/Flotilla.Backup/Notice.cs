@@ -1,3 +1,6 @@
+using Flotilla.Backup.Restoring;
+using Flotilla.Contracts.Http;
+
 namespace Flotilla.Backup;
 
 /// <summary>Something that the operator should learn while a backup or a restore continues.</summary>
@@ -11,4 +14,29 @@ internal abstract record Notice
 
     /// <summary>The retention limit (<c>--keep</c>) has caused older backups to be deleted.</summary>
     public sealed record OlderBackupsDeleted(int Count) : Notice;
+
+    /// <summary>A restore's checks have found a record that the cluster would refuse. The key is the one that it would get there.</summary>
+    public sealed record RecordRefused(byte[] Key, string Reason) : Notice;
+
+    /// <summary>The backup has idempotency keys, but only a user who may write all keys can restore them.</summary>
+    public sealed record IdempotencyKeysRefused : Notice;
+
+    /// <summary>A quota of the cluster may fill up during the restore.</summary>
+    public sealed record QuotaTooSmall(QuotaDocument Quota) : Notice;
+
+    /// <summary>A restore copies records of another cluster under a new prefix, and leaves renewing the versions to the operator.</summary>
+    /// <param name="Above">The value for <c>flotilla renew-versions --above</c>.</param>
+    public sealed record VersionsNotRenewed(uint Above) : Notice;
+
+    /// <summary>A problem that a restore has met while writing, such as an unavailable cluster or a refused collection.</summary>
+    public sealed record RestoreProblem(string Text) : Notice;
+
+    /// <summary>A restore has finished or stopped writing records.</summary>
+    public sealed record RecordsWritten(RestoreTotals Totals) : Notice;
+
+    /// <summary>A restore has written this many users and quotas.</summary>
+    public sealed record UsersRestored(int Users, int Quotas) : Notice;
+
+    /// <summary>The backup has quotas, but only its records were restored.</summary>
+    public sealed record QuotasNotRestored : Notice;
 }

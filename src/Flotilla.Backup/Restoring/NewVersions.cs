@@ -46,15 +46,16 @@ internal static class NewVersions
     }
 
     /// <summary>
-    /// Asks until all shards have begun new versions, or one says that it can't. Returns a warning if versions may repeat, and the last
-    /// answer if the cluster refuses this client, or was unavailable for all of <paramref name="timeout"/>.
+    /// Repeats the request for new versions until all shards have them. If the cluster can't renew its versions, the restore continues with
+    /// a warning, and the result is null as after a success. Returns a failure only if the cluster refuses this client, or is unavailable.
     /// </summary>
     /// <param name="cluster">The cluster.</param>
     /// <param name="above">The highest mode epoch in the backup.</param>
-    /// <param name="timeout">How long to ask.</param>
+    /// <param name="timeout">How long to repeat the request.</param>
+    /// <param name="warn">Called if versions may be reused.</param>
     /// <param name="stop">Cancels the request.</param>
-    public static async Task<(string? Warning, DocumentResult<ChangeDocument>? Failure)> BeginAsync(
-        IClusterTransport cluster, uint above, TimeSpan timeout, CancellationToken stop)
+    public static async Task<RestoreOutcome.RenewalFailed?> BeginAsync(
+        IClusterTransport cluster, uint above, TimeSpan timeout, Action<string> warn, CancellationToken stop)
     {
         using var client = cluster.WithTimeout(AttemptTimeout);
         var time = cluster.Options.TimeProvider;
@@ -64,24 +65,29 @@ internal static class NewVersions
             var result = await client.RenewVersionsAsync(Math.Min(above, Renewal.MaxAbove), Wait, stop);
             if (result.Document is { Done: true })
             {
-                return (null, null);
+                return null;
             }
 
             if (RetryBudget.IsOfClient(result.Outcome, result.Error))
             {
-                return (null, result);
+                return new RestoreOutcome.RenewalFailed(result.Outcome, result.Error);
             }
 
-            var isOpen = result.Document is not null || result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown;
-            if (isOpen && time.GetElapsedTime(started) < timeout)
+            var isInProgress = result.Document is not null;
+            var isUnavailable = !isInProgress && result.Outcome is CallOutcome.Unavailable or CallOutcome.Unknown;
+            if ((isInProgress || isUnavailable) && time.GetElapsedTime(started) < timeout)
             {
                 await Task.Delay(Pause, time, stop);
                 continue;
             }
 
-            return isOpen && result.Document is null
-                ? (null, result)
-                : (WarningOf(result.Error, result.Document?.Shards.FirstOrDefault(static shard => !shard.Done)), null);
+            if (isUnavailable)
+            {
+                return new RestoreOutcome.RenewalFailed(result.Outcome, result.Error);
+            }
+
+            warn(WarningOf(result.Error, result.Document?.Shards.FirstOrDefault(static shard => !shard.Done)));
+            return null;
         }
     }
 

@@ -1,5 +1,3 @@
-using System.Collections.Frozen;
-using Flotilla.Backup.Format;
 using Flotilla.Backup.Reading;
 using Flotilla.Backup.Rebuild;
 using Flotilla.Backup.Stores;
@@ -17,102 +15,66 @@ namespace Flotilla.Backup.Restoring;
 /// shard's idempotency keys are written before its records. So if a client retries a write on the new cluster and the record has been
 /// restored, the write's idempotency key has been restored too.
 /// </summary>
-internal sealed class Restorer(IClusterTransport client, int workers, TimeSpan giveUpAfter, Action<string> warn)
+/// <param name="plan">The cluster, the backup, and the records to leave out.</param>
+/// <param name="options">The selected records, the number of workers, and how long to retry.</param>
+/// <param name="warn">Called while the cluster is unavailable, and for each collection that it refuses.</param>
+internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<string> warn)
 {
-    private readonly RetryBudget _budget = new(giveUpAfter, client.Options.TimeProvider, warn);
+    private readonly IClusterTransport _cluster = plan.Cluster;
+    private readonly TimeProvider _time = plan.Cluster.Options.TimeProvider;
+    private readonly RetryBudget _budget = new(options.GiveUpAfter, plan.Cluster.Options.TimeProvider, warn);
+    private readonly KeyBatches _idempotencyKeys = new(plan.Cluster.Options.TimeProvider);
+
+    /// <summary>The plain records that have been read since the last block was sent.</summary>
+    private readonly List<OutgoingRecord> _block = [];
+
     private BulkPuts? _puts;
     private CollectionRestorer? _collections;
-    private long _keys;
+    private long _keysStored;
     private long _keysLeftOut;
+    private bool _hasSkippedKeys;
 
-    /// <summary>What the cluster accepts.</summary>
-    public RestoreTarget Target { get; init; } = new();
-
-    /// <summary>The records to leave out, as their keys in the cluster, in base64.</summary>
-    public IReadOnlySet<string> Skipped { get; init; } = FrozenSet<string>.Empty;
-
-    /// <summary>
-    /// Whether all selected records are strings. Then those of all shards are put together in key order, so that an empty cluster needs
-    /// fewer reads. Other backups are restored shard by shard, since collections wait in temporary files.
-    /// </summary>
-    public bool HasOnlyStrings { get; init; }
-
-    /// <summary>Records stored.</summary>
+    /// <summary>The number of records that are stored so far. Thread-safe.</summary>
     public long Restored => (_puts?.Stored + _collections?.Stored) ?? 0;
 
-    /// <summary>Records left out because they had expired.</summary>
+    /// <summary>The number of records that were left out so far because they had expired. Thread-safe.</summary>
     public long Expired => (_puts?.Expired + _collections?.Expired) ?? 0;
 
-    /// <summary>Idempotency keys stored.</summary>
-    public long IdempotencyKeys => Interlocked.Read(ref _keys);
-
-    /// <summary>Idempotency keys left out because their shard's mode keeps none.</summary>
-    public long IdempotencyKeysLeftOut => Interlocked.Read(ref _keysLeftOut);
-
-    /// <summary>Whether idempotency keys were left out, because the user lacks the permission or because records were left out.</summary>
-    public bool HasSkippedKeys { get; private set; }
-
-    /// <summary>Puts that were repeated.</summary>
-    public long Repeated => _budget.Repeated;
-
-    /// <summary>Why the restore is not complete, or null.</summary>
-    public LoadFailure? Failure => _budget.Failure ?? _collections?.Failure;
+    /// <summary>
+    /// Whether all selected records are strings. Then the records of all shards are merged in key order, so that an empty cluster needs
+    /// fewer reads. Other backups are restored shard by shard, because their collections wait in temporary files.
+    /// </summary>
+    private bool HasOnlyStrings => !plan.Backup.Extremes.HasRedisTypes;
 
     /// <summary>
-    /// Restores the records that count, until the backup ends, <paramref name="stop"/> is cancelled, or a put fails for good.
-    /// Waits for the outcome of every put that was sent.
+    /// Writes the selected records, until the backup ends, <paramref name="stop"/> is cancelled, or a put fails permanently. Then waits for
+    /// the outcome of every put that was sent. Call it once.
     /// </summary>
-    public async Task RunAsync(StoredBackup backup, Selection selection, SlotCover counting, CancellationToken stop)
+    public async Task RunAsync(CancellationToken stop)
     {
         using var halt = CancellationTokenSource.CreateLinkedTokenSource(stop);
-        var puts = _puts = new BulkPuts(client, workers, _budget, Ended, halt) { HasDistinctKeys = true };
-        var cluster = new ClusterCollections(client.SendRedisAsync, _budget) { MaxKeyBytes = Target.MaxKeyBytes };
-        using var collections = new CollectionRestorer(cluster, client.Options.TimeProvider, warn) { Selection = selection };
+        var puts = new BulkPuts(_cluster, options.Workers, _budget, OnPutEnded, halt) { HasDistinctKeys = true };
+        var builder = new ClusterCollections(_cluster.SendRedisAsync, _budget) { MaxKeyBytes = plan.Target.MaxKeyBytes };
+        using var collections = new CollectionRestorer(builder, _time, warn) { Selection = options.Selection };
+        _puts = puts;
         _collections = collections;
         puts.Start();
-        var block = new List<OutgoingRecord>();
-        var keys = new KeyBatches(client.Options.TimeProvider);
-        using var reader = new BackupReader(backup, selection, client.Options.TimeProvider)
+
+        // An idempotency key must not confirm a write whose record is left out.
+        var restoresKeys = plan.SkippedKeys.Count == 0 && plan.Target.MayWrite([]);
+        using var reader = new BackupReader(plan.Backup.File, options.Selection, _time)
         {
-            Counting = counting,
+            Counting = plan.Backup.Cover,
             MergesImages = HasOnlyStrings,
-
-            // An idempotency key must not confirm a write whose record is left out.
-            OnKey = Skipped.Count == 0 && Target.MayWrite([]) ? keys.Add : SkipKey,
-            OnRecord = (key, value, _, expiresAtMs) =>
-            {
-                var newKey = HiddenRange.Contains(key) ? key : selection.NewKeyOf(key);
-                if (Skipped.Count > 0 && Skipped.Contains(Convert.ToBase64String(newKey)))
-                {
-                    return;
-                }
-
-                if (!CollectionRestorer.Takes(key, value))
-                {
-                    block.Add(new OutgoingRecord(newKey.ToArray(), value.ToArray(), expiresAtMs));
-                }
-                else if (!HasOnlyStrings)
-                {
-                    collections.Add(key, value, expiresAtMs);
-                }
-            },
-            AfterBlock = async () =>
-            {
-                // All keys of a shard come before its first block with records.
-                await PutKeysAsync(keys.Take(all: block.Count > 0), halt);
-                foreach (var record in block)
-                {
-                    await puts.AddAsync(record);
-                }
-
-                block.Clear();
-            },
-            AfterImage = () => collections.BuildAsync(workers, halt.Token),
+            OnKey = restoresKeys ? _idempotencyKeys.Add : SkipKey,
+            OnRecord = (key, value, _, expiresAtMs) => AddRecord(key, value, expiresAtMs, collections),
+            AfterBlock = () => SendBlockAsync(puts, halt),
+            AfterImage = () => collections.BuildAsync(options.Workers, halt.Token),
         };
         try
         {
             await reader.ReadAsync(halt.Token);
-            await PutKeysAsync(keys.Take(all: true), halt);
+            await PutKeysAsync(_idempotencyKeys.Take(all: true), halt);
         }
         catch (OperationCanceledException) when (halt.IsCancellationRequested)
         {
@@ -132,9 +94,55 @@ internal sealed class Restorer(IClusterTransport client, int workers, TimeSpan g
         }
     }
 
-    private void SkipKey(RestoredKey key) => HasSkippedKeys |= key.DueMs > client.Options.TimeProvider.UtcMs();
+    /// <summary>Counts what <see cref="RunAsync"/> has written and left out. Call it after that method has ended.</summary>
+    public RestoreTotals Totals(TimeSpan duration) => new()
+    {
+        Backup = plan.Backup.Summary,
+        Restored = Restored,
+        Expired = Expired,
+        Skipped = plan.SkippedKeys.Count,
+        Repeated = _budget.Repeated,
+        IdempotencyKeys = Interlocked.Read(ref _keysStored),
+        IdempotencyKeysLeftOut = Interlocked.Read(ref _keysLeftOut),
+        HasSkippedIdempotencyKeys = _hasSkippedKeys,
+        Failure = _budget.Failure ?? _collections?.Failure,
+        Duration = duration,
+    };
 
-    private bool Ended(OutgoingRecord record, CallError? error)
+    /// <summary>Adds a plain record to the current block, and hands a collection or one of its pages to the collection restorer.</summary>
+    private void AddRecord(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs, CollectionRestorer collections)
+    {
+        var newKey = HiddenRange.Contains(key) ? key : options.Selection.NewKeyOf(key);
+        if (plan.SkippedKeys.Count > 0 && plan.SkippedKeys.Contains(Convert.ToBase64String(newKey)))
+        {
+            return;
+        }
+
+        if (!CollectionRestorer.Takes(key, value))
+        {
+            _block.Add(new OutgoingRecord(newKey.ToArray(), value.ToArray(), expiresAtMs));
+        }
+        else if (!HasOnlyStrings)
+        {
+            collections.Add(key, value, expiresAtMs);
+        }
+    }
+
+    private async ValueTask SendBlockAsync(BulkPuts puts, CancellationTokenSource halt)
+    {
+        // All idempotency keys of a shard are read before its first record, so a block with records completes their batches.
+        await PutKeysAsync(_idempotencyKeys.Take(all: _block.Count > 0), halt);
+        foreach (var record in _block)
+        {
+            await puts.AddAsync(record);
+        }
+
+        _block.Clear();
+    }
+
+    private void SkipKey(RestoredKey key) => _hasSkippedKeys |= key.DueMs > _time.UtcMs();
+
+    private bool OnPutEnded(OutgoingRecord record, CallError? error)
     {
         if (error is not null)
         {
@@ -146,7 +154,8 @@ internal sealed class Restorer(IClusterTransport client, int workers, TimeSpan g
 
     private Task PutKeysAsync(IReadOnlyList<(byte[] Key, byte[] Body, int Count)> batches, CancellationTokenSource halt) =>
         Parallel.ForEachAsync(
-            batches, new ParallelOptions { MaxDegreeOfParallelism = workers, CancellationToken = halt.Token }, async (batch, _) =>
+            batches,
+            new ParallelOptions { MaxDegreeOfParallelism = options.Workers, CancellationToken = halt.Token }, async (batch, _) =>
         {
             // After a stop, only wait for the requests that were already sent.
             while (!halt.IsCancellationRequested && !await TryPutKeysAsync(batch.Key, batch.Body, batch.Count))
@@ -161,11 +170,11 @@ internal sealed class Restorer(IClusterTransport client, int workers, TimeSpan g
     /// <summary>Puts one batch of idempotency keys. True if the batch needs no further attempt.</summary>
     private async Task<bool> TryPutKeysAsync(byte[] key, byte[] body, int count)
     {
-        var result = await client.PutIdempotencyKeysAsync(key, body, CancellationToken.None);
+        var result = await _cluster.PutIdempotencyKeysAsync(key, body, CancellationToken.None);
         if (result.Outcome == CallOutcome.Ok)
         {
             _budget.Stored();
-            Interlocked.Add(ref _keys, count);
+            Interlocked.Add(ref _keysStored, count);
             return true;
         }
 

@@ -142,7 +142,7 @@ internal sealed class BackupCommand : CliCommand
         var summary = await reader.CheckAsync(output, shell.Stop);
         if (reader.Extremes.HasRedisTypes)
         {
-            using var check = new RestoreCheck(
+            using var check = new RecordValidator(
                 new RestoreTarget(), selection: default, shell.Time,
                 (key, reason) => shell.Err.WriteLine($"flotilla: {Printable.Field(key)}: {reason}"));
             using var again = check.ReaderOf(backup, reader.Cover, shell.Stop);

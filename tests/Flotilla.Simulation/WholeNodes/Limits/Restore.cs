@@ -28,7 +28,7 @@ internal sealed class Restore(WholeRun run)
         using var backup = await StoredBackup.OpenAsync("backup", file, folder: null, CancellationToken.None);
         using var check = new BackupReader(backup, default, time);
         var summary = await check.ReadAsync(CancellationToken.None);
-        using var trial = new RestoreCheck(new RestoreTarget(), default, time, static (_, refusal) => Fail(refusal));
+        using var trial = new RecordValidator(new RestoreTarget(), default, time, static (_, refusal) => Fail(refusal));
         using var trialReader = trial.ReaderOf(backup, check.Cover, CancellationToken.None);
         await trialReader.ReadAsync(CancellationToken.None);
         await RepeatAsync(HttpMethod.Post, $"/raft/renew-versions?above={check.ModeEpoch}&waitSeconds=1", body: null);

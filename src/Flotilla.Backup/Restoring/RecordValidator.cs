@@ -11,12 +11,12 @@ using Version = Flotilla.Data.Version;
 
 namespace Flotilla.Backup.Restoring;
 
-/// <summary>A dry run of a restore, which finds each record that can't be read or that the cluster would refuse.</summary>
+/// <summary>Finds each record of a backup that is malformed or that the cluster would refuse, without writing anything.</summary>
 /// <param name="target">The cluster.</param>
 /// <param name="selection">The records to restore, and their keys in the cluster.</param>
 /// <param name="time">The clock. Records that have expired are not restored, and so not refused.</param>
 /// <param name="refuse">Called with the key of each refused record, and the reason.</param>
-internal sealed class RestoreCheck(RestoreTarget target, Selection selection, TimeProvider time, Action<byte[], string> refuse)
+internal sealed class RecordValidator(RestoreTarget target, Selection selection, TimeProvider time, Action<byte[], string> refuse)
     : IDisposable
 {
     private readonly long _nowMs = time.UtcMs();

@@ -15,6 +15,7 @@ public sealed class LimitRunTests
         "limit of a command", "limit of a transaction's writes", "limit of a script's writes",
         "XADD", "XREADGROUP", "SADD", "HSET", "COPY", "SORT", "SUNIONSTORE", "ZINTERSTORE", "ZRANGESTORE", "copy in a crowd Ok",
         "switch to async", "backup", "restore", "restore continues a collection", "recover",
+        "restore loses a request", "restore loses a response", "retries after a restore",
     ];
 
     private static readonly string[] RareEvents =
@@ -27,6 +28,7 @@ public sealed class LimitRunTests
     [Fact]
     [Trait("Hazard", "90")]
     [Trait("Hazard", "91")]
+    [Trait("Hazard", "114")]
     public void A_refused_request_changes_nothing_and_the_bytes_of_a_node_stay_bounded()
     {
         string[] events = Soak.IsOn ? [.. FrequentEvents, .. RareEvents] : FrequentEvents;

@@ -45,24 +45,14 @@ internal sealed class CollectionRestorer(ClusterCollections cluster, TimeProvide
     public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, long expiresAtMs) =>
         (_spool ??= new RecordSpool()).Add(key, value, expiresAtMs);
 
-    /// <summary>Builds the collections of the image that has ended. A single worker needs no thread of its own.</summary>
+    /// <summary>Builds the collections of the image that has ended.</summary>
     /// <exception cref="CopyException">The cluster has not answered for too long.</exception>
     public async Task BuildAsync(int workers, CancellationToken stop)
     {
         using var spool = _spool;
         _spool = null;
         var collections = spool?.Collections(Selection) ?? [];
-        if (workers > 1)
-        {
-            var options = new ParallelOptions { MaxDegreeOfParallelism = workers, CancellationToken = stop };
-            await Parallel.ForEachAsync(collections, options, BuildAsync);
-            return;
-        }
-
-        foreach (var collection in collections)
-        {
-            await BuildAsync(collection, stop);
-        }
+        await Workers.ForEachAsync(collections, workers, BuildAsync, stop);
     }
 
     /// <inheritdoc/>

@@ -5,6 +5,7 @@ using Flotilla.Backup.Transport;
 using Flotilla.Client;
 using Flotilla.Contracts;
 using Flotilla.Data;
+using Flotilla.Machines;
 using Flotilla.Server;
 using Flotilla.Shards.Requests.Results;
 
@@ -152,20 +153,23 @@ internal sealed class Restorer(RestorePlan plan, RestoreOptions options, Action<
         return error is null;
     }
 
-    private Task PutKeysAsync(IReadOnlyList<(byte[] Key, byte[] Body, int Count)> batches, CancellationTokenSource halt) =>
-        Parallel.ForEachAsync(
-            batches,
-            new ParallelOptions { MaxDegreeOfParallelism = options.Workers, CancellationToken = halt.Token }, async (batch, _) =>
+    /// <summary>Puts batches of idempotency keys concurrently, and retries each batch until it is stored or the restore halts.</summary>
+    private Task PutKeysAsync(IReadOnlyList<(byte[] Key, byte[] Body, int Count)> batches, CancellationTokenSource halt)
+    {
+        return Workers.ForEachAsync(batches, options.Workers, PutBatchAsync, halt.Token);
+
+        async ValueTask PutBatchAsync((byte[] Key, byte[] Body, int Count) batch, CancellationToken cancel)
         {
             // After a stop, only wait for the requests that were already sent.
             while (!halt.IsCancellationRequested && !await TryPutKeysAsync(batch.Key, batch.Body, batch.Count))
             {
                 if (_budget.Failure is not null)
                 {
-                    await halt.CancelAsync();
+                    await Machine.Current.CancelAsync(halt);
                 }
             }
-        });
+        }
+    }
 
     /// <summary>Puts one batch of idempotency keys. True if the batch needs no further attempt.</summary>
     private async Task<bool> TryPutKeysAsync(byte[] key, byte[] body, int count)

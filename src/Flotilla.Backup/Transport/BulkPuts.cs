@@ -1,7 +1,9 @@
 using System.Threading.Channels;
 using Flotilla.Client;
 using Flotilla.Contracts;
+using Flotilla.Machines;
 using Flotilla.Server.Requests;
+using Flotilla.Topology;
 using Flotilla.Wire.Resp;
 
 namespace Flotilla.Backup.Transport;
@@ -39,7 +41,7 @@ internal sealed class BulkPuts(
 
     private readonly Channel<bool> _space =
         Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
-    private readonly List<Channel<(OutgoingRecord Record, int Hash)>> _queues = [];
+    private readonly List<Channel<(OutgoingRecord Record, uint Hash)>> _queues = [];
     private readonly Lock _taking = new();
     private readonly Task[] _running = new Task[workers];
     private long _heldBytes;
@@ -76,7 +78,7 @@ internal sealed class BulkPuts(
             if (i == 0 || !HasDistinctKeys)
             {
                 var options = new UnboundedChannelOptions { SingleReader = !HasDistinctKeys, SingleWriter = true };
-                _queues.Add(Channel.CreateUnbounded<(OutgoingRecord, int)>(options));
+                _queues.Add(Channel.CreateUnbounded<(OutgoingRecord, uint)>(options));
             }
 
             _running[i] = WorkAsync(_queues[^1].Reader);
@@ -92,10 +94,8 @@ internal sealed class BulkPuts(
         }
 
         Interlocked.Add(ref _heldBytes, record.HeldBytes);
-        var hash = default(HashCode);
-        hash.AddBytes(record.Key);
-        var number = hash.ToHashCode();
-        _ = _queues[(int)((uint)number % _queues.Count)].Writer.TryWrite((record, number));
+        var hash = Crc32C.Compute(0, record.Key); // Unlike HashCode, it is the same in every process, so a simulator run repeats.
+        _ = _queues[(int)(hash % _queues.Count)].Writer.TryWrite((record, hash));
     }
 
     /// <summary>Ends the input. Waits until all records are settled or the workers were stopped.</summary>
@@ -106,13 +106,13 @@ internal sealed class BulkPuts(
             queue.Writer.Complete();
         }
 
-        await Task.WhenAll(_running);
+        await Waits.All(_running);
     }
 
-    private async Task WorkAsync(ChannelReader<(OutgoingRecord Record, int Hash)> queue)
+    private async Task WorkAsync(ChannelReader<(OutgoingRecord Record, uint Hash)> queue)
     {
         var batch = new List<OutgoingRecord>();
-        var hashes = new HashSet<int>();
+        var hashes = new HashSet<uint>();
         while (await queue.WaitToReadAsync() && !halt.IsCancellationRequested)
         {
             var bytes = TakeBatch(queue, batch, hashes);
@@ -127,7 +127,7 @@ internal sealed class BulkPuts(
     }
 
     /// <summary>Fills an empty batch, and returns its <see cref="OutgoingRecord.HeldBytes"/>.</summary>
-    private int TakeBatch(ChannelReader<(OutgoingRecord Record, int Hash)> queue, List<OutgoingRecord> batch, HashSet<int> hashes)
+    private int TakeBatch(ChannelReader<(OutgoingRecord Record, uint Hash)> queue, List<OutgoingRecord> batch, HashSet<uint> hashes)
     {
         var bytes = 0;
         hashes.Clear();
@@ -179,7 +179,7 @@ internal sealed class BulkPuts(
             }
             else if (!ended(batch[i], error))
             {
-                await halt.CancelAsync();
+                await Machine.Current.CancelAsync(halt);
             }
         }
 
@@ -191,7 +191,7 @@ internal sealed class BulkPuts(
         }
         else if (budget.Failure is not null)
         {
-            await halt.CancelAsync();
+            await Machine.Current.CancelAsync(halt);
         }
     }
 
@@ -214,10 +214,8 @@ internal sealed class BulkPuts(
         // A node refuses the whole batch if one record is invalid. Single puts give each record its own result.
         int[] refused = [.. Enumerable.Range(0, results.Length).Where(i =>
             results[i].Outcome == CallOutcome.Failed && !RetryBudget.IsOfClient(results[i].Outcome, results[i].Error))];
-        await Parallel.ForEachAsync(
-            refused,
-            new ParallelOptions { MaxDegreeOfParallelism = SinglesAtOnce },
-            async (i, _) => results[i] = await PutAsync(batch[i], now));
+        await Workers.ForEachAsync(
+            refused, SinglesAtOnce, async (i, _) => results[i] = await PutAsync(batch[i], now), CancellationToken.None);
         return results;
     }
 

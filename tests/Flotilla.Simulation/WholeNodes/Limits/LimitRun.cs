@@ -37,6 +37,7 @@ internal sealed class LimitRun(WholeRun run)
         if (disaster == Disaster.LosesAll)
         {
             await LoadLongListAsync();
+            await new RetriesAfterRestore(run).IncrementAllAsync();
         }
 
         Task[] clients = [.. StartClients(), new Copiers(run, _tags[0]).RunAsync(), writer.RunAsync(), backups.RunAsync()];
@@ -115,7 +116,7 @@ internal sealed class LimitRun(WholeRun run)
         run.Phase = RunPhase.Faults;
         var faults = run.BeginAsync(new HostFaults(run).RunAsync());
         await run.PauseAsync(0.3);
-        var restoring = run.BeginAsync(new Restore(run).RunAsync(backup));
+        var restoring = run.BeginAsync(new RestoreOperator(run).RestoreAsync(backup));
         await Claim.PassAsync(1);
         await run.HealAsync(faults, restoring);
         await ForAllKeysAsync(client => client.RewindAsync("Restore", backup.Begun, backup.Ended));
@@ -123,6 +124,13 @@ internal sealed class LimitRun(WholeRun run)
         {
             var counts = keys.Prefixes.Select(prefix => new ModelRedis(keys.States[0]).Run(["GET", prefix + OwnedKeys.Counter])).ToList();
             WholeRun.Require(counts[0] == counts[^1], $"Restore: {keys} have half a transaction: {counts[0]} and {counts[^1]}");
+        }
+
+        // Mode async does not keep idempotency keys, so a backup of such a cluster may lack them.
+        if (!run.Settings.UsesAsync)
+        {
+            await new RetriesAfterRestore(run).IncrementAllAsync();
+            run.Count("retries after a restore");
         }
     }
 

@@ -93,7 +93,7 @@ internal sealed class QuotaRun
         await SetCachesAsync();
         _run.Phase = RunPhase.Faults;
         var faults = _run.BeginAsync(new HostFaults(_run).RunAsync());
-        var restoring = _run.BeginAsync(new Restore(_run).RunAsync(backup));
+        var restoring = _run.BeginAsync(new RestoreOperator(_run).RestoreAsync(backup));
         await Claim.PassAsync(1);
         await _run.HealAsync(faults, restoring);
     }
